@@ -66,15 +66,15 @@ function addresses(ipv4: string, ipv6: string, last: number): PlainAddresses {
 const secret = Buffer.alloc(32, 7).toString("base64");
 const epochOf = (number: number) => `host ${number}`;
 
-/** Returns what one of the hosts is in the cluster. `isEncrypted` says whether the network is. */
-function factsOf(number: number, vtepOf: (number: number) => IpAddress, isEncrypted: boolean): OverlayFacts {
+/** Returns what one of the hosts is in the cluster. */
+function factsOf(number: number, vtepOf: (number: number) => IpAddress): OverlayFacts {
   const own = gatewaysOf(number);
   const port = 4789;
   const hostOf = (one: number): EncryptingHost => ({ vtep: vtepOf(one), epoch: epochOf(one) });
   const peers = [1, 2, 3].filter((one) => one !== number).map(hostOf);
   return {
     node: () => ({ vtep: vtepOf(number), port, number, mtu: 1500 }),
-    encryption: () => (isEncrypted ? { own: hostOf(number), port, secrets: [secret], peers } : undefined),
+    encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
     leaveNetwork: () => {},
   };
@@ -115,14 +115,19 @@ export async function withOverlay(
     wires.exec("ip", "link", "set", "sw0", "up");
     plug(wires, neighbour, "eth0", neighbourAddresses);
     const vtepOf = (number: number) => parseAddress(underlayOf(number)[family]);
-    const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) =>
-      withHost(
+    const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) => {
+      const facts = factsOf(number, vtepOf);
+      // A host that starts with peers takes its IPsec states for lost. This one meets its peers later.
+      let hasPeers = false;
+      return withHost(
         async (host) => {
           plug(wires, host.netns, uplink, underlayOf(number));
+          hasPeers = overlayOption.encrypted in more;
           await then(await joined(host, number, more));
         },
-        { overlay: factsOf(number, vtepOf, overlayOption.encrypted in more) },
+        { overlay: { ...facts, encryption: () => (hasPeers ? facts.encryption() : undefined) } },
       );
+    };
     await withOne(1, (one) =>
       withOne(2, (two) =>
         withOne(3, async (three) => {
