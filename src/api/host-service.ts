@@ -31,6 +31,10 @@ import type {
   SandboxCreate,
   SandboxProcess,
   SandboxSummary,
+  Service,
+  ServiceSpec,
+  Task,
+  TaskOutput,
   Version,
   WaitResult,
 } from "./schema/index.ts";
@@ -68,6 +72,7 @@ export interface HostService {
   readonly containers: ContainerOperations;
   readonly host: HostOperations;
   readonly cluster: ClusterOperations;
+  readonly services: ServiceOperations;
   readonly engines: EngineOperations;
 }
 
@@ -122,6 +127,22 @@ export interface ClusterOperations {
   updateNode(reference: string, request: NodeUpdate): Promise<void>;
   /** With `force`, removes also a node that is ready. */
   removeNode(reference: string, options: { readonly force: boolean }): Promise<void>;
+}
+
+/** The operations on the cluster's services. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
+export interface ServiceOperations {
+  createService(spec: ServiceSpec): Promise<Created>;
+  /** Returns the services by their names. The filters are `id`, `name`, `label` and `mode`. */
+  services(filters: Filters): Promise<readonly Service[]>;
+  service(reference: string): Promise<Service>;
+  /** Returns the tasks by their slots, and in each slot the newest first. */
+  tasks(service: string): Promise<readonly Task[]>;
+  /** `version` is the service's version that `spec` is based on. */
+  updateService(reference: string, spec: ServiceSpec, version: number): Promise<void>;
+  /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
+  serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
+  rollBackService(reference: string): Promise<void>;
+  removeService(reference: string): Promise<void>;
 }
 
 /** The operations on container engines whose containers use weft's networks. */

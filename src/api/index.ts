@@ -1,5 +1,5 @@
 export { Connection, type ServerAddress } from "./client/connection.ts";
-export { linesOf } from "./client/lines.ts";
+export { linesOf, logLinesOf } from "./client/lines.ts";
 export type {
   ClusterOperations,
   ContainerOperations,
@@ -9,6 +9,7 @@ export type {
   HostService,
   LogQuery,
   NetworkOperations,
+  ServiceOperations,
 } from "./host-service.ts";
 export { Application, type Dispatched } from "./http/app.ts";
 export {

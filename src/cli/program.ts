@@ -31,6 +31,7 @@ import { portCommand } from "./commands/port.ts";
 import { psCommand } from "./commands/ps.ts";
 import { runCommand } from "./commands/run.ts";
 import { sandboxCommand } from "./commands/sandbox.ts";
+import { serviceCommand } from "./commands/service.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
 import { upCommand } from "./commands/up.ts";
@@ -74,6 +75,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   "Cluster:": [
     { name: "cluster", summary: "Create, join or leave a cluster of hosts", configure: clusterCommand },
     { name: "node", summary: "Manage the nodes of the cluster", configure: nodeCommand },
+    { name: "service", summary: "Run containers on the cluster's nodes", configure: serviceCommand },
   ],
   "Host:": [
     {

@@ -1,5 +1,15 @@
-export type { NodeRecord } from "./manager/records.ts";
+export { type NodeRecord, weightOf } from "./manager/records.ts";
+export {
+  hasEnded,
+  type LogRequest,
+  type ServiceRecord,
+  type TaskRecord,
+  taskLabel,
+  virtualIdOf,
+} from "./manager/services/service-records.ts";
+export type { ServiceStatus } from "./manager/services/service-status.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
 export { ClusterNode, managerPort, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
 export type { ManagerAddress } from "./node/manager-client.ts";
 export type { NodePath } from "./node/paths.ts";
+export { type LogBatch, longestMessage, mostReports, type TaskReport } from "./protocol.ts";

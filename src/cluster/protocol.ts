@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { TaskOutput, TaskState } from "../api/index.ts";
 import { leastMtu } from "../core/index.ts";
 
 // The nodes of a cluster are upgraded one after the other, so neighbouring versions of weft have to understand each other.
@@ -67,6 +68,47 @@ export const RecordChanges = z.object({
   Records: z.record(z.string(), z.unknown()),
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;
+
+const IdText = z.string().regex(/^[0-9a-f]{64}$/);
+
+/** The longest message about a task or a port, in characters. */
+export const longestMessage = 500;
+
+/** What a node says about one of its tasks. */
+export const TaskReport = z.object({
+  /** The task's id. */
+  Task: IdText,
+  State: TaskState,
+  Message: z.string().max(longestMessage).default(""),
+});
+export type TaskReport = z.infer<typeof TaskReport>;
+
+/** Why a node could not open a port of the routing mesh. `Service` is the id of a VirtualService. */
+export const ClosedPort = z.object({ Service: IdText, Message: z.string().max(longestMessage) });
+export type ClosedPort = z.infer<typeof ClosedPort>;
+
+/** The most tasks or ports in one {@link TaskReports}. */
+export const mostReports = 40;
+
+/** What a node says about its tasks, after a change. `ClosedPorts` replaces the node's former list. */
+export const TaskReports = z.object({
+  Tasks: z.array(TaskReport).max(mostReports),
+  ClosedPorts: z.array(ClosedPort).max(mostReports).optional(),
+});
+export type TaskReports = z.infer<typeof TaskReports>;
+
+/** Lines of a task's output, for a LogRequest. `Last` says that no more lines of this task follow. */
+export const LogBatch = z.object({
+  Request: IdText,
+  Task: IdText,
+  Lines: z.array(TaskOutput.omit({ Task: true, Node: true }).strip()),
+  Last: z.boolean(),
+});
+export type LogBatch = z.infer<typeof LogBatch>;
+
+/** If the lines were not taken, the reader is behind, and the node sends them again later. */
+export const LogReceipt = z.object({ Taken: z.boolean() });
+export type LogReceipt = z.infer<typeof LogReceipt>;
 
 /** What a node says about its addresses in one subnet of a network, and what it needs; see assignAddresses(). */
 export const AddressesRequest = z.object({

@@ -140,6 +140,11 @@ export function remoteOwner(id: Id): OwnerId {
   return `remote:${id}`;
 }
 
+/** The owner of the objects that a service needs on the host, or in the sandbox of the endpoint `client`. */
+export function serviceOwner(id: Id, client?: Id): OwnerId {
+  return client === undefined ? `service:${id}` : `service:${id}:${client}`;
+}
+
 /** The owner of the objects that a driver needs for all its networks together. */
 export function driverOwner(name: string): OwnerId {
   return `driver:${name}`;
@@ -152,6 +157,7 @@ export function driverOwner(name: string): OwnerId {
 export function nameOfOwner({ tables }: Pick<Context, "tables">, owner: OwnerId): string {
   const [kind, id] = owner.split(":") as [string, Id]; // an owner's id comes from its record
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
+  if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;
   if (kind === "driver") return `driver ${id}`;
   if (kind === "sandbox") return `sandbox ${tables.sandboxes.get(id)?.containerId ?? id}`;
   if (kind === "remote") {
@@ -223,8 +229,9 @@ export function sandboxOf({ tables }: Context, id: Id): SandboxRecord {
   return sandbox;
 }
 
-/** Whether a sandbox of this host is connected to the network. */
+/** Whether a sandbox of this host is connected to the network, or the host itself for the routing mesh. */
 export function isOnHost({ tables }: Pick<Context, "tables">, network: Id): boolean {
+  if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {
     const join = tables.endpoints.get(id)?.join;
     if (join?.answer !== undefined && join.leaving !== true) return true;

@@ -1,3 +1,4 @@
+import type { VirtualService } from "../balancer/index.ts";
 import { Events, type Id, KeyedLock, runAll, WeftError } from "../core/index.ts";
 import type { ClusterHost } from "../drivers/index.ts";
 import type { Feature } from "../facts/index.ts";
@@ -35,6 +36,7 @@ import {
   type SandboxOptions,
 } from "./sandboxes/create-sandbox.ts";
 import { Sandbox } from "./sandboxes/sandbox.ts";
+import { type MeshProblem, setServices } from "./services/set-services.ts";
 import { type TwinStep, twinParts } from "./twin/twin.ts";
 
 /** The options of a new sandbox, with the endpoints to create in it. */
@@ -196,6 +198,14 @@ export class Controller {
   }
 
   /**
+   * Replaces the services of all networks: their names, their VIPs in the sandboxes, and their ports on this host.
+   * Endpoint.setBackend() gives a service its tasks. Returns the ports that could not be opened; the next call tries them again.
+   */
+  setServices(services: readonly VirtualService[]): Promise<readonly MeshProblem[]> {
+    return this.#run(() => setServices(this.#context, services));
+  }
+
+  /**
    * Asks the drivers again what they need for all their networks together, and makes the host match. Throws KernelError.
    */
   async planHost(): Promise<void> {
@@ -332,6 +342,7 @@ export class Controller {
   async purge(): Promise<void> {
     await this.#run(async () => {}); // throws if the controller is closed
     const deletions = [
+      () => this.setServices([]),
       ...this.sandboxes().map((sandbox) => () => sandbox.delete()),
       () => this.idle(),
       // Configuration networks are deleted last, because other networks depend on them.

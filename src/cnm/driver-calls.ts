@@ -53,9 +53,9 @@ export function sandboxNetns(paths: Paths, sandbox: Pick<SandboxRecord, "id" | "
 export function driverJoin(
   paths: Paths,
   sandbox: Pick<SandboxRecord, "id" | "hostNetns" | "ports">,
-  { ifname }: JoinRecord,
+  { ifname, backend }: JoinRecord,
 ): DriverJoin {
-  const publishes = sandbox.ports.length > 0;
+  const publishes = sandbox.ports.length > 0 || backend !== undefined;
   return { sandboxId: sandbox.id, netns: sandboxNetns(paths, sandbox), ifname, publishes };
 }
 

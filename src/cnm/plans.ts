@@ -50,7 +50,9 @@ export function driverPlans({ drivers }: Context): Changes {
 
 /** Returns the kernel objects that a network needs, computed from its record. Throws the driver's errors. */
 export function networkPlan(context: Context, network: NetworkRecord): readonly Wanted[] {
-  const planned = driverOf(context, network.driver).planNetwork(driverNetwork(network));
+  const driver = driverOf(context, network.driver);
+  const mesh = network.meshAddresses && driver.planMesh?.(driverNetwork(network), network.meshAddresses);
+  const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
   // Engines have networks of their own with the names of the predefined ones.
   if (network.predefined === true) return planned;
   return [...planned, ...engineFiles(context.engineFolders, network).map((object) => ({ object }))];
@@ -103,6 +105,7 @@ function publishedNames(
         names,
         addresses,
         macAddress,
+        backend: join?.backend,
         announced: join?.answer?.announced,
       }),
     },

@@ -233,6 +233,9 @@ export const errorCatalogue = {
   ),
   NOT_A_MANAGER: entry("Forbidden", "The node is a worker, and only managers may do this."),
   KEYS_CHANGING: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
+  SERVICE_NOT_FOUND: entry("NotFound", "The cluster has no service with this name or id."),
+  SERVICE_EXISTS: entry("Conflict", "The cluster has a service with this name already."),
+  SERVICE_CHANGED: entry("Conflict", "Somebody else changed the service at the same time. Try again."),
   NODE_NOT_FOUND: entry("NotFound", "The cluster has no node with this name or id."),
   NODE_IN_USE: entry(
     "Conflict",

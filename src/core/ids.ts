@@ -51,7 +51,11 @@ const digitsToDelete = 4;
  * Throws NETWORK_NOT_FOUND or SANDBOX_NOT_FOUND if a user wants to delete an object by fewer than four digits of its id.
  * They are probably a mistyped name.
  */
-export function refuseShortId(what: "network" | "sandbox", reference: string, name: string): void {
+export function refuseShortId(
+  what: "network" | "sandbox" | "service",
+  reference: string,
+  name: string,
+): void {
   if (reference === name || reference.length >= digitsToDelete) return;
   throw new WeftError(
     what === "network" ? "NETWORK_NOT_FOUND" : "SANDBOX_NOT_FOUND",

@@ -11,5 +11,6 @@ export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./quantities.ts";
+export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./worker-thread.ts";

@@ -4,6 +4,7 @@ import {
   hostApplication,
   type Plan,
   type PlanRequest,
+  type ServiceOperations,
 } from "../api/index.ts";
 import type { Controller } from "../cnm/index.ts";
 import { type Clock, type Id, type Random, WeftError } from "../core/index.ts";
@@ -60,7 +61,14 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
     });
     const before = { kernel: twin.steps().length, commands: runner.steps.length };
     const { Status, Answer } = await hostApplication.dispatch(
-      { host, networks, containers: manager, cluster: unplannedCluster, engines: unplannedEngines },
+      {
+        host,
+        networks,
+        containers: manager,
+        cluster: unplannedCluster,
+        services: unplannedServices,
+        engines: unplannedEngines,
+      },
       request,
     );
     await controller.idle();
@@ -103,6 +111,18 @@ const unplannedCluster: ClusterOperations = {
   node: refuse,
   updateNode: refuse,
   removeNode: refuse,
+};
+const unplannedServices: ServiceOperations = {
+  createService: refuse,
+  services: refuse,
+  service: refuse,
+  tasks: refuse,
+  async *serviceLogs() {
+    yield await refuse();
+  },
+  updateService: refuse,
+  rollBackService: refuse,
+  removeService: refuse,
 };
 const unplannedNetworks: ClusterNetworks = {
   createNetwork: refuse,

@@ -34,6 +34,10 @@ import { DaemonMetrics } from "./metrics.ts";
 import { HostNetworks } from "./networks/host-networks.ts";
 import { refuseOtherFiles, removeFolder } from "./offline-operations.ts";
 import { planRequest } from "./planner.ts";
+import { EngineExecutor } from "./services/engine-executor.ts";
+import { HostServices } from "./services/host-services.ts";
+import { RuntimeExecutor } from "./services/runtime-executor.ts";
+import { TaskAgent } from "./services/task-agent.ts";
 
 /** Options of a daemon. Its host is the network namespace in which the process was started. */
 export interface DaemonOptions extends Folders {
@@ -59,6 +63,7 @@ interface OpenHost {
   readonly controller: Controller;
   readonly manager: ContainerManager;
   readonly node: ClusterNode;
+  readonly agent: TaskAgent;
   readonly metrics: DaemonMetrics;
   readonly log: DaemonLog;
   readonly config: DaemonConfig;
@@ -125,7 +130,10 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
  */
 export async function purgeHost(folders: Folders): Promise<void> {
   refuseOtherFiles(folders);
-  const { service, manager, controller, node, log, close } = await openHost({ ...folders, purges: true });
+  const { service, manager, controller, node, agent, log, close } = await openHost({
+    ...folders,
+    purges: true,
+  });
   try {
     await node.sayGoodbye().catch((error: unknown) => {
       log.warn(
@@ -133,6 +141,9 @@ export async function purgeHost(folders: Folders): Promise<void> {
         "no manager knows that this node is gone: remove the node there with weft node rm",
       );
     });
+    await agent
+      .removeAll()
+      .catch((error: unknown) => log.warn({ err: error }, "a container engine still has tasks of services"));
     for (const { Name } of service.engines.engines())
       await service.engines
         .removeEngine(Name)
@@ -273,7 +284,16 @@ async function open(
     log,
   });
   undo.push(() => engines.close());
-  if (options.purges !== true) await engines.restore();
+  const executors = {
+    runtime: new RuntimeExecutor({ manager, registry, launcher, host }),
+    engine: new EngineExecutor(engines, controller),
+  };
+  const agent = new TaskAgent({ node, executors, clock, log });
+  undo.push(() => agent.close());
+  if (options.purges !== true) {
+    await engines.restore();
+    agent.start();
+  }
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });
   started();
   let closed: Promise<void> | undefined;
@@ -282,10 +302,18 @@ async function open(
     return closed;
   };
   return {
-    service: { host, networks, containers: manager, cluster: new HostCluster(node), engines },
+    service: {
+      host,
+      networks,
+      containers: manager,
+      cluster: new HostCluster(node),
+      services: new HostServices(node, clock),
+      engines,
+    },
     controller,
     manager,
     node,
+    agent,
     metrics,
     log,
     config,

@@ -1,3 +1,4 @@
+import type { Backend } from "../balancer/index.ts";
 import type { Id, IpAddress, MacAddress } from "../core/index.ts";
 import type { HeldObject } from "../plan/index.ts";
 
@@ -9,6 +10,8 @@ export interface Announcement {
   readonly names: readonly string[];
   readonly addresses: readonly IpAddress[];
   readonly macAddress: MacAddress;
+  /** Set if the endpoint belongs to a task of a service. */
+  readonly backend?: Backend | undefined;
   /** What the endpoint's driver tells the drivers on the other hosts. */
   readonly announced?: Readonly<Record<string, string>> | undefined;
 }

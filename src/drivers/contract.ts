@@ -327,6 +327,14 @@ export interface Driver {
    */
   planRemoteEndpoint?(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[];
   /**
+   * Makes this host an entry of the routing mesh into a network that spans hosts. Returns the host's own addresses in the network.
+   * {@link leaveMesh} undoes it, also after an error.
+   */
+  enterMesh?(network: DriverNetwork): Promise<readonly InterfaceAddress[]>;
+  leaveMesh?(network: DriverNetwork): void;
+  /** Returns the objects that connect the host itself to a network, with the addresses from {@link enterMesh}. Pure. */
+  planMesh?(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[];
+  /**
    * Returns the objects that the host must have for all networks of the driver together. weft asks at a start, and when it is
    * told that the answer is new ({@link Controller.planHost}).
    */

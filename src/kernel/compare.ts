@@ -1,5 +1,6 @@
 import { deepEqual } from "../core/index.ts";
 import { normalValueOf } from "./identities.ts";
+import { serviceTableName } from "./marks.ts";
 import type { TableDefinition } from "./netlink/nftables/index.ts";
 import type { KernelObject, LinkObject, LinkSpec } from "./objects.ts";
 
@@ -17,9 +18,10 @@ export type Difference = "none" | "in-place" | "rebuild" | "recreate";
 export function compare(wanted: KernelObject, found: KernelObject): Difference {
   if (wanted.kind === "link" && found.kind === "link") return compareLinks(wanted, found);
   if (wanted.kind === "nft-element" && found.kind === "nft-element") {
-    return deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found))
-      ? "none"
-      : "recreate";
+    if (deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found)))
+      return "none";
+    // A service changes in many namespaces at once. Its elements must not be missing between all deletions and all creations.
+    return wanted.table === serviceTableName ? "in-place" : "recreate";
   }
   if (wanted.kind === "nft-table" && found.kind === "nft-table") {
     return sameTable(wanted.definition, found.definition) ? "none" : "rebuild";

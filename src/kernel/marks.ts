@@ -23,9 +23,22 @@ export const overlayTableName = "weft-overlay";
 /** Name of the host's table that only encrypted networks need. */
 export const encryptionTableName = "weft-encryption";
 
+/** Name of the tables that spread connections over the tasks of services: in sandboxes for VIPs, on the host for ports. */
+export const serviceTableName = "weft-services";
+/** Name of the tables by which a task answers the clients of the routing mesh. */
+export const meshTableName = "weft-mesh";
+
+const ownTables = new Set([
+  tableName,
+  overlayTableName,
+  encryptionTableName,
+  serviceTableName,
+  meshTableName,
+]);
+
 /** Whether an nftables table with this name is weft's. */
 export function isOwnTable(name: string): boolean {
-  return name === tableName || name === overlayTableName || name === encryptionTableName;
+  return ownTables.has(name);
 }
 
 /**

@@ -270,7 +270,7 @@ export interface IpsecPolicyObject {
 /** Families of nftables tables that see the packets which the host forwards. */
 export type ForwardFamily = "inet" | "ip" | "ip6";
 /** Families of nftables tables that weft creates. */
-export type NftFamily = ForwardFamily | "bridge";
+export type NftFamily = ForwardFamily | "bridge" | "netdev";
 
 /** Whether tables of this family see forwarded packets. */
 export function isForwardFamily(family: string): family is ForwardFamily {
@@ -279,7 +279,7 @@ export function isForwardFamily(family: string): family is ForwardFamily {
 
 /** Whether weft creates tables of this family. */
 export function isNftFamily(family: string): family is NftFamily {
-  return family === "bridge" || isForwardFamily(family);
+  return family === "bridge" || family === "netdev" || isForwardFamily(family);
 }
 
 /**

@@ -241,6 +241,11 @@ export class Reconciler {
     });
   }
 
+  /** Runs effects that belong to no object, while changes go on. Failures are reported as events. */
+  runEffects(effects: readonly Effect[]): Promise<void> {
+    return this.#removals.runEffects(effects);
+  }
+
   /** Resolves when all background removals have ended. */
   idle(): Promise<void> {
     return this.#removals.idle();

@@ -1,3 +1,7 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, readFileSync } from "node:fs";
+import { UnnamedFile } from "../core/index.ts";
 import { ownCapabilities } from "./capabilities.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
 import type { ociConfig } from "./oci-config.ts";
@@ -48,4 +52,43 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
     user: user === undefined ? process.user : { uid: user.uid, gid: user.gid, additionalGids: user.groups },
     capabilities: { bounding: names, permitted: held, effective: held },
   };
+}
+
+/**
+ * Runs a program in a container without input and output, and returns its exit status. `signal` kills the program. Rejects if the
+ * OCI runtime cannot be started.
+ */
+export async function execQuietly(
+  { program, args, id, process: wanted }: ExecCall,
+  signal: AbortSignal,
+): Promise<number> {
+  signal.throwIfAborted();
+  const file = new UnnamedFile(JSON.stringify(wanted));
+  const runtime = spawn(program, [...args, "--process", file.path, id], { stdio: "ignore" });
+  // SIGKILL for the runtime would leave the program in the container.
+  const kill = () => {
+    if (!killGroupsBelow(runtime.pid)) runtime.kill("SIGTERM");
+  };
+  signal.addEventListener("abort", kill);
+  try {
+    const [status] = await once(runtime, "exit");
+    return typeof status === "number" ? status : 128;
+  } finally {
+    signal.removeEventListener("abort", kill);
+    file.close();
+  }
+}
+
+/** Kills the process groups that the children of a process lead. Returns false if there is no such group. */
+function killGroupsBelow(parent: number | undefined): boolean {
+  const killed = readdirSync("/proc").filter((name) => {
+    try {
+      const stat = readFileSync(`/proc/${name}/stat`, "latin1");
+      const [, ppid] = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // proc(5): the state, then the parent
+      return Number(ppid) === parent && process.kill(-Number(name), "SIGKILL");
+    } catch {
+      return false; // no process, or it has ended
+    }
+  });
+  return killed.length > 0;
 }

@@ -9,7 +9,7 @@ export type {
   MountInit,
   UlimitInit,
 } from "./container-init.ts";
-export type { ExecCall, ExecInit } from "./exec-process.ts";
+export { type ExecCall, type ExecInit, execQuietly } from "./exec-process.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";
 export { checkContainer } from "./oci-config.ts";

@@ -14,6 +14,10 @@ import {
   type Sandbox,
   SandboxCreate,
   type SandboxSummary,
+  type Service,
+  type ServiceOperations,
+  ServiceSpec,
+  type Task,
 } from "../../src/api/index.ts";
 
 /** The operations of all parts of a {@link HostService}. */
@@ -21,6 +25,7 @@ export type AllOperations = HostOperations &
   NetworkOperations &
   ContainerOperations &
   ClusterOperations &
+  ServiceOperations &
   EngineOperations;
 
 /** One call of an operation: the method and its arguments, without signals. */
@@ -137,6 +142,38 @@ export const sampleNode: Node = {
   Self: true,
 };
 
+export const sampleWebService: Service = {
+  Id: id,
+  Created: time,
+  Updated: time,
+  Version: 1,
+  Spec: ServiceSpec.parse({
+    Name: "web",
+    Replicas: 3,
+    Sandbox: { Command: { Args: ["httpd", "-f"] }, Networks: [{ Network: "app" }] },
+    Ports: [{ Published: 8080, Target: 80 }],
+  }),
+  Running: 2,
+  Wanted: 3,
+  VirtualIPs: { app: ["10.0.0.2"] },
+  Settled: true,
+  Problems: [],
+  ClosedPorts: [],
+};
+
+export const sampleTask: Task = {
+  Id: id,
+  Name: "web.1.1f1f1f1f1f1f",
+  Service: "web",
+  Slot: 1,
+  Node: "east",
+  Wanted: "running",
+  State: "running",
+  Message: "",
+  Created: time,
+  Changed: time,
+};
+
 /** A token that looks like a real one, so that a test can search for it. */
 export const sampleToken = `WEFT-1-${"5d".repeat(25)}-${"s3cre".repeat(5)}`;
 
@@ -219,12 +256,30 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     node: async () => sampleNode,
     updateNode: async () => {},
     removeNode: async () => {},
+    createService: async () => ({ Id: id, Warnings: [] }),
+    services: async () => [sampleWebService],
+    service: async () => sampleWebService,
+    tasks: async () => [sampleTask],
+    async *serviceLogs() {
+      yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
+    },
+    updateService: async () => {},
+    rollBackService: async () => {},
+    removeService: async () => {},
     engines: () => [{ Name: "docker", Socket: "/var/run/docker.sock" }],
     addEngine: async () => {},
     removeEngine: async () => {},
   };
   const all = recorded({ ...samples, ...own }, calls);
-  return { service: { host: all, networks: all, containers: all, cluster: all, engines: all }, calls };
+  const service = {
+    host: all,
+    networks: all,
+    containers: all,
+    cluster: all,
+    services: all,
+    engines: all,
+  };
+  return { service, calls };
 }
 
 /** Yields the items one after the other. */

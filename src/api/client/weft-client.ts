@@ -34,6 +34,10 @@ import type {
   SandboxCreateInput,
   SandboxProcess,
   SandboxSummary,
+  Service,
+  ServiceSpecInput,
+  Task,
+  TaskOutput,
   Version,
   WaitResult,
 } from "../schema/index.ts";
@@ -283,6 +287,47 @@ export class WeftClient {
     return this.change("DELETE", withQuery(nodePath(reference), { force }));
   }
 
+  /** Creates a service. Its tasks start soon after. */
+  createService(spec: ServiceSpecInput): Promise<Created> {
+    return this.change("POST", "/v1/services", spec);
+  }
+
+  services(filters: Filters = {}): Promise<readonly Service[]> {
+    return this.#json(get(withQuery("/v1/services", { filters })));
+  }
+
+  service(reference: string): Promise<Service> {
+    return this.#json(get(servicePath(reference)));
+  }
+
+  /** Returns a service's tasks by their slots, and in each slot the newest first. */
+  tasks(service: string): Promise<readonly Task[]> {
+    return this.#json(get(`${servicePath(service)}/tasks`));
+  }
+
+  /** Replaces a service's configuration. `version` is the service's version that `spec` is based on. */
+  updateService(reference: string, spec: ServiceSpecInput, version: number): Promise<void> {
+    return this.change("POST", withQuery(`${servicePath(reference)}/update`, { version }), spec);
+  }
+
+  /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
+  async *serviceLogs(
+    reference: string,
+    { tail, since, follow = false, signal }: Omit<ClientLogQuery, "until"> = {},
+  ): AsyncGenerator<TaskOutput> {
+    const path = withQuery(`${servicePath(reference)}/logs`, { tail, since, follow });
+    for await (const line of linesOf(this.#chunks(get(path), signal))) yield parse(line);
+  }
+
+  /** Gives a service its former configuration. */
+  rollBackService(reference: string): Promise<void> {
+    return this.change("POST", `${servicePath(reference)}/rollback`);
+  }
+
+  removeService(reference: string): Promise<void> {
+    return this.change("DELETE", servicePath(reference));
+  }
+
   /** Returns the container engines whose containers can use weft's networks. */
   engines(): Promise<readonly Engine[]> {
     return this.#json(get("/v1/engines"));
@@ -376,6 +421,11 @@ function sandboxPath(reference: string): string {
 /** Returns `/v1/nodes/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
 function nodePath(reference: string): string {
   return `/v1/nodes/${segment(reference)}`;
+}
+
+/** Returns `/v1/services/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
+function servicePath(reference: string): string {
+  return `/v1/services/${segment(reference)}`;
 }
 
 /** Appends a query to `path`. Leaves out undefined and false values and empty filters. */

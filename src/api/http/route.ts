@@ -133,6 +133,12 @@ export const Tail = z
   .optional()
   .meta({ description: "The number of lines from the end, or `all`. Default: all." });
 
+/** A time in a command's output. */
+export const LogTime = z
+  .string()
+  .optional()
+  .meta({ description: "RFC 3339, seconds since 1970, or a duration before now, such as 10m." });
+
 /** Filters as JSON text, as in Docker's API: `?filters={"driver":["bridge"]}`. */
 export const FiltersText = z
   .string()

@@ -5,3 +5,4 @@ export * from "./fields.ts";
 export * from "./host.ts";
 export * from "./network.ts";
 export * from "./sandbox.ts";
+export * from "./service.ts";

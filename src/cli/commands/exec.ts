@@ -1,10 +1,7 @@
 import { spawn } from "node:child_process";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import type { Command } from "commander";
 import type { ExecCreateInput } from "../../api/index.ts";
-import { isWeftError } from "../../core/index.ts";
+import { isWeftError, UnnamedFile } from "../../core/index.ts";
 import type { ExecCall } from "../../runtime/index.ts";
 import type { Context } from "../context.ts";
 import { endOf } from "../daemon-process/spawn-weft.ts";
@@ -123,31 +120,4 @@ function startFailureIn(log: string): number | undefined {
   if (!/level=error/.test(log)) return undefined;
   if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
   return /permission denied|exec format error|is a directory/i.test(log) ? 126 : 125;
-}
-
-/** A deleted file that another program can open by {@link path}. It disappears with this process. */
-class UnnamedFile {
-  readonly #fd: number;
-
-  constructor(content: string) {
-    const folder = mkdtempSync(join(tmpdir(), "weft-"));
-    try {
-      this.#fd = openSync(join(folder, "file"), "wx+", 0o600);
-    } finally {
-      rmSync(folder, { recursive: true });
-    }
-    writeSync(this.#fd, content);
-  }
-
-  get path(): string {
-    return `/proc/${process.pid}/fd/${this.#fd}`;
-  }
-
-  text(): string {
-    return readFileSync(this.path, "utf8");
-  }
-
-  close(): void {
-    closeSync(this.#fd);
-  }
 }

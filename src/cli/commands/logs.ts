@@ -3,7 +3,8 @@ import { type Context, write } from "../context.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
 
-interface LogsOptions {
+/** The options of commands that print output. */
+export interface LogsOptions {
   readonly follow?: boolean;
   readonly tail?: number | "all";
   readonly timestamps?: boolean;
@@ -13,17 +14,21 @@ interface LogsOptions {
 
 /** `weft logs`. */
 export function logsCommand(command: Command, context: Context): void {
-  command
-    .argument("<sandbox>", "Name or ID")
-    .option("-f, --follow", "Continue until the command exits")
+  command.argument("<sandbox>", "Name or ID").option("-f, --follow", "Continue until the command exits");
+  addLogOptions(command)
+    .option("--until <time>", "Print only output before this time")
+    .action((name: string, options: LogsOptions) => printLogs(context, name, options));
+}
+
+/** Adds the options that `weft logs` and `weft service logs` share. */
+export function addLogOptions(command: Command): Command {
+  return command
     .option("-n, --tail <lines>", "Number of lines from the end (default: all)", (text) =>
       text === "all" ? text : count(text),
     )
     .option("-t, --timestamps", "Print the time of each line")
     .option("--since <time>", "Print only output after this time")
-    .option("--until <time>", "Print only output before this time")
-    .addHelpText("after", timeFormats)
-    .action((name: string, options: LogsOptions) => printLogs(context, name, options));
+    .addHelpText("after", timeFormats);
 }
 
 async function printLogs(context: Context, name: string, options: LogsOptions): Promise<void> {

@@ -87,10 +87,6 @@ function updateCommand(command: Command, context: Context): void {
       if (Object.keys(changes).length === 0)
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
       await context.client.updateNode(node, changes);
-      if (changes.Availability === "drain")
-        await context.printWarnings([
-          "the node's containers stay: only those of services move, which weft does not have yet",
-        ]);
       await context.print(`${node}\n`);
     });
 }

@@ -36,7 +36,7 @@ const generalOptions = {
   Labels: words("-l, --label <key=value>", "Add a label"),
 };
 
-const networkOptions = {
+export const networkOptions = {
   Networks: [
     listOf("--network <network>", "Connect to a network (default: bridge)", parseNetwork),
     hidden(listOf("--net <network>", "Connect to a network", parseNetwork)),
@@ -51,7 +51,7 @@ const networkOptions = {
   },
 };
 
-const nameOptions = {
+export const nameOptions = {
   Hostname: text("-h, --hostname <name>", "Host name (default: the sandbox ID)"),
   Domainname: text("--domainname <name>", "NIS domain name"),
   Dns: list("--dns <ip>", "DNS server (default: the host's DNS servers)"),
@@ -63,7 +63,7 @@ const nameOptions = {
   ExtraHosts: list("--add-host <name:ip>", "Add a line to /etc/hosts; host-gateway is this host"),
 };
 
-const lifecycleOptions = {
+export const lifecycleOptions = {
   AutoRemove: flag("--rm", "Remove the sandbox when its command exits"),
   RestartPolicy: {
     flags: "--restart <policy>",
@@ -134,7 +134,7 @@ const limitOptions = {
   Init: flag("--init", "Run an init process that reaps zombie processes"),
 };
 
-const commandOptions = { ...processOptions, ...fileOptions, ...limitOptions } satisfies OptionsFor<
+export const commandOptions = { ...processOptions, ...fileOptions, ...limitOptions } satisfies OptionsFor<
   Omit<CommandFields, "Args">
 >;
 

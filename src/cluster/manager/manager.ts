@@ -11,7 +11,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
-import type { Store, StoreKey, StoreReader } from "../../store/index.ts";
+import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import {
   type CertificateAuthority,
   caLifetime,
@@ -47,6 +47,8 @@ import {
   removedManagerFolder,
 } from "./records.ts";
 import { isSettled, newRing, type Ring, turned } from "./rings.ts";
+import { logRequestFolder, tasksOfNode, virtualFolder, virtualsIn } from "./services/service-records.ts";
+import { Services } from "./services/services.ts";
 import { createOverlay, type OverlayRequest } from "./subnets.ts";
 
 /** What only the managers know about the cluster. */
@@ -80,8 +82,8 @@ export interface FabricRecord {
 const clusterKey: StoreKey = "cluster";
 /** The key of the {@link FabricRecord}. */
 export const fabricKey: StoreKey = "fabric";
-/** The records that all nodes get. The others are the managers' own: keys, tokens and allocations. */
-const shared = [fabricKey, nodeFolder, overlayFolder, removedManagerFolder];
+/** The records that all nodes get. Each node gets its own tasks too. The others are the managers' own: keys, tokens and allocations. */
+const shared = [fabricKey, nodeFolder, overlayFolder, removedManagerFolder, virtualFolder, logRequestFolder];
 const keyBytes = 32;
 const hour = 3_600_000;
 /** How long the nodes use a key, in ms. */
@@ -117,11 +119,17 @@ export class Manager {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #random: Random;
+  readonly services: Services;
 
   constructor(store: Store, clock: Clock, random: Random) {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
+    this.services = new Services(store, {
+      clock,
+      newId: () => newId(random),
+      createOverlay: (transaction, request) => this.#createOverlay(transaction, request),
+    });
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
@@ -334,16 +342,31 @@ export class Manager {
 
   /** Creates an overlay network; see createOverlay() for what it throws. */
   createOverlay(request: OverlayRequest): Promise<OverlayRecord> {
-    const { id: cluster, pools } = this.#cluster;
-    const id = newId(this.#random);
-    return this.#store.transact((transaction) =>
-      createOverlay(transaction, id, request, { cluster, pools }, this.#clock),
-    );
+    return this.#store.transact((transaction) => this.#createOverlay(transaction, request));
   }
 
-  /** Removes an overlay network. Throws NETWORK_NOT_FOUND. */
+  #createOverlay(transaction: Transaction, request: OverlayRequest): OverlayRecord {
+    const { id: cluster, pools } = clusterIn(transaction);
+    return createOverlay(transaction, newId(this.#random), request, { cluster, pools }, this.#clock);
+  }
+
+  /** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
+  refuseUsedOverlay(id: Id, reader: StoreReader = this.#store): void {
+    const users = virtualsIn(reader)
+      .filter(({ network }) => network === id)
+      .map(({ name }) => name);
+    const overlay = overlaysIn(reader).find((one) => one.id === id);
+    if (users.length > 0)
+      throw new WeftError(
+        "NETWORK_HAS_ENDPOINTS",
+        `network ${overlay?.name} is in use by service ${users.join(", ")}: remove the service first`,
+      );
+  }
+
+  /** Removes an overlay network. Throws NETWORK_NOT_FOUND and NETWORK_HAS_ENDPOINTS. */
   async removeOverlay(id: Id): Promise<void> {
     await this.#store.transact((transaction) => {
+      this.refuseUsedOverlay(id, transaction);
       if (!transaction.delete(overlayKey(id)))
         throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
       freeAll(transaction, id);
@@ -395,11 +418,12 @@ export class Manager {
     });
   }
 
-  /** Yields the records that all nodes need: first all of them, then each change, until `signal` fires. */
-  async *follow(signal: AbortSignal): AsyncIterable<RecordChanges> {
+  /** Yields the records that a node needs: first all of them, then each change, until `signal` fires. */
+  async *follow(node: Id, signal: AbortSignal): AsyncIterable<RecordChanges> {
+    const folders = [...shared, tasksOfNode(node)];
     const changed = new Map<StoreKey, unknown>();
     let wake = () => {};
-    const stops = shared.map((prefix) =>
+    const stops = folders.map((prefix) =>
       this.#store.watch(prefix, ({ writes }) => {
         for (const { key, value } of writes) changed.set(key, value ?? null);
         wake();
@@ -407,7 +431,7 @@ export class Manager {
     );
     signal.addEventListener("abort", () => wake(), { once: true });
     try {
-      const records = shared.flatMap((prefix) => [...this.#store.range(prefix)]);
+      const records = folders.flatMap((prefix) => [...this.#store.range(prefix)]);
       yield { Complete: true, Records: Object.fromEntries(records.map(({ key, value }) => [key, value])) };
       while (!signal.aborted) {
         if (changed.size === 0)

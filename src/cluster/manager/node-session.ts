@@ -6,9 +6,12 @@ import type {
   AddressesRequest,
   Joined,
   JoinRequest,
+  LogBatch,
+  LogReceipt,
   NodeFacts,
   RecordChanges,
   Renewed,
+  TaskReports,
 } from "../protocol.ts";
 import type { Manager } from "./manager.ts";
 import type { RefusalLog } from "./refusal-log.ts";
@@ -55,12 +58,20 @@ export class NodeSession {
     return this.#parts.manager.assignAddresses(this.#node().id, network, request);
   }
 
+  reportTasks(reports: TaskReports): Promise<void> {
+    return this.#parts.manager.services.report(this.#node().id, reports);
+  }
+
+  sendLogs(batch: LogBatch): Promise<LogReceipt> {
+    return this.#parts.manager.services.logs.take(this.#node().id, batch);
+  }
+
   /**
    * Ends when the node is removed or its certificate expires. The node then asks again, and gets the reason as an error.
    */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
-    this.#node();
-    for await (const changes of this.#parts.manager.follow(signal)) {
+    const { id } = this.#node();
+    for await (const changes of this.#parts.manager.follow(id, signal)) {
       if (!this.#isAdmitted) return;
       yield changes;
     }

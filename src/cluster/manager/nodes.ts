@@ -16,6 +16,7 @@ import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
 import {
   type Availability,
+  closedPortsKey,
   type FollowedRecord,
   followedBy,
   followedKey,
@@ -24,6 +25,7 @@ import {
   nodesIn,
   overlaysIn,
   removedManagerKey,
+  weightOf,
 } from "./records.ts";
 
 /** What a user changes about a node. What is not given stays. */
@@ -88,7 +90,14 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   for (const key of removedLabels)
     if (!labels.delete(key))
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
-  transaction.put(nodeKey(id), { ...node, availability, labels: Object.fromEntries(labels) });
+  const changed = { ...node, availability, labels: Object.fromEntries(labels) };
+  const weight = weightOf(changed);
+  if (!Number.isInteger(weight) || weight < 1 || weight > 100)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "invalid label weft.weight: it should be a whole number from 1 to 100",
+    );
+  transaction.put(nodeKey(id), changed);
 }
 
 /** Removes a node and frees its addresses. Throws NODE_REMOVED. */
@@ -96,6 +105,7 @@ export function removeNode(transaction: Transaction, id: Id): void {
   const { role } = nodeOf(transaction, id);
   transaction.delete(nodeKey(id));
   transaction.delete(followedKey(id));
+  transaction.delete(closedPortsKey(id));
   if (role === "manager") transaction.put(removedManagerKey(id), true);
   for (const overlay of overlaysIn(transaction)) freeAll(transaction, overlay.id, id);
 }

@@ -83,6 +83,16 @@ export function followedKey(id: Id): StoreKey {
   return `followed/${id}`;
 }
 
+/** Returns the key of the ports of the routing mesh that a node could not open. */
+export function closedPortsKey(id: Id): StoreKey {
+  return `closed-ports/${id}`;
+}
+
+/** Returns the share of a service's connections that each task on a node gets, from its label `weft.weight`. Default: 1. */
+export function weightOf({ labels }: Pick<NodeRecord, "labels">): number {
+  return Number(labels["weft.weight"] ?? 1);
+}
+
 /** Returns the key of an overlay network's record. */
 export function overlayKey(id: Id): StoreKey {
   return overlayFolder + id;

@@ -7,11 +7,14 @@ import {
   AddressesRequest,
   Joined,
   JoinRequest,
+  LogBatch,
+  LogReceipt,
   NodeFacts,
   silenceMs as protocolSilenceMs,
   RecordChanges,
   Renewed,
   RenewRequest,
+  TaskReports,
 } from "../protocol.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
@@ -73,6 +76,24 @@ const managerApplication = new Application<NodeSession>([
     body: AddressesRequest,
     answer: { kind: "json", status: 200, schema: Addresses },
     run: (session, { reference, body }) => session.assignAddresses(reference, body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/tasks",
+    operation: "reportTasks",
+    summary: "Records how the node's tasks are.",
+    body: TaskReports,
+    answer: { kind: "nothing" },
+    run: (session, { body }) => session.reportTasks(body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/logs",
+    operation: "sendLogs",
+    summary: "Takes output of a task that a user has asked for.",
+    body: LogBatch,
+    answer: { kind: "json", status: 200, schema: LogReceipt },
+    run: (session, { body }) => session.sendLogs(body),
   }),
 ]);
 

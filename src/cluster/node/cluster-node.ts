@@ -17,7 +17,7 @@ import { overlayKey } from "../manager/records.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { nodeFacts } from "./node-facts.ts";
-import { type NodeNetwork, socketNetwork } from "./node-network.ts";
+import { type ManagerConnection, type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay, notInCluster } from "./node-overlay.ts";
 import { type MemberRecord, NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
@@ -219,6 +219,7 @@ export class ClusterNode {
   async removeNetwork(id: Id): Promise<void> {
     const manager = this.manager;
     const session = this.#joined;
+    manager.refuseUsedOverlay(id);
     const users = () =>
       (session.gossip?.nodesOn(id) ?? []).flatMap((node) => this.#records.node(node)?.hostname ?? []);
     // The news that a node's last endpoint has ended may still be on its way.
@@ -280,6 +281,19 @@ export class ClusterNode {
       }));
   }
 
+  /** The connection to a manager. Throws NOT_IN_CLUSTER. */
+  get client(): ManagerConnection {
+    return this.#joined.client;
+  }
+
+  /** Resolves when this host has the networks and services of its records. Throws the reason if it lacks one of `networks`. */
+  async catchUp(networks: readonly string[]): Promise<void> {
+    const session = this.#joined;
+    await session.update();
+    for (const { id, name } of this.#records.overlays)
+      if (networks.includes(name) && session.problems.has(id)) throw session.problems.get(id);
+  }
+
   /** Takes the controller's events, also those from before {@link start}. */
   heed({ event }: ControllerEvent): void {
     if (event !== "states-lost") return;
@@ -323,6 +337,7 @@ export class ClusterNode {
   /** Removes everything of the cluster from this host. After an error, {@link leave} can try again. */
   async #end(session: Session): Promise<void> {
     await session.close({ leaves: true });
+    await this.#controller?.setServices([]);
     for (const network of this.#overlays()) {
       for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
       await network.delete();

@@ -1,7 +1,9 @@
+import { z } from "zod";
 import type { RemoteNews, RemoteRecord } from "../../cnm/index.ts";
 import {
   type Id,
   type IpAddress,
+  isId,
   leastMtu,
   parseAddress,
   parseMac,
@@ -199,7 +201,7 @@ const leaveTimeoutMs = 2000;
 
 /** Throws if another node sent something else than {@link EndpointGossip.tell} does. */
 function readEndpoint(id: Id, network: Id, node: Id, value: Uint8Array): RemoteRecord {
-  const { names, addresses, macAddress, vtep, epoch, announced } = JSON.parse(
+  const { names, addresses, macAddress, vtep, epoch, announced, backend } = JSON.parse(
     Buffer.from(value).toString(),
   ) as Record<string, unknown>;
   const texts = (list: unknown) => (Array.isArray(list) ? list.map(String) : []);
@@ -213,8 +215,14 @@ function readEndpoint(id: Id, network: Id, node: Id, value: Uint8Array): RemoteR
     vtep: parseAddress(String(vtep)),
     ...(typeof epoch === "string" ? { epoch } : {}),
     ...(isTexts(announced) ? { announced } : {}),
+    ...(backend === undefined ? {} : { backend: HeardBackend.parse(backend) }),
   };
 }
+
+const HeardBackend = z.object({
+  service: z.custom<Id>((text) => typeof text === "string" && isId(text)),
+  weight: z.int().min(0).max(100),
+});
 
 function isTexts(value: unknown): value is Readonly<Record<string, string>> {
   return (

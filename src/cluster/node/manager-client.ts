@@ -5,10 +5,13 @@ import {
   type Addresses,
   type AddressesRequest,
   type Joined,
+  type LogBatch,
+  type LogReceipt,
   type NodeFacts,
   type RecordChanges,
   type Renewed,
   silenceMs,
+  type TaskReports,
 } from "../protocol.ts";
 
 /** The address of a manager. */
@@ -82,6 +85,14 @@ export class ManagerClient {
 
   async assignAddresses(network: Id, request: AddressesRequest): Promise<Addresses> {
     return answerOf(this.#connection, "POST", `/v1/networks/${network}/addresses`, request);
+  }
+
+  async reportTasks(reports: TaskReports): Promise<void> {
+    await answerOf(this.#connection, "POST", "/v1/tasks", reports);
+  }
+
+  sendLogs(batch: LogBatch): Promise<LogReceipt> {
+    return answerOf(this.#connection, "POST", "/v1/logs", batch);
   }
 
   /**

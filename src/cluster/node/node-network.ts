@@ -19,7 +19,7 @@ import type { MemberRecord } from "./node-records.ts";
 /** What a node asks of a manager; see {@link ManagerClient}. */
 export type ManagerConnection = Pick<
   ManagerClient,
-  "records" | "assignAddresses" | "update" | "renew" | "leave"
+  "records" | "assignAddresses" | "reportTasks" | "sendLogs" | "update" | "renew" | "leave"
 >;
 
 /** How a node reaches the others. Tests replace it by a network in memory. */

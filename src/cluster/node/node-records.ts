@@ -1,4 +1,5 @@
-import type { Id } from "../../core/index.ts";
+import type { VirtualService } from "../../balancer/index.ts";
+import { Events, type Id } from "../../core/index.ts";
 import { isEncrypted } from "../../drivers/index.ts";
 import { FolderStore, type Store } from "../../store/index.ts";
 import { type FabricRecord, fabricKey } from "../manager/manager.ts";
@@ -9,6 +10,13 @@ import {
   overlaysIn,
   removedManagerKey,
 } from "../manager/records.ts";
+import {
+  type LogRequest,
+  logRequestFolder,
+  type TaskRecord,
+  tasksIn,
+  virtualsIn,
+} from "../manager/services/service-records.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { ManagerAddress, Membership } from "./manager-client.ts";
 
@@ -31,6 +39,8 @@ const memberKey = "member";
  * the node goes on while no manager can be reached.
  */
 export class NodeRecords {
+  /** Tells of each change of the copies. */
+  readonly changes = new Events<void>();
   readonly #store: Store;
   readonly #copies: Store;
   /** What was read of the copies since they changed. Every check of the host needs all of it. */
@@ -57,6 +67,20 @@ export class NodeRecords {
 
   get overlays(): readonly OverlayRecord[] {
     return this.#all.overlays;
+  }
+
+  /** This host's tasks of services, by their ids. */
+  get tasks(): ReadonlyMap<string, TaskRecord> {
+    return this.#all.tasks;
+  }
+
+  /** All services of the cluster, on each of their networks. */
+  get services(): readonly VirtualService[] {
+    return this.#all.services;
+  }
+
+  get logRequests(): readonly LogRequest[] {
+    return Array.from(this.#copies.range(logRequestFolder), ({ value }) => value as LogRequest); // a manager wrote it
   }
 
   get #all() {
@@ -98,6 +122,7 @@ export class NodeRecords {
         else transaction.put(key, value);
     });
     this.#read = undefined;
+    this.changes.emit();
   }
 
   /** Forgets the cluster. */
@@ -106,6 +131,7 @@ export class NodeRecords {
       for (const { key } of [...transaction.range("")]) transaction.delete(key);
     });
     this.#read = undefined;
+    this.changes.emit();
   }
 }
 
@@ -114,6 +140,8 @@ function readAll(copies: Store) {
   return {
     nodes: new Map(nodesIn(copies).map((node) => [node.id, node])),
     overlays,
+    tasks: new Map(tasksIn(copies).map((task) => [task.id, task])),
+    services: virtualsIn(copies),
     encrypted: new Set(overlays.filter(isEncrypted).map(({ id }) => id)),
   };
 }

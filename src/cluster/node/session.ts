@@ -22,7 +22,7 @@ import {
 } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
 import { mtuBetween, type NodeRecord, type OverlayRecord } from "../manager/records.ts";
-import type { NodeFacts } from "../protocol.ts";
+import { type ClosedPort, longestMessage, mostReports, type NodeFacts } from "../protocol.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { nodeFacts } from "./node-facts.ts";
@@ -94,6 +94,7 @@ export class Session {
   #renewal = 0;
   /** What this node has told the managers and does not find in its record. Undefined if they may have forgotten it. */
   #told: Pick<NodeFacts, "KeysRevision" | "CasRevision"> | undefined;
+  #closedPorts: readonly ClosedPort[] | undefined;
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
@@ -130,6 +131,7 @@ export class Session {
   run(): void {
     void this.#followRecords();
     void this.#checkRegularly();
+    void this.#orchestrate();
   }
 
   /** What failed last, with the errors. A network that this host could not create or delete has its id as key. */
@@ -150,6 +152,7 @@ export class Session {
       await this.#attempt("keys", async () => this.#init.manager?.turnKeys((id) => this.#isAlive(id)));
       await this.#attempt("CA", async () => this.#init.manager?.turnCa());
       await this.#keepNetworks();
+      await this.#attempt("services", () => this.#keepServices());
       if (this.#gossip !== undefined) this.#remotes.check(this.#gossip);
       void this.checkPaths();
       void this.#tellPlugins();
@@ -252,6 +255,16 @@ export class Session {
     while (!signal.aborted) {
       await this.update();
       await this.#init.clock.sleep(checkIntervalMs, signal).catch(() => {}); // the session ends
+    }
+  }
+
+  async #orchestrate(): Promise<void> {
+    const { manager, clock } = this.#init;
+    const { signal } = this.#stop;
+    while (manager !== undefined && !signal.aborted) {
+      await this.#attempt("tasks", () => manager.services.run((node) => this.#isAlive(node), signal));
+      await clock.sleep(checkIntervalMs, signal).catch(() => {}); // the session ends
+      this.#problems.delete("tasks");
     }
   }
 
@@ -394,6 +407,19 @@ export class Session {
     if (encryption !== this.#encryption) await controller.planHost();
     this.#encryption = encryption;
     this.#keysRevision = keysRevision;
+  }
+
+  /** Gives the host the cluster's services, and tells the managers which of their ports stay closed here. */
+  async #keepServices(): Promise<void> {
+    const { records, controller } = this.#init;
+    const problems = await controller.setServices(records.services);
+    const ClosedPorts = problems.slice(0, mostReports).map(({ service, error }) => ({
+      Service: service.id,
+      Message: messageOf(this.#problems.get(service.network) ?? error).slice(0, longestMessage),
+    }));
+    if (records.services.length === 0 || deepEqual(ClosedPorts, this.#closedPorts)) return;
+    await this.#client.reportTasks({ Tasks: [], ClosedPorts });
+    this.#closedPorts = ClosedPorts;
   }
 
   /** Creates the networks of the cluster on this host, and deletes those that were removed. */

@@ -30,6 +30,7 @@ import { endpointPlan, sandboxPlan } from "../plans.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
+import { clientPlans } from "../services/service-plans.ts";
 import { type EndpointGuard, guardEndpoint, probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { allocateEndpoint, completeEndpoint, writeEndpoint } from "./create-endpoint.ts";
 import {
@@ -211,7 +212,9 @@ async function attach(
     const isFirst = !isOnHost(context, network.id);
     tables.setEndpoint(joined);
     tables.sandboxes.set(bound);
-    await context.reconciler.change(new Map([...planned(), ...remotesAfterJoin(context, joined, isFirst)]));
+    await context.reconciler.change(
+      new Map([...planned(), ...remotesAfterJoin(context, joined, isFirst), ...clientPlans(context, joined)]),
+    );
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));
   } catch (error) {
@@ -294,6 +297,7 @@ async function detach(
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(sandbox.id), own],
       [endpointOwner(endpoint.id), []],
+      ...clientPlans(context, leaving),
       ...remotesAfterLeave(context, [network.id]),
     ]);
     const { removed } = await takeDown(context, changes);

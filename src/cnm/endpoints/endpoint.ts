@@ -1,5 +1,7 @@
+import type { Backend } from "../../balancer/index.ts";
 import {
   addressPart,
+  deepEqual,
   familyOf,
   type Id,
   type InterfaceAddress,
@@ -11,6 +13,8 @@ import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
 import { endpointPlan } from "../plans.ts";
 import type { EndpointRecord } from "../records/records.ts";
+import { followBackends } from "../services/follow-backends.ts";
+import { asServing, connectedSandbox } from "../services/service-plans.ts";
 import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
@@ -103,14 +107,31 @@ export class Endpoint {
   /** Replaces the additional names of a connected endpoint. Throws INVALID_NAME, ENDPOINT_NOT_FOUND. */
   async setAliases(aliases: readonly string[]): Promise<void> {
     for (const alias of aliases) checkName("alias", alias);
-    const { operations, locks, store, tables, reconciler } = this.#context;
-    await operations.run(() =>
+    await this.#change((endpoint) => ({ ...endpoint, aliases }));
+  }
+
+  /** Lets a connected endpoint take connections for a service, from all hosts. Throws ENDPOINT_NOT_FOUND. */
+  setBackend(backend: Backend): Promise<void> {
+    return this.#change((endpoint) => ({
+      ...endpoint,
+      join: endpoint.join && { ...endpoint.join, backend },
+    }));
+  }
+
+  #change(change: (endpoint: EndpointRecord) => EndpointRecord): Promise<void> {
+    const context = this.#context;
+    const { operations, locks, store, tables, reconciler } = context;
+    return operations.run(() =>
       locks.run(networkOwner(this.networkId), async () => {
-        const endpoint = { ...endpointOf(this.#context, this.id), aliases };
+        const former = this.record();
+        const endpoint = change(former);
+        if (deepEqual(endpoint, former)) return;
         await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
         tables.setEndpoint(endpoint);
-        const plan = endpointPlan(this.#context, endpoint);
-        await reconciler.change(new Map([[endpointOwner(endpoint.id), plan]]));
+        if (connectedSandbox(endpoint) === undefined) return;
+        // A task can answer through the mesh before the other hosts hear of it.
+        await followBackends(context, [former, endpoint].map(asServing));
+        await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
       }),
     );
   }

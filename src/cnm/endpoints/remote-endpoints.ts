@@ -5,6 +5,7 @@ import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
+import { followBackends } from "../services/follow-backends.ts";
 
 /** News of an endpoint on another host. The host sent the news, or the host has been silent for some time. */
 export type RemoteNews =
@@ -20,8 +21,8 @@ export type RemoteNews =
  */
 export async function hearOfRemotes(context: Context, news: readonly RemoteNews[]): Promise<void> {
   const { remotes } = context.tables;
-  const changed = new Set<Id>();
-  for (const one of news) for (const id of record(context, one)) changed.add(id);
+  const records = news.flatMap((one) => record(context, one));
+  const changed = new Set(records.map(({ id }) => id));
   if (changed.size === 0) return;
   context.store.transactLater((transaction) => {
     for (const id of changed) {
@@ -42,26 +43,27 @@ export async function hearOfRemotes(context: Context, news: readonly RemoteNews[
           context.events.emit({ event: "follow-failed", what: remoteOwner(id), error }),
         );
   }
+  await followBackends(context, records);
 }
 
-/** Changes the records of remote endpoints, and returns the ids of those that have changed. */
-function record({ tables }: Context, news: RemoteNews): readonly Id[] {
+/** Changes the records of remote endpoints, and returns the records that came or went. */
+function record({ tables }: Context, news: RemoteNews): readonly RemoteRecord[] {
   const { remotes } = tables;
   if (news.news === "endpoint") {
     const { endpoint } = news;
     if (deepEqual(remotes.get(endpoint.id), endpoint)) return []; // a node that returns tells everything again
     if (tables.networks.get(endpoint.network) === undefined || isLocal(tables, endpoint)) return [];
     // An address moves to another host faster than the news of its former endpoint's end.
-    const former = remotes.sharing(endpoint.network, endpoint).filter(({ id }) => id !== endpoint.id);
+    const former = remotes.sharing(endpoint.network, endpoint);
     for (const { id } of former) remotes.remove(id);
     remotes.set(endpoint);
-    return [...former.map(({ id }) => id), endpoint.id];
+    return [...former, endpoint];
   }
   const known = remotes.get(news.id);
   if (known === undefined || (news.news === "silence" && known.silent === true)) return [];
   if (news.news === "silence") remotes.set({ ...known, silent: true });
   else remotes.remove(known.id);
-  return [known.id];
+  return [known];
 }
 
 /** Whether an endpoint of this host has one of the remote endpoint's addresses, or its MAC address. */
@@ -84,28 +86,31 @@ export function remotesAfterJoin(context: Context, endpoint: EndpointRecord, isF
   const { remotes } = context.tables;
   if (macAddress === undefined) return [];
   const own = { addresses: addresses.map(({ address }) => addressPart(address)), macAddress };
-  const former = remotes.sharing(network, own).map(({ id }) => id);
+  const replaced = remotes.sharing(network, own);
+  const former = replaced.map(({ id }) => id);
   for (const id of former) remotes.remove(id);
+  if (former.length > 0) queueMicrotask(() => void followBackends(context, replaced)); // after the caller's change
   if (former.length > 0)
     context.store.transactLater((transaction) => {
       for (const id of former) remotes.delete(transaction, id);
     });
   return [
     ...former.map((id): Change => [remoteOwner(id), []]),
-    ...(isFirst ? plansOf(context, network) : []),
+    ...(isFirst ? remotePlans(context, network) : []),
   ];
 }
 
 /** Returns what changes for remote endpoints when endpoints of this host have left `networks`. */
 export function remotesAfterLeave(context: Context, networks: readonly Id[]): Change[] {
   const left = networks.filter((network) => !isOnHost(context, network));
-  return left.flatMap((network) => plansOf(context, network));
+  return left.flatMap((network) => remotePlans(context, network));
 }
 
 /** What an owner wants from now on. */
 type Change = readonly [OwnerId, readonly Wanted[]];
 
-function plansOf(context: Context, network: Id): Change[] {
+/** Returns the plans of all remote endpoints of a network. */
+export function remotePlans(context: Context, network: Id): Change[] {
   return context.tables.remotes.of(network).map((one) => [remoteOwner(one.id), remotePlan(context, one)]);
 }
 

@@ -20,6 +20,8 @@ import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { applySandbox, sandboxPlan } from "../plans.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
+import { followBackends } from "../services/follow-backends.ts";
+import { asServing, clientPlans } from "../services/service-plans.ts";
 import {
   inGatewayOrder,
   moveGateway,
@@ -68,6 +70,7 @@ export async function disconnect(
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(sandbox.id), sandboxPlan(context, bound, attachmentsOf(context, sandbox.id))],
       [endpointOwner(record.id), []],
+      ...clientPlans(context, leaving),
       ...remotesAfterLeave(context, [record.network]),
     ]);
     const takenDown = takeDown(context, changes);
@@ -79,7 +82,7 @@ export async function disconnect(
         context.events.emit({ event: "removal-failed", what: endpointOwner(record.id), error }),
       );
     finishEndpointLater(context, record.id, removedAfter(withdrawn, takenDown));
-    await withdrawn;
+    await Promise.all([withdrawn, followBackends(context, [asServing(leaving)])]);
   });
 }
 

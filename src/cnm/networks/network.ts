@@ -161,6 +161,11 @@ export function deleteNetwork(
 }
 
 function refuseWhileUsed({ tables }: Context, network: NetworkRecord): void {
+  if (network.meshAddresses !== undefined)
+    throw new WeftError(
+      "NETWORK_HAS_ENDPOINTS",
+      `network ${network.name} is in use by the ports of a service`,
+    );
   const endpoints = [...tables.endpointsOf(network.id)];
   if (endpoints.length === 0) return;
   const list = endpoints

@@ -1,3 +1,4 @@
+import type { Backend } from "../../balancer/index.ts";
 import type { Id, InterfaceAddress, IpAddress, MacAddress } from "../../core/index.ts";
 import type { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "../../drivers/index.ts";
 import type { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
@@ -51,6 +52,8 @@ export interface NetworkRecord {
   readonly pools: readonly AllocatedPool[];
   /** The driver's result of createNetwork. Absent while an imperative driver has been called and has not answered. */
   readonly answer?: NetworkAnswer | undefined;
+  /** The host's own addresses in the network, while the routing mesh leads ports of this host into the network. */
+  readonly meshAddresses?: readonly InterfaceAddress[] | undefined;
 }
 
 /** A private name (`alias`) that a sandbox has for the container called `name`, as with `docker run --link`. */
@@ -72,6 +75,8 @@ export interface JoinRecord {
   readonly links?: readonly LinkRecord[] | undefined;
   /** The driver's result of join. Absent while an imperative driver has been called and has not answered. */
   readonly answer?: JoinAnswer | undefined;
+  /** Set while the sandbox takes connections for a service. */
+  readonly backend?: Backend | undefined;
   /** Set while the endpoint leaves the sandbox. Its interface may still exist. */
   readonly leaving?: true | undefined;
   /** The sandbox's port bindings when the endpoint began to leave. */
@@ -116,6 +121,8 @@ export interface RemoteRecord extends RemoteEndpoint {
   readonly node: Id;
   /** The names by which sandboxes in the network find the endpoint. A host's own address has none. */
   readonly names: readonly string[];
+  /** Set if the endpoint belongs to a task of a service. */
+  readonly backend?: Backend | undefined;
   /** Set while the endpoint's host does not answer. Nobody finds the endpoint by name then. */
   readonly silent?: true | undefined;
 }

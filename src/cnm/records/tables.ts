@@ -1,3 +1,4 @@
+import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ErrorCode,
   findByPrefix,
@@ -152,6 +153,7 @@ export class Tables {
   readonly endpoints = new EndpointTable("endpoints/");
   readonly sandboxes = new LifecycleTable<SandboxRecord>("sandboxes/");
   readonly remotes = new RemoteTable("remotes/");
+  readonly services = new Table<VirtualService>("services/");
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();
@@ -163,6 +165,7 @@ export class Tables {
     this.endpoints.load(reader);
     this.sandboxes.load(reader);
     this.remotes.load(reader);
+    this.services.load(reader);
     for (const network of this.networks.all())
       if (network.state !== "deleting") this.#networkNames.set(network.name, network.id);
     for (const sandbox of this.sandboxes.all())

@@ -19,6 +19,8 @@ import { applySandbox, driverPlans, endpointPlan, networkPlan, sandboxPlan } fro
 import { reservePorts } from "../published-ports/port-recovery.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { recordDeletion } from "../sandboxes/sandbox.ts";
+import { reserveMeshPorts } from "../services/mesh.ts";
+import { servicePlans } from "../services/service-plans.ts";
 import { recordChangedFacts } from "./changed-facts.ts";
 import { resume } from "./interrupted-removals.ts";
 import { detectFirewalls, firewallChange } from "./other-firewalls.ts";
@@ -36,6 +38,7 @@ export async function restore(context: Context, allocator: BuiltinAllocator): Pr
   await deleteLostSandboxes(context);
   recordHostResolvConf(context);
   reservePorts(context);
+  for (const service of context.tables.services.all()) reserveMeshPorts(context, service);
   tryDetectFirewalls(context);
   await recordChangedFacts(context).catch((error: unknown) =>
     reportFailure(context, "facts about the host", error),
@@ -167,7 +170,7 @@ function stageAll(context: Context): Set<string> {
     stage(owner, () => wanted, "ready");
   }
   for (const [owner, wanted] of driverPlans(context)) stage(owner, () => wanted, "ready");
-  const { networks, endpoints, sandboxes, remotes } = context.tables;
+  const { networks, endpoints, sandboxes, remotes, services } = context.tables;
   for (const network of networks.all()) {
     if (network.state !== "deleting" && !network.configOnly)
       stage(networkOwner(network.id), () => networkPlan(context, network), network.state);
@@ -188,6 +191,8 @@ function stageAll(context: Context): Set<string> {
   }
   for (const remote of remotes.all())
     stage(remoteOwner(remote.id), () => remotePlan(context, remote), "ready");
+  for (const [owner, wanted] of servicePlans(context, [...services.all()]))
+    stage(owner, () => wanted, "ready");
   return creating;
 }
 

@@ -19,6 +19,8 @@ import { remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
 import { reachablePorts } from "../plans.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import { followBackends } from "../services/follow-backends.ts";
+import { asServing, clientPlans } from "../services/service-plans.ts";
 
 /** A file that the container runtime mounts into the container. */
 export interface SandboxFile {
@@ -109,6 +111,7 @@ export function deleteSandbox(context: Context, id: Id): Promise<void> {
     const networks = [...new Set(leaving.map(({ network }) => network))];
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(id), []],
+      ...leaving.flatMap((endpoint) => clientPlans(context, endpoint)),
       ...remotesAfterLeave(context, networks),
     ]);
     for (const endpoint of leaving) changes.set(endpointOwner(endpoint.id), []);
@@ -119,7 +122,7 @@ export function deleteSandbox(context: Context, id: Id): Promise<void> {
       .catch((error: unknown) => reportRemovalFailure(context, id, error));
     const ids = leaving.map((endpoint) => endpoint.id);
     finishSandboxLater(context, id, ids, removedAfter(withdrawn, takenDown));
-    await withdrawn;
+    await Promise.all([withdrawn, followBackends(context, leaving.map(asServing))]);
   });
 }
 

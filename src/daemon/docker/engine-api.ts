@@ -1,6 +1,7 @@
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
+import { finished } from "node:stream/promises";
 import { z } from "zod";
 import { WeftError } from "../../core/index.ts";
 
@@ -30,8 +31,15 @@ export class EngineApi {
     return schema.parse(JSON.parse(await this.#call("GET", path)));
   }
 
-  async post(path: string, body: unknown): Promise<void> {
-    await this.#call("POST", path, body);
+  /** Returns the text of the answer. `signal` replaces the usual time limit. */
+  post(path: string, body?: unknown, signal?: AbortSignal): Promise<string> {
+    return this.#call("POST", path, body, signal);
+  }
+
+  /** Starts a program, and resolves at the end of its output. The output is dropped, because it may be endless. */
+  async run(path: string, signal: AbortSignal): Promise<void> {
+    const response = await this.#answerTo(this.#request("POST", path, signal), "{}");
+    await finished((await accepted(response, `POST ${path}`)).resume());
   }
 
   async delete(path: string): Promise<void> {
@@ -46,13 +54,22 @@ export class EngineApi {
       if (line !== "") yield EngineEvent.parse(JSON.parse(line));
   }
 
-  async #call(method: string, path: string, body?: unknown): Promise<string> {
-    const call = this.#request(method, path, AbortSignal.timeout(patienceMs));
-    const response = await this.#answerTo(call, body === undefined ? undefined : JSON.stringify(body));
-    const answer = await text(response);
-    if ((response.statusCode ?? 500) < 400) return answer;
-    const { data } = Refusal.safeParse(parsed(answer));
-    throw new WeftError("ENGINE", `Docker refused ${method} ${path}: ${data?.message ?? answer}`);
+  /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
+  async open(path: string, signal = AbortSignal.timeout(patienceMs)): Promise<IncomingMessage | undefined> {
+    const response = await this.#answerTo(this.#request("GET", path, signal));
+    if (response.statusCode !== 404) return accepted(response, `GET ${path}`);
+    response.resume();
+    return undefined;
+  }
+
+  async #call(
+    method: string,
+    path: string,
+    body?: unknown,
+    signal = AbortSignal.timeout(patienceMs),
+  ): Promise<string> {
+    const response = await this.#answerTo(this.#request(method, path, signal), JSON.stringify(body));
+    return text(await accepted(response, `${method} ${path}`));
   }
 
   #request(method: string, path: string, signal: AbortSignal): ClientRequest {
@@ -63,7 +80,7 @@ export class EngineApi {
   #answerTo(call: ClientRequest, body?: string): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       call.once("response", resolve).end(body);
-      call.once("error", (cause) =>
+      call.on("error", (cause) =>
         reject(
           new WeftError("ENGINE", `no Docker Engine answers at ${this.socketPath}: ${cause.message}`, {
             cause,
@@ -72,6 +89,13 @@ export class EngineApi {
       );
     });
   }
+}
+
+async function accepted(response: IncomingMessage, request: string): Promise<IncomingMessage> {
+  if ((response.statusCode ?? 500) < 400) return response;
+  const answer = await text(response);
+  const { data } = Refusal.safeParse(parsed(answer));
+  throw new WeftError("ENGINE", `Docker refused ${request}: ${data?.message ?? answer}`);
 }
 
 function parsed(answer: string): unknown {

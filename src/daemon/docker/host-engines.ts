@@ -65,6 +65,11 @@ export class HostEngines implements EngineOperations {
     });
   }
 
+  /** Resolves when Docker has all networks of weft. Throws ENGINE. */
+  async sync(): Promise<void> {
+    await this.#docker?.sync();
+  }
+
   async close(): Promise<void> {
     const docker = this.#docker;
     this.#docker = undefined;

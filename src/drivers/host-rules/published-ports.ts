@@ -49,9 +49,17 @@ function portsOf(translated: readonly PublishedPort[]): Wanted[] {
     const member = `${protocol} ${hostPort}`;
     if (reserved.has(member)) continue;
     reserved.add(member);
-    wanted.push({ object: element("reserved", [protocol, hostPort]) });
+    wanted.push({ object: reservedPort(published) });
   }
   return wanted;
+}
+
+/** Returns the element that keeps sandboxes of internal networks from a published port's proxy. */
+export function reservedPort({
+  protocol,
+  hostPort,
+}: Pick<PublishedPort, "protocol" | "hostPort">): KernelObject {
+  return element("reserved", [protocol, hostPort]);
 }
 
 const noEffects: readonly Effect[] = [];
@@ -105,7 +113,8 @@ function forgetDirectFlows(target: IpAddress, port: number): Effect {
 /** IPPROTO_UDP. */
 const udpProtocol = 17;
 
-function localRoutes(bridge: string): KernelObject {
+/** Returns the sysctl that lets connections to 127.0.0.1 reach the sandboxes on a bridge. */
+export function localRoutes(bridge: string): KernelObject {
   return {
     kind: "sysctl",
     netns: hostNetns,

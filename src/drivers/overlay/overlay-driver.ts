@@ -2,6 +2,7 @@ import {
   addressPart,
   deepEqual,
   familyOf,
+  type Id,
   type InterfaceAddress,
   isIpv4,
   macFromIpv4,
@@ -22,6 +23,7 @@ import type {
   Publishing,
   RemoteEndpoint,
 } from "../contract.ts";
+import { localRoutes } from "../host-rules/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";
 import { refuseMissing } from "../parent/index.ts";
@@ -113,11 +115,24 @@ export class OverlayDriver extends NativeDriver {
 
   /** Throws POOL_OVERLAP if this is the first endpoint on this host, and the network would hide one of its subnets. */
   override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
-    const hostAddresses = await this.#cluster.joinNetwork(network, endpoint.id);
-    const onHost = bridged(network, hostAddresses);
-    const { bridge } = overlayAnswerOf(network);
-    if (this.#host.linkKind(bridge) === undefined) this.#bridge.refuseHostSubnets(onHost, bridge);
-    return { ...(await this.#bridge.join(onHost, endpoint)), hostAddresses };
+    const hostAddresses = await this.#joinHost(network, endpoint.id);
+    return { ...(await this.#bridge.join(bridged(network, hostAddresses), endpoint)), hostAddresses };
+  }
+
+  /** Throws as {@link join} does. */
+  enterMesh(network: DriverNetwork): Promise<readonly InterfaceAddress[]> {
+    return this.#joinHost(network, network.id);
+  }
+
+  leaveMesh(network: DriverNetwork): void {
+    this.#cluster.leaveNetwork(network, network.id);
+  }
+
+  planMesh(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
+    return [
+      ...this.#hostPart(network, hostAddresses),
+      { object: localRoutes(overlayAnswerOf(network).bridge) },
+    ];
   }
 
   override async leave(network: DriverNetwork, { id }: DriverEndpoint): Promise<void> {
@@ -160,6 +175,15 @@ export class OverlayDriver extends NativeDriver {
   planHost(): readonly Wanted[] {
     const encryption = this.#cluster.encryption();
     return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
+  }
+
+  /** Returns this host's own addresses in a network. `user` is the id of the endpoint that needs them, or the network's id. */
+  async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
+    const hostAddresses = await this.#cluster.joinNetwork(network, user);
+    const { bridge } = overlayAnswerOf(network);
+    if (this.#host.linkKind(bridge) === undefined)
+      this.#bridge.refuseHostSubnets(bridged(network, hostAddresses), bridge);
+    return hostAddresses;
   }
 
   /**

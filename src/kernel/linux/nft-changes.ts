@@ -152,10 +152,16 @@ function changesOf(
     case "accept-rule":
       return acceptRuleChanges(socket, op, object);
     case "nft-element": {
-      const elements = run.flatMap((one) => (one.object.kind === "nft-element" ? [one.object.element] : []));
-      return op === "delete"
-        ? deleteElements(object, object.type, elements)
-        : addElements(object, object.type, elements);
+      const elementsWithout = (other: Operation["op"]) =>
+        run.flatMap((one) =>
+          one.object.kind === "nft-element" && one.op !== other ? [one.object.element] : [],
+        );
+      // The kernel cannot change an element. A change is a deletion and an addition in one transaction.
+      const [deleted, added] = [elementsWithout("create"), elementsWithout("delete")];
+      return [
+        ...(deleted.length === 0 ? [] : deleteElements(object, object.type, deleted)),
+        ...(added.length === 0 ? [] : addElements(object, object.type, added)),
+      ];
     }
   }
 }

@@ -2,7 +2,7 @@ import { type Dirent, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Found, KernelQuery } from "../kernel.ts";
 import { isKernelError } from "../kernel-error.ts";
-import { isOwnLink, isOwnTable, protocolNumber } from "../marks.ts";
+import { isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
 import { listElements, readTables, type SetElement } from "../netlink/nftables/index.ts";
 import {
   getLink,
@@ -191,9 +191,9 @@ function tablesOf(session: Session, netns: NetnsRef): Found[] {
     const definition = { ...rest, family };
     const { table } = definition;
     found.push({ object: { kind: "nft-table", netns, definition }, marked: true });
-    // weft's tables in sandboxes have no sets. A table with sets differs already, and its elements, which may be many,
-    // do not matter.
-    if (netns !== hostNetns) continue;
+    // In sandboxes, only the tables for services have sets. Another table with sets differs already, and its elements, which may
+    // be many, do not matter.
+    if (netns !== hostNetns && table !== serviceTableName) continue;
     for (const [set, type] of Object.entries(definition.sets)) {
       // Rules and users add temporary elements to dynamic sets. No plan contains them.
       if (type.dynamic) continue;

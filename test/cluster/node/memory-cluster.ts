@@ -244,6 +244,8 @@ export class MemoryHost {
           managerFor(host); // the answer is lost if the connection is cut meanwhile
           return answer;
         },
+        sendLogs: async (batch) => managerFor(host).services.logs.take(node, batch),
+        reportTasks: async (reports) => managerFor(host).services.report(node, reports),
         update: async (facts) => managerFor(host).updateFacts(node, facts),
         renew: async (request) => {
           if (Date.parse(new X509Certificate(credentials.certificate).validTo) < virtualClock(time).now())
@@ -269,7 +271,7 @@ export class MemoryHost {
     });
     try {
       reach();
-      yield* managerNow().follow(AbortSignal.any([signal, broken.signal]));
+      yield* managerNow().follow(node, AbortSignal.any([signal, broken.signal]));
       broken.signal.throwIfAborted();
     } finally {
       forget();

@@ -7,6 +7,7 @@ import { engineRoutes } from "./engine-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
+import { serviceRoutes } from "./service-routes.ts";
 
 const openApiRoute = route({
   method: "GET",
@@ -24,6 +25,7 @@ export const routes: readonly AnyRoute[] = [
   ...networkRoutes,
   ...sandboxRoutes,
   ...clusterRoutes,
+  ...serviceRoutes,
   ...engineRoutes,
   openApiRoute,
 ];

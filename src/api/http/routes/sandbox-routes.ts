@@ -10,18 +10,13 @@ import {
   SandboxSummary,
   WaitResult,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route, Seconds, Tail } from "../route.ts";
+import { type AnyRoute, FiltersText, flag, LogTime, route, Seconds, Tail } from "../route.ts";
 
 const StopParameters = z.strictObject({ timeout: Seconds });
 
 const KillParameters = z.strictObject({
   signal: z.string().min(1).default("SIGKILL").meta({ description: "The signal's name or number." }),
 });
-
-const LogTime = z
-  .string()
-  .optional()
-  .meta({ description: "RFC 3339, seconds since 1970, or a duration before now, such as 10m." });
 
 /** Routes for sandboxes and their commands. */
 export const sandboxRoutes: readonly AnyRoute[] = [

@@ -1,0 +1,88 @@
+import { z } from "zod";
+import { Created, Service, ServiceSpec, Task, TaskOutput } from "../../schema/index.ts";
+import { type AnyRoute, FiltersText, flag, LogTime, route, Tail } from "../route.ts";
+
+/** Routes for the services of the cluster. */
+export const serviceRoutes: readonly AnyRoute[] = [
+  route({
+    method: "POST",
+    path: "/v1/services",
+    operation: "createService",
+    summary: "Creates a service. Its tasks start soon after.",
+    body: ServiceSpec,
+    answer: { kind: "json", status: 201, schema: Created },
+    notPlanned: true,
+    run: ({ services }, { body }) => services.createService(body),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/services",
+    operation: "services",
+    summary: "Lists the services.",
+    query: z.strictObject({ filters: FiltersText }),
+    answer: { kind: "list", item: Service },
+    run: ({ services }, { query }) => services.services(query.filters),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/services/{service}",
+    operation: "service",
+    summary: "Describes a service.",
+    answer: { kind: "json", status: 200, schema: Service },
+    run: ({ services }, { reference }) => services.service(reference),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/services/{service}/tasks",
+    operation: "tasks",
+    summary:
+      "Lists a service's tasks by slot, and in each slot the newest first. Ended tasks are there for a while.",
+    answer: { kind: "list", item: Task },
+    run: ({ services }, { reference }) => services.tasks(reference),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/services/{service}/logs",
+    operation: "serviceLogs",
+    summary: "Returns the output of a service's tasks on all nodes.",
+    query: z.strictObject({
+      tail: Tail,
+      since: LogTime,
+      follow: flag("Continue with new output, also of new tasks."),
+    }),
+    answer: { kind: "lines", item: TaskOutput },
+    run: ({ services }, { reference, query, signal }) =>
+      services.serviceLogs(reference, { ...query, signal }),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/services/{service}/update",
+    operation: "updateService",
+    summary: "Replaces a service's configuration, and then its tasks, some at a time.",
+    query: z.strictObject({
+      version: z.coerce.number().int().meta({ description: "The version that the change is based on." }),
+    }),
+    body: ServiceSpec,
+    answer: { kind: "nothing" },
+    notPlanned: true,
+    run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/services/{service}/rollback",
+    operation: "rollBackService",
+    summary: "Gives a service the configuration back that it had before the last change.",
+    answer: { kind: "nothing" },
+    notPlanned: true,
+    run: ({ services }, { reference }) => services.rollBackService(reference),
+  }),
+  route({
+    method: "DELETE",
+    path: "/v1/services/{service}",
+    operation: "removeService",
+    summary: "Removes a service. Its tasks end soon after.",
+    answer: { kind: "nothing" },
+    notPlanned: true,
+    run: ({ services }, { reference }) => services.removeService(reference),
+  }),
+];

@@ -1,0 +1,237 @@
+import { z } from "zod";
+import { StringMap, Time } from "./fields.ts";
+import { CommandConfig, SandboxCreate } from "./sandbox.ts";
+
+/** What each task of a service runs. The other fields of a sandbox follow from the service. */
+const TaskSandbox = SandboxCreate.omit({
+  Name: true,
+  Netns: true,
+  Ports: true,
+  ExposedPorts: true,
+  PublishAllPorts: true,
+  RestartPolicy: true,
+  AutoRemove: true,
+})
+  .extend({
+    Command: CommandConfig.extend({
+      Args: z
+        .array(z.string())
+        .default([])
+        .meta({ description: "With an image, the default is the image's command." }),
+    }).prefault({}),
+  })
+  .meta({ id: "TaskSandbox" });
+export type TaskSandbox = z.infer<typeof TaskSandbox>;
+
+/** A published port of a service. */
+export const ServicePort = z
+  .strictObject({
+    Published: z
+      .number()
+      .int()
+      .min(0)
+      .max(65_535)
+      .default(0)
+      .meta({ description: "The port of the nodes. For 0, weft chooses one from 30000 to 32767." }),
+    Target: z.number().int().min(1).max(65_535).meta({ description: "The port in the task." }),
+    Protocol: z.enum(["tcp", "udp", "sctp"]).default("tcp"),
+    Mode: z.enum(["ingress", "host"]).default("ingress").meta({
+      description: "ingress: on every node, by the routing mesh. host: on each node that runs a task.",
+    }),
+  })
+  .meta({ id: "ServicePort" });
+export type ServicePort = z.infer<typeof ServicePort>;
+
+const Seconds = z.number().min(0).max(86_400);
+
+/** The image that a Docker Engine or Podman runs for each task. */
+export const TaskImage = z
+  .strictObject({
+    Name: z.string().regex(/^[a-z0-9][\w./:@-]*$/i, "expected an image, such as nginx:1.27"),
+    Entrypoint: z.array(z.string()).optional().meta({ description: "Default: the image's." }),
+    Volumes: z
+      .array(z.strictObject({ Source: z.string(), Target: z.string(), ReadOnly: z.boolean().default(false) }))
+      .default([])
+      .meta({ description: "Named volumes of the engine. Each node has its own volumes." }),
+  })
+  .meta({ id: "TaskImage" });
+export type TaskImage = z.infer<typeof TaskImage>;
+
+/** How a node finds out whether a task works. A task gets connections after its first success. */
+export const HealthCheck = z
+  .strictObject({
+    Args: z.array(z.string()).meta({
+      description:
+        "A program in the task that exits with 0 if all is well. Empty turns an image's check off.",
+    }),
+    Interval: Seconds.min(0.01).default(30).meta({ description: "Seconds between two checks." }),
+    Timeout: Seconds.min(0.01).default(30).meta({ description: "Seconds after which a check has failed." }),
+    Retries: z
+      .number()
+      .int()
+      .min(1)
+      .default(3)
+      .meta({ description: "After so many failures in a row, the task is replaced." }),
+    StartPeriod: Seconds.default(0).meta({
+      description: "Seconds after the start in which failures do not count.",
+    }),
+  })
+  .meta({ id: "HealthCheck" });
+export type HealthCheck = z.infer<typeof HealthCheck>;
+
+/** How a service replaces its tasks when its configuration changes. */
+export const UpdateConfig = z
+  .strictObject({
+    Parallelism: z
+      .number()
+      .int()
+      .min(0)
+      .default(1)
+      .meta({ description: "How many tasks are replaced at a time. 0 means all." }),
+    Delay: Seconds.default(0).meta({ description: "Seconds between two steps." }),
+    Order: z.enum(["stop-first", "start-first"]).default("stop-first"),
+    FailureAction: z
+      .enum(["pause", "continue", "rollback"])
+      .default("pause")
+      .meta({ description: "What follows when a new task fails." }),
+    Monitor: Seconds.default(5).meta({
+      description: "How many seconds a new task has to run before it counts as good.",
+    }),
+  })
+  .meta({ id: "UpdateConfig" });
+
+/** The configuration of a service; the body of POST /v1/services. */
+export const ServiceSpec = z
+  .strictObject({
+    Name: z.string(),
+    Labels: StringMap.default({}),
+    Mode: z
+      .enum(["replicated", "global"])
+      .default("replicated")
+      .meta({ description: "global: one task on each node." }),
+    Replicas: z
+      .number()
+      .int()
+      .min(0)
+      .max(10_000, "a service can have at most 10000 replicas")
+      .default(1)
+      .meta({ description: "Only for replicated." }),
+    Sandbox: TaskSandbox.prefault({}),
+    Image: TaskImage.optional(),
+    Health: HealthCheck.optional(),
+    EndpointMode: z.enum(["vip", "dnsrr"]).default("vip").meta({
+      description: "Whether the service's name leads to a virtual IP, or to the tasks' own addresses.",
+    }),
+    Balance: z
+      .enum(["round-robin", "client"])
+      .default("round-robin")
+      .meta({ description: "client: all connections from one address lead to the same task." }),
+    ForceUpdate: z
+      .number()
+      .int()
+      .default(0)
+      .meta({ description: "Another number replaces all tasks, although nothing else has changed." }),
+    Ports: z.array(ServicePort).default([]),
+    Constraints: z.array(z.string()).default([]).meta({
+      description: "Such as node.labels.zone==a or node.role!=manager. Also node.id and node.hostname.",
+    }),
+    Restart: z
+      .strictObject({
+        Condition: z.enum(["any", "on-failure", "none"]).default("any"),
+        Delay: Seconds.default(5).meta({
+          description:
+            "Seconds before a task is replaced. Each failure in a row doubles them, up to 5 minutes.",
+        }),
+        MaxAttempts: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
+      })
+      .prefault({})
+      .meta({ description: "When a task that has ended is replaced." }),
+    Update: UpdateConfig.prefault({}),
+  })
+  .meta({ id: "ServiceSpec" });
+export type ServiceSpec = z.infer<typeof ServiceSpec>;
+export type ServiceSpecInput = z.input<typeof ServiceSpec>;
+
+/** How far the last update of a service is. */
+export const UpdateStatus = z
+  .strictObject({
+    State: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
+    Message: z.string(),
+    Changed: Time,
+  })
+  .meta({ id: "UpdateStatus" });
+
+/** The description of a service. */
+export const Service = z
+  .strictObject({
+    Id: z.string(),
+    Created: Time,
+    Updated: Time,
+    Version: z.number().int().meta({ description: "Counts the changes of the configuration." }),
+    Spec: ServiceSpec,
+    Running: z.number().int().meta({ description: "The number of tasks that run." }),
+    Wanted: z.number().int().meta({ description: "The number of tasks that should run." }),
+    VirtualIPs: z
+      .record(z.string(), z.array(z.string()))
+      .meta({ description: "By the names of the networks." }),
+    Settled: z.boolean().meta({ description: "Whether the last change has reached all tasks." }),
+    Problems: z.array(z.string()).meta({ description: "Why tasks are missing." }),
+    ClosedPorts: z
+      .array(z.string())
+      .meta({ description: "Why ports of the routing mesh are closed on some nodes." }),
+    UpdateStatus: UpdateStatus.optional(),
+  })
+  .meta({ id: "Service" });
+export type Service = z.infer<typeof Service>;
+
+/** The state of a task. The words are those of Docker's swarm, which has some more. */
+export const TaskState = z
+  .enum([
+    "pending",
+    "assigned",
+    "preparing",
+    "starting",
+    "running",
+    "complete",
+    "failed",
+    "rejected",
+    "shutdown",
+    "orphaned",
+  ])
+  .meta({
+    id: "TaskState",
+    description:
+      "pending: no node has it yet; starting: it runs, but is not healthy yet; complete: its command ended with status 0; rejected: its node could not start it; shutdown: it was stopped; orphaned: its node is gone.",
+  });
+export type TaskState = z.infer<typeof TaskState>;
+
+/** The description of a task. */
+export const Task = z
+  .strictObject({
+    Id: z.string(),
+    Name: z.string().meta({ description: "Also the name of its sandbox on the node." }),
+    Service: z.string(),
+    Slot: z.number().int().meta({ description: "Counts a service's replicas from 1. 0 for mode global." }),
+    Node: z.string().meta({ description: "The node's hostname. Empty while no node has the task." }),
+    Wanted: z.enum(["running", "shutdown"]),
+    State: TaskState,
+    Message: z.string().meta({ description: "Why the task waits or has ended." }),
+    Created: Time,
+    Changed: Time,
+  })
+  .meta({ id: "Task" });
+export type Task = z.infer<typeof Task>;
+
+/** A line of a task's output. */
+export const TaskOutput = z
+  .strictObject({
+    Task: z.string().meta({ description: "The task's name." }),
+    Node: z.string().meta({ description: "The hostname of the task's node." }),
+    Time: z.string().meta({ description: "RFC 3339." }),
+    Stream: z.enum(["stdout", "stderr"]),
+    Text: z
+      .string()
+      .meta({ description: "Without the line's end. A very long line comes as several lines." }),
+  })
+  .meta({ id: "TaskOutput" });
+export type TaskOutput = z.infer<typeof TaskOutput>;

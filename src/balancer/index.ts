@@ -1,0 +1,3 @@
+export { planMeshAnswers } from "./mesh-answers.ts";
+export { planMeshPort, planVip } from "./plan.ts";
+export type { Backend, MeshPort, Target, VirtualService } from "./virtual-service.ts";

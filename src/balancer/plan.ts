@@ -1,0 +1,74 @@
+import { type Family, familyOf, type IpAddress } from "../core/index.ts";
+import { hostNetns, type KernelObject, type NetnsRef } from "../kernel/index.ts";
+import { nftables } from "../kernel/netlink/index.ts";
+import { slotsByKey, slotsInTurn } from "./slots.ts";
+import { type BalancerTable, byClient, chainFor, meshTables, vipTables } from "./tables.ts";
+import type { MeshPort, Target, VirtualService } from "./virtual-service.ts";
+
+/** Returns the objects that lead the connections of the sandbox at `netns` from a VIP to the targets of the VIP's family. */
+export function planVip(
+  netns: NetnsRef,
+  vip: IpAddress,
+  balance: VirtualService["balance"],
+  targets: readonly Target[],
+): readonly KernelObject[] {
+  const family = familyOf(vip);
+  const own = targets.filter(({ address }) => familyOf(address) === family);
+  // The sandbox is the only client of its table, so one slot is enough to keep it with one task.
+  const slots = balance === "client" ? slotsByKey([netns], own) : slotsInTurn(own);
+  return serviceObjects(
+    netns,
+    vipTables[family],
+    [vip],
+    chainFor(slots.length),
+    slots.map((address) => [address]),
+  );
+}
+
+const clientKeys = Array.from({ length: byClient.slots }, (_, slot) => String(slot));
+
+/** Returns the objects that lead a port on all of the host's addresses of `family` to the targets of this family. */
+export function planMeshPort(
+  family: Family,
+  { protocol, hostPort, port }: MeshPort,
+  balance: VirtualService["balance"],
+  targets: readonly Target[],
+): readonly KernelObject[] {
+  const own = targets.filter(({ address }) => familyOf(address) === family);
+  const isByClient = balance === "client" && own.length > 1;
+  const slots = isByClient ? slotsByKey(clientKeys, own) : slotsInTurn(own);
+  const chain = isByClient ? byClient.chain : chainFor(slots.length);
+  return serviceObjects(
+    hostNetns,
+    meshTables[family],
+    [protocol, hostPort],
+    chain,
+    slots.map((address) => [address, port]),
+  );
+}
+
+type Fields = readonly (string | number)[];
+
+function serviceObjects(
+  netns: NetnsRef,
+  definition: BalancerTable,
+  key: Fields,
+  chain: string,
+  slots: readonly Fields[],
+): readonly KernelObject[] {
+  const { family, table, sets } = definition;
+  const member = (set: "services" | "slots", element: nftables.SetElement): KernelObject => ({
+    kind: "nft-element",
+    netns,
+    family,
+    table,
+    set,
+    type: sets[set],
+    element,
+  });
+  return [
+    { kind: "nft-table", netns, definition },
+    ...slots.map((data, slot) => member("slots", { key: [...key, slot], data })),
+    member("services", { key, data: nftables.goTo(chain) }),
+  ];
+}

@@ -1,0 +1,144 @@
+import type { Family } from "../core/index.ts";
+import { type NftTableObject, serviceTableName } from "../kernel/index.ts";
+import { nftables } from "../kernel/netlink/index.ts";
+import { slotCounts } from "./slots.ts";
+
+const {
+  accept,
+  concat,
+  dnat,
+  expressionClause,
+  fib,
+  goTo,
+  jhash,
+  map,
+  match,
+  meta,
+  numgen,
+  payload,
+  priorities,
+  reject,
+  rules,
+  verdictMap,
+} = nftables;
+
+/**
+ * A table that spreads connections over tasks. The map `services` leads a connection to the chain for its service's number of
+ * slots. The chain chooses a slot, and the map `slots` has the slot's task. Only the first packet of a connection meets the rules.
+ */
+export type BalancerTable = NftTableObject["definition"] & {
+  readonly sets: Readonly<Record<"services" | "slots", nftables.SetType>>;
+};
+
+type TableFamily = "ip" | "ip6";
+
+/** Returns the name of the chain that chooses among `count` slots in turn. */
+export function chainFor(count: number): string {
+  return count === 0 ? "no-task" : `one-of-${count}`;
+}
+
+/** The chain of the mesh that chooses a slot by the client's address, and its number of slots. */
+export const byClient = { chain: "by-client", slots: 420 } as const;
+
+/**
+ * Services with the same number of slots share a counter. A client that calls two services of two tasks alternately would always
+ * get the same task of each. So one in this many connections takes a random slot and is not counted.
+ */
+const shiftEvery = 17;
+/** All hosts have the same seed, so a client gets the same task through every host. */
+const clientSeed = 0x77656674;
+/** The codes for "port unreachable": RFC 792, RFC 4443 §3.1. */
+const portUnreachable = { ip: 3, ip6: 4 } as const;
+const addressType = { ip: "ipv4_addr", ip6: "ipv6_addr" } as const;
+const slotType = { integer: 32, order: "host" } as const;
+const slotField = { numgen: "inc", modulus: 1 } as const;
+
+/** The tables that translate VIPs in a client's namespace. They translate all protocols and ports. */
+export const vipTables: Readonly<Record<Family, BalancerTable>> = { 4: vipTable("ip"), 6: vipTable("ip6") };
+
+/** The tables that lead a host's ports of the routing mesh to tasks. The client's address stays. */
+export const meshTables: Readonly<Record<Family, BalancerTable>> = {
+  4: meshTable("ip"),
+  6: meshTable("ip6"),
+};
+
+function vipTable(family: TableFamily): BalancerTable {
+  const [address, field] = [addressType[family], `${family} daddr` as const];
+  const vip = payload(field);
+  return {
+    family,
+    table: serviceTableName,
+    sets: {
+      services: { key: [address], data: "verdict" },
+      slots: {
+        key: [address, slotType],
+        data: [address],
+        typeof: { key: [field, slotField], data: [field] },
+      },
+    },
+    chains: {
+      output: { hook: natHook("output"), rules: rules(family, [[verdictMap(vip, "services")]]) },
+      ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
+    },
+  };
+}
+
+function meshTable(family: TableFamily): BalancerTable {
+  const port = [meta("l4proto"), payload("th dport")];
+  const translate = (slot: nftables.Term) => dnat(family, map(concat(...port, slot), "slots"));
+  // A task could not answer to these IPv6 addresses. Such connections reach the proxy.
+  const proxied = [match(payload("ip6 daddr"), "==", "::1"), match(payload("ip6 saddr"), "==", "fe80::/10")];
+  const entry = rules(family, [
+    ...(family === "ip6" ? proxied.map((condition) => [condition, accept]) : []),
+    [match(fib("daddr", "type"), "==", "local"), verdictMap(concat(...port), "services")],
+  ]);
+  const client = jhash(payload(`${family} saddr`), byClient.slots, { seed: clientSeed });
+  return {
+    family,
+    table: serviceTableName,
+    sets: {
+      services: { key: ["inet_proto", "inet_service"], data: "verdict" },
+      slots: {
+        key: ["inet_proto", "inet_service", slotType],
+        data: [addressType[family], "inet_service"],
+        typeof: { key: [{ meta: "l4proto" }, "th dport", slotField], data: [`${family} daddr`, "th dport"] },
+      },
+    },
+    chains: {
+      prerouting: { hook: natHook("prerouting"), rules: entry },
+      output: { hook: natHook("output"), rules: entry },
+      [byClient.chain]: { rules: rules(family, [[translate(client)], [goTo(chainFor(1))]]) },
+      ...slotChains(family, translate),
+    },
+  };
+}
+
+function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
+  return { type: "nat", hook, priority: priorities.dstnat, policy: "accept" };
+}
+
+/**
+ * Returns a chain for each number of slots. When a service shrinks, its last slots go a moment before it gets another chain. A
+ * connection that finds no slot then takes the first slot.
+ */
+function slotChains(
+  family: TableFamily,
+  translate: (slot: nftables.Term) => nftables.Clause,
+): Readonly<Record<string, nftables.ChainDefinition>> {
+  const clausesFor = (count: number): nftables.Clause[][] => {
+    if (count === 0)
+      return [
+        [match(meta("l4proto"), "==", "tcp"), reject("tcp-reset")],
+        [expressionClause({ kind: "reject", with: "icmp", code: portUnreachable[family] })],
+      ];
+    if (count === 1) return [[translate(numgen("inc", 1))], [goTo(chainFor(0))]];
+    return [
+      [match(numgen("inc", shiftEvery), "!=", shiftEvery - 1), translate(numgen("inc", count))],
+      [translate(numgen("random", count))],
+      [goTo(chainFor(1))],
+    ];
+  };
+  return Object.fromEntries(
+    [0, ...slotCounts].map((count) => [chainFor(count), { rules: rules(family, clausesFor(count)) }]),
+  );
+}

@@ -1,0 +1,136 @@
+import type { StoreReader } from "../../../store/index.ts";
+import { type NodeRecord, nodesIn } from "../records.ts";
+import { mayRunOn, place, takesTasks } from "./placement.ts";
+import { hasEnded, type ServiceRecord, servicesIn } from "./service-records.ts";
+import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
+import { TaskBoard } from "./task-board.ts";
+import { continueUpdate } from "./update.ts";
+
+/** How many ended tasks of a slot are kept. */
+const keptTasks = 4;
+/** The limits of the growing pause before a task is replaced, in ms. */
+const shortestDelay = 100;
+const longestDelay = 300_000;
+
+/**
+ * Decides what has to change so that every service has the tasks that it should have: which tasks are new, which ones stop, and
+ * which node runs each. It knows only the records, so that it can go on at any time after a crash.
+ */
+export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): TaskBoard {
+  const board = new TaskBoard(reader, facts.now);
+  const nodes = nodesIn(reader);
+  const services = servicesIn(reader);
+  giveUpLost(board, nodes, facts);
+  for (const service of services) {
+    const tasks = new ServiceTasks(board, service, facts);
+    moveFromDrained(tasks, nodes);
+    replaceEnded(tasks);
+    fillSlots(tasks, nodes, facts);
+    continueUpdate(tasks);
+    stopReplaced(tasks);
+  }
+  endRemoved(board, services);
+  place(board, nodes, services, facts);
+  forgetOld(board);
+  return board;
+}
+
+/** Marks the tasks of nodes that are gone. The next steps replace them. */
+function giveUpLost(board: TaskBoard, nodes: readonly NodeRecord[], { isLost }: OrchestratorFacts): void {
+  const known = new Map(nodes.map((node) => [node.id, node]));
+  for (const task of board.all) {
+    if (task.node === undefined || hasEnded(task)) continue;
+    const node = known.get(task.node);
+    if (node !== undefined && !isLost(node.id)) continue;
+    const message = node === undefined ? "its node was removed" : `node ${node.hostname} does not answer`;
+    board.change(task, { state: "orphaned", message });
+  }
+}
+
+/** Starts tasks elsewhere, or stops them if they cannot run elsewhere, when their node should have none or no longer fits. */
+function moveFromDrained(tasks: ServiceTasks, nodes: readonly NodeRecord[]): void {
+  const known = new Map(nodes.map((node) => [node.id, node]));
+  for (const slot of tasks.slots().values()) {
+    const [task, successor] = slot;
+    const node = task?.node === undefined ? undefined : known.get(task.node);
+    if (task === undefined || node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) continue;
+    if (task.onlyNode !== undefined) tasks.stop(task);
+    else if (successor === undefined) tasks.replace(task, { startFirst: true });
+    else if (successor.state === "pending" && successor.message !== "") tasks.stop(task); // no other node can take it
+  }
+}
+
+/** Replaces tasks that have ended by themselves, ever more slowly if they fail again and again. */
+function replaceEnded(tasks: ServiceTasks): void {
+  const { Condition, Delay, MaxAttempts } = tasks.service.spec.Restart;
+  for (const slot of tasks.slots().values()) {
+    const task = slot.at(-1);
+    if (task === undefined || !hasEnded(task)) continue;
+    if (task.state === "orphaned" || task.state === "shutdown") {
+      tasks.stop(task);
+      if (task.onlyNode === undefined) tasks.add(task);
+      continue;
+    }
+    const hasFailed = task.state !== "complete";
+    if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) continue;
+    // A task that ran for long has not failed at its start, so the next attempt need not wait longer.
+    const ranLong = task.changed - Math.max(task.created, task.notBefore) > longestDelay;
+    const failures = hasFailed && !ranLong ? task.failures + 1 : 0;
+    if (MaxAttempts > 0 && failures > MaxAttempts) continue;
+    const delay = Math.min(
+      Math.max(Delay * 1000, shortestDelay) * 2 ** Math.max(0, failures - 1),
+      Math.max(Delay * 1000, longestDelay),
+    );
+    tasks.stop(task);
+    tasks.add(task, { failures, notBefore: task.changed + delay });
+  }
+}
+
+/** Adds the tasks that are missing, and stops those that are too many. */
+function fillSlots(tasks: ServiceTasks, nodes: readonly NodeRecord[], { isLost }: OrchestratorFacts): void {
+  const { service } = tasks;
+  const { Mode, Replicas } = service.spec;
+  const slots = tasks.slots();
+  const hasTask = ({ id }: NodeRecord) => slots.get(id)?.some(({ node }) => node !== undefined) === true;
+  const needsTask = (node: NodeRecord) =>
+    !isLost(node.id) && (hasTask(node) ? mayRunOn : takesTasks)(service, node);
+  const wanted =
+    Mode === "global"
+      ? nodes.filter(needsTask).map(({ id }) => ({ slot: 0, onlyNode: id }))
+      : Array.from({ length: Replicas }, (_, i) => ({ slot: i + 1 }));
+  for (const place of wanted) if (!slots.has(slotKey(place))) tasks.add(place);
+  const keys = new Set(wanted.map(slotKey));
+  for (const [key, slot] of slots) if (!keys.has(key)) for (const task of slot) tasks.stop(task);
+}
+
+/** Stops the tasks whose successors run. */
+function stopReplaced(tasks: ServiceTasks): void {
+  for (const slot of tasks.slots().values()) {
+    const newest = slot.at(-1);
+    if (newest?.state === "running") for (const task of slot.slice(0, -1)) tasks.stop(task);
+  }
+}
+
+/** Stops the tasks of services that were removed. */
+function endRemoved(board: TaskBoard, services: readonly ServiceRecord[]): void {
+  const known = new Set(services.map(({ id }) => id));
+  for (const task of board.all)
+    if (!known.has(task.service)) {
+      if (hasEnded(task) || task.node === undefined) board.remove(task);
+      else board.change(task, { wanted: "shutdown" });
+    }
+}
+
+/** Forgets ended tasks, except for the last ones of each slot. */
+function forgetOld(board: TaskBoard): void {
+  const kept = new Map<string, number>();
+  for (const task of board.all.toSorted((a, b) => b.created - a.created)) {
+    if (task.wanted === "running") continue;
+    if (task.node === undefined && !hasEnded(task)) board.remove(task); // it never ran
+    if (!hasEnded(task)) continue;
+    const key = `${task.service} ${slotKey(task)}`;
+    const count = (kept.get(key) ?? 0) + 1;
+    kept.set(key, count);
+    if (count > keptTasks) board.remove(task);
+  }
+}

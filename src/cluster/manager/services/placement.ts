@@ -1,0 +1,117 @@
+import { type Id, WeftError } from "../../../core/index.ts";
+import type { NodeRecord } from "../records.ts";
+import { filledSandbox } from "./placeholders.ts";
+import { hasEnded, type ServiceRecord, type TaskRecord } from "./service-records.ts";
+import type { OrchestratorFacts } from "./service-tasks.ts";
+import type { TaskBoard } from "./task-board.ts";
+
+/** A condition for the nodes of a service, such as `node.labels.zone==a`. */
+interface Constraint {
+  readonly read: (node: NodeRecord) => string | undefined;
+  readonly isEqual: boolean;
+  readonly value: string;
+}
+
+const fields = new Map<string, Constraint["read"]>([
+  ["node.id", ({ id }) => id],
+  ["node.hostname", ({ hostname }) => hostname],
+  ["node.role", ({ role }) => role],
+]);
+const labelPrefix = "node.labels.";
+
+/** Reads a constraint. Throws INVALID_REQUEST. */
+export function parseConstraint(text: string): Constraint {
+  const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
+  const label = key.startsWith(labelPrefix) ? key.slice(labelPrefix.length) : "";
+  const read = label === "" ? fields.get(key) : ({ labels }: NodeRecord) => labels[label];
+  if (operator === undefined || read === undefined)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with node.id, node.hostname, node.role or node.labels.KEY, and == or !=`,
+    );
+  return { read, isEqual: operator === "==", value };
+}
+
+/** Whether a node fulfils a service's constraints, and takes or keeps tasks. */
+export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+  return (
+    node.availability !== "drain" &&
+    spec.Constraints.map(parseConstraint).every(
+      ({ read, isEqual, value }) => (read(node) === value) === isEqual,
+    )
+  );
+}
+
+/** Whether a node takes new tasks of a service. */
+export function takesTasks(service: ServiceRecord, node: NodeRecord): boolean {
+  return node.availability === "active" && mayRunOn(service, node);
+}
+
+/** Gives each waiting task the node that has the fewest tasks of its service, and among equal ones the fewest at all. */
+export function place(
+  board: TaskBoard,
+  nodes: readonly NodeRecord[],
+  services: readonly ServiceRecord[],
+  { isLost }: Pick<OrchestratorFacts, "isLost">,
+): void {
+  const known = new Map(services.map((service) => [service.id, service]));
+  const load = new NodeLoad(board);
+  const open = nodes.filter(({ id }) => !isLost(id));
+  for (const task of board.all) {
+    const service = known.get(task.service);
+    if (service === undefined || task.state !== "pending" || task.wanted !== "running") continue;
+    const former = task.after === undefined ? undefined : board.get(task.after);
+    if (former !== undefined && !hasEnded(former)) continue;
+    if (task.notBefore > board.now) {
+      board.lookAgainAt(task.notBefore);
+      continue;
+    }
+    const fitting = open.filter(
+      (node) => (task.onlyNode ?? node.id) === node.id && takesTasks(service, node),
+    );
+    const free = fitting.filter(({ id }) => load.hasPortsFor(id, task));
+    const [best] = free.toSorted(
+      (a, b) =>
+        load.count(a.id, task.service) - load.count(b.id, task.service) ||
+        load.count(a.id) - load.count(b.id) ||
+        a.number - b.number,
+    );
+    if (best === undefined) {
+      const reason = fitting.length === 0 ? "fulfils its constraints" : "has its published ports free";
+      board.change(task, { message: `no node that takes tasks ${reason}` });
+      continue;
+    }
+    board.change(task, {
+      node: best.id,
+      state: "assigned",
+      message: "",
+      sandbox: filledSandbox({ service, task, node: best }),
+    });
+    load.add(best.id, task);
+  }
+}
+
+/** Counts what runs on each node. */
+class NodeLoad {
+  readonly #counts = new Map<string, number>();
+  readonly #ports = new Set<string>();
+
+  constructor(board: TaskBoard) {
+    for (const task of board.all) if (task.node !== undefined && !hasEnded(task)) this.add(task.node, task);
+  }
+
+  add(node: Id, { service, ports, wanted }: TaskRecord): void {
+    for (const key of wanted === "running" ? [node, `${node} ${service}`] : [])
+      this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
+    for (const { Published, Protocol } of ports) this.#ports.add(`${node} ${Published} ${Protocol}`);
+  }
+
+  /** Returns how many tasks a node has, of one service or at all. */
+  count(node: Id, service?: Id): number {
+    return this.#counts.get(service === undefined ? node : `${node} ${service}`) ?? 0;
+  }
+
+  hasPortsFor(node: Id, { ports }: TaskRecord): boolean {
+    return ports.every(({ Published, Protocol }) => !this.#ports.has(`${node} ${Published} ${Protocol}`));
+  }
+}

@@ -1,0 +1,231 @@
+import type { ServicePort, ServiceSpec } from "../../../api/index.ts";
+import type { VirtualService } from "../../../balancer/index.ts";
+import { type Clock, deepEqual, type Id, WeftError } from "../../../core/index.ts";
+import type { Transaction } from "../../../store/index.ts";
+import { assignAddresses, freeAll } from "../addresses.ts";
+import { type OverlayRecord, overlaysIn } from "../records.ts";
+import type { OverlayRequest } from "../subnets.ts";
+import { checkSpec } from "./check-spec.ts";
+import {
+  type ServiceRecord,
+  serviceKey,
+  servicesIn,
+  taskTemplate,
+  virtualIdOf,
+  virtualKey,
+  virtualsIn,
+} from "./service-records.ts";
+
+/** What a change of a service needs besides the records. */
+export interface ServiceParts {
+  readonly clock: Clock;
+  readonly newId: () => Id;
+  readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
+}
+
+/** The network of services that name no network. weft creates it for the first such service, unless a user has created it. */
+const ingress: OverlayRequest = {
+  name: "ingress",
+  ipv6: true,
+  internal: false,
+  subnets: [],
+  options: {},
+  labels: {},
+};
+
+/** The ports that weft chooses from, as in Docker's swarm. */
+const chosenPorts = { first: 30_000, last: 32_767 } as const;
+
+/**
+ * Creates a service, or gives the service `former` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
+ * NETWORK_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec}.
+ */
+export function putService(
+  transaction: Transaction,
+  parts: ServiceParts,
+  wanted: ServiceSpec,
+  former?: ServiceRecord,
+): ServiceRecord {
+  checkSpec(wanted, former?.spec);
+  const others = servicesIn(transaction).filter(({ id }) => id !== former?.id);
+  if (others.some(({ spec }) => spec.Name.toLowerCase() === wanted.Name.toLowerCase()))
+    throw new WeftError("SERVICE_EXISTS", `service with name ${wanted.Name} already exists`);
+  const attachments = attachmentsOf(transaction, parts, wanted);
+  const spec: ServiceSpec = {
+    ...wanted,
+    Ports: allocatePorts(wanted.Ports, former?.spec.Ports ?? [], others),
+    Sandbox: { ...wanted.Sandbox, Networks: attachments.map(({ endpoint }) => endpoint) },
+  };
+  if (former !== undefined && deepEqual(spec, former.spec) && former.update?.state !== "paused")
+    return former;
+  const now = parts.clock.now();
+  const service =
+    former === undefined
+      ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
+      : changed(former, spec, now);
+  putVirtuals(transaction, service, attachments);
+  transaction.put(serviceKey(service.id), service);
+  return service;
+}
+
+/**
+ * Gives a service its former configuration. `message` says why. Tasks that still have this configuration stay. Throws INVALID_REQUEST
+ * if there is no former configuration, and the errors of {@link putService} if its network or port is no longer available.
+ */
+export function rollBackService(
+  transaction: Transaction,
+  parts: ServiceParts,
+  service: ServiceRecord,
+  message: string,
+): void {
+  if (service.former === undefined)
+    throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
+  const { spec, taskVersion } = service.former;
+  const { former: _, ...restored } = putService(transaction, parts, spec, service);
+  const update = { state: "rolling-back", message, changed: parts.clock.now() } as const;
+  transaction.put(serviceKey(service.id), { ...restored, taskVersion, update } satisfies ServiceRecord);
+}
+
+/** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
+export function deleteService(transaction: Transaction, service: ServiceRecord): void {
+  putVirtuals(transaction, service, []);
+  transaction.delete(serviceKey(service.id));
+}
+
+function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
+  const version = service.version + 1;
+  const update = { state: "updating", message: "", changed: now } as const;
+  const next = { ...service, version, updated: now, spec };
+  if (deepEqual(spec, service.spec)) return { ...next, update }; // the same request again continues a paused update
+  const former = { spec: service.spec, taskVersion: service.taskVersion };
+  const keepsTasks =
+    spec.ForceUpdate === service.spec.ForceUpdate &&
+    deepEqual(taskTemplate(spec), taskTemplate(service.spec));
+  return keepsTasks ? { ...next, former } : { ...next, former, taskVersion: version, update };
+}
+
+interface Attachment {
+  readonly endpoint: ServiceSpec["Sandbox"]["Networks"][number];
+  readonly overlay: OverlayRecord;
+}
+
+/** Finds a service's networks. Adds `ingress` if the service has no network, or none that can take its ports. */
+function attachmentsOf(
+  transaction: Transaction,
+  parts: ServiceParts,
+  { Sandbox, Ports }: ServiceSpec,
+): readonly Attachment[] {
+  if (Sandbox.NetworkMode !== "") return [];
+  const overlays = overlaysIn(transaction);
+  const attach = (endpoint: Attachment["endpoint"]): Attachment => {
+    const { Network } = endpoint;
+    const found = overlays.find(({ id, name }) => name === Network || id === Network);
+    if (found === undefined && Network !== ingress.name)
+      throw new WeftError(
+        "NETWORK_NOT_FOUND",
+        `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay`,
+      );
+    const overlay = found ?? parts.createOverlay(transaction, ingress);
+    return { overlay, endpoint: { ...endpoint, Network: overlay.name } };
+  };
+  const attachments = Sandbox.Networks.map(attach);
+  const isClosed = () => Ports.length > 0 && attachments.every(({ overlay }) => overlay.internal);
+  if (attachments.length === 0 || isClosed()) attachments.push(attach({ Network: ingress.name }));
+  if (isClosed())
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "network ingress is internal and cannot publish ports: add another network to the service",
+    );
+  if (new Set(attachments.map(({ overlay }) => overlay.id)).size < attachments.length)
+    throw new WeftError("INVALID_REQUEST", "the service names a network twice: name each network once");
+  return attachments;
+}
+
+/** Returns the ports with a number for each. A port that weft chose before stays. */
+function allocatePorts(
+  wanted: readonly ServicePort[],
+  former: readonly ServicePort[],
+  others: readonly ServiceRecord[],
+): ServicePort[] {
+  const keyOf = ({ Published, Protocol }: ServicePort) => `${Published}/${Protocol}`;
+  const holders = new Map(
+    others.flatMap(({ spec }) => spec.Ports.map((port) => [keyOf(port), { ...port, name: spec.Name }])),
+  );
+  const own = new Set(wanted.map(keyOf));
+  return wanted.map((port) => {
+    const holder = holders.get(keyOf(port));
+    // Services can share a port of mode host, because their tasks get different nodes.
+    if (holder !== undefined && (holder.Mode !== "host" || port.Mode !== "host"))
+      throw new WeftError(
+        "PORT_IN_USE",
+        `port ${keyOf(port)} is already in use by service ${holder.name}: choose another port`,
+      );
+    if (port.Published !== 0) return port;
+    const { first, last } = chosenPorts;
+    const free = [
+      ...former.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
+      ...Array.from({ length: last - first + 1 }, (_, i) => first + i),
+    ]
+      .map((Published) => ({ ...port, Published }))
+      .find((one) => !holders.has(keyOf(one)) && !own.has(keyOf(one)));
+    if (free === undefined)
+      throw new WeftError(
+        "PORTS_EXHAUSTED",
+        `services use all ports from ${first} to ${last}: choose a port yourself`,
+      );
+    own.add(keyOf(free));
+    return free;
+  });
+}
+
+/** Records what the nodes need to know of a service on each of its networks. A VIP stays as long as its network does. */
+function putVirtuals(
+  transaction: Transaction,
+  { id, spec }: ServiceRecord,
+  attachments: readonly Attachment[],
+): void {
+  const hasVips = spec.EndpointMode === "vip";
+  const former = virtualsIn(transaction, id);
+  const gateway = gatewayOf(attachments);
+  const ports = spec.Ports.filter(({ Mode }) => Mode === "ingress").map(
+    ({ Protocol, Published, Target }) => ({ protocol: Protocol, hostPort: Published, port: Target }),
+  );
+  // The service gets addresses as a node does, so no address can be given twice.
+  const vipsIn = (overlay: OverlayRecord) =>
+    overlay.subnets.flatMap(
+      ({ subnet }) =>
+        assignAddresses(transaction, overlay, id, { subnet, kept: [], chosen: [], count: 1, revision: 0 })
+          .addresses,
+    );
+  const virtuals = attachments.map(
+    ({ overlay, endpoint }): VirtualService => ({
+      id: virtualIdOf(id, overlay.id),
+      network: overlay.id,
+      name: spec.Name,
+      aliases: endpoint.Aliases ?? [],
+      vips: hasVips ? vipsIn(overlay) : [],
+      balance: spec.Balance,
+      ports: overlay === gateway ? ports : [],
+    }),
+  );
+  for (const { network } of former) {
+    const stays = virtuals.some((virtual) => virtual.network === network);
+    if (!stays) transaction.delete(virtualKey(id, network));
+    if (!stays || !hasVips) freeAll(transaction, network, id);
+  }
+  for (const virtual of virtuals)
+    if (!former.some((one) => deepEqual(one, virtual)))
+      transaction.put(virtualKey(id, virtual.network), virtual);
+}
+
+/** Returns the network of a task's default route, by which it answers the outside. The order is that of inGatewayOrder() in src/cnm. */
+function gatewayOf(attachments: readonly Attachment[]): OverlayRecord | undefined {
+  return attachments
+    .filter(({ overlay }) => !overlay.internal)
+    .sort(
+      (a, b) =>
+        (b.endpoint.GwPriority ?? 0) - (a.endpoint.GwPriority ?? 0) ||
+        b.overlay.subnets.length - a.overlay.subnets.length ||
+        (a.overlay.name < b.overlay.name ? -1 : 1),
+    )[0]?.overlay;
+}

@@ -1,0 +1,79 @@
+import type { VirtualService } from "../../../balancer/index.ts";
+import type { Id } from "../../../core/index.ts";
+import type { StoreReader } from "../../../store/index.ts";
+import type { ClosedPort } from "../../protocol.ts";
+import { closedPortsKey, nodesIn } from "../records.ts";
+import { takesTasks } from "./placement.ts";
+import { hasEnded, hasFailed, type ServiceRecord, tasksIn, virtualsIn } from "./service-records.ts";
+import { slotKey } from "./service-tasks.ts";
+
+/** A service with what its tasks and the nodes have reported. */
+export interface ServiceStatus extends ServiceRecord {
+  readonly virtuals: readonly VirtualService[];
+  /** The numbers of tasks that run, and that should run. */
+  readonly running: number;
+  readonly wanted: number;
+  /** Whether the last change has reached all tasks. */
+  readonly isSettled: boolean;
+  /** Why tasks are missing. */
+  readonly problems: readonly string[];
+  /** Why ports of the routing mesh are closed on some nodes. */
+  readonly closedPorts: readonly string[];
+}
+
+/** Returns how services are. `isAlive` says which nodes answer. */
+export function statusOf(
+  reader: StoreReader,
+  services: readonly ServiceRecord[],
+  isAlive: (node: Id) => boolean,
+): readonly ServiceStatus[] {
+  const all = tasksIn(reader).toSorted((a, b) => a.created - b.created);
+  const nodes = nodesIn(reader).filter(({ id }) => isAlive(id));
+  const closed = nodes.flatMap(({ id, hostname }) => {
+    const ports = (reader.get(closedPortsKey(id)) ?? []) as readonly ClosedPort[]; // Services.report() wrote it
+    return ports.map(({ Service, Message }) => ({
+      virtual: Service,
+      text: `a port is closed on node ${hostname}: ${Message}`,
+    }));
+  });
+  return services.map((service) => {
+    const { id, spec, update, updated } = service;
+    const virtuals = virtualsIn(reader, id);
+    const tasks = all.filter((task) => task.service === id);
+    const running = tasks.filter(({ state, wanted }) => state === "running" && wanted === "running");
+    const served = new Set(
+      [...running, ...tasks.filter(({ state, wanted }) => state === "complete" && wanted === "running")].map(
+        slotKey,
+      ),
+    );
+    const wanted =
+      spec.Mode === "global"
+        ? nodes.filter((node) => takesTasks(service, node) || served.has(node.id)).length
+        : spec.Replicas;
+    const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
+    const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task));
+    const stuck = tasks.filter((task) =>
+      task.state === "pending"
+        ? task.message !== ""
+        : !isUpdating &&
+          (hasFailed(task) || task.state === "complete") &&
+          (task.changed >= updated || task.wanted === "running") &&
+          !served.has(slotKey(task)),
+    );
+    const latest = new Map(
+      stuck.map((task) => [slotKey(task), `task ${task.name} does not run: ${task.message}`]),
+    );
+    const ports = closed
+      .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
+      .map(({ text }) => text);
+    return {
+      ...service,
+      virtuals,
+      running: running.length,
+      wanted,
+      isSettled: !isUpdating && !isMoving && served.size === wanted,
+      problems: [...latest.values()],
+      closedPorts: ports,
+    };
+  });
+}

@@ -1,0 +1,110 @@
+import { deepEqual, type Id, WeftError } from "../../../core/index.ts";
+import type { StoreReader, Transaction } from "../../../store/index.ts";
+import { rollBackService, type ServiceParts } from "./put-service.ts";
+import {
+  type ServiceRecord,
+  serviceKey,
+  type TaskRecord,
+  taskKey,
+  tasksIn,
+  type UpdateProgress,
+} from "./service-records.ts";
+
+/** The tasks of the cluster while the manager decides about them, and what it has changed. */
+export class TaskBoard {
+  /** The time of the decision, in ms since 1970. */
+  readonly now: number;
+  readonly #stored: ReadonlyMap<Id, TaskRecord>;
+  readonly #tasks = new Map<Id, TaskRecord>();
+  readonly #ofService = new Map<Id, Id[]>();
+  readonly #updates = new Map<ServiceRecord, UpdateProgress>();
+  #due = Number.POSITIVE_INFINITY;
+
+  constructor(reader: StoreReader, now: number) {
+    this.now = now;
+    this.#stored = new Map(tasksIn(reader).map((task) => [task.id, task]));
+    for (const task of [...this.#stored.values()].sort((a, b) => a.created - b.created)) this.add(task);
+  }
+
+  get all(): readonly TaskRecord[] {
+    return [...this.#tasks.values()];
+  }
+
+  /** Returns a service's tasks, the oldest first. */
+  of(service: Id): readonly TaskRecord[] {
+    return (this.#ofService.get(service) ?? []).flatMap((id) => this.#tasks.get(id) ?? []);
+  }
+
+  get(id: Id): TaskRecord | undefined {
+    return this.#tasks.get(id);
+  }
+
+  add(task: TaskRecord): void {
+    this.#tasks.set(task.id, task);
+    const siblings = this.#ofService.get(task.service) ?? [];
+    siblings.push(task.id);
+    this.#ofService.set(task.service, siblings);
+  }
+
+  /** Changes fields of a task. */
+  change({ id }: TaskRecord, fields: Partial<TaskRecord>): void {
+    const task = this.#tasks.get(id);
+    if (task === undefined) return;
+    const isNewState = fields.state !== undefined && fields.state !== task.state;
+    this.#tasks.set(id, { ...task, ...fields, ...(isNewState ? { changed: this.now } : {}) });
+  }
+
+  remove({ id }: TaskRecord): void {
+    this.#tasks.delete(id);
+  }
+
+  /** Ends a service's update. With the state `rolling-back`, the service gets its former configuration. */
+  endUpdate(service: ServiceRecord, state: UpdateProgress["state"], message: string): void {
+    this.#updates.set(service, { state, message, changed: this.now });
+  }
+
+  /** Asks for another decision at this time, in ms since 1970. */
+  lookAgainAt(time: number): void {
+    if (time > this.now) this.#due = Math.min(this.#due, time);
+  }
+
+  /** When another decision is due, in ms since 1970. Infinity if only a change of the records makes one necessary. */
+  get due(): number {
+    return this.#due;
+  }
+
+  get hasChanges(): boolean {
+    return (
+      this.#updates.size > 0 ||
+      this.#tasks.size !== this.#stored.size ||
+      this.all.some((task) => !deepEqual(task, this.#stored.get(task.id)))
+    );
+  }
+
+  /** Writes what has changed. */
+  write(transaction: Transaction, parts: ServiceParts): void {
+    for (const [service, update] of this.#updates) writeUpdate(transaction, parts, service, update);
+    for (const former of this.#stored.values()) {
+      const now = this.#tasks.get(former.id);
+      if (now === undefined || taskKey(now) !== taskKey(former)) transaction.delete(taskKey(former));
+    }
+    for (const task of this.#tasks.values())
+      if (!deepEqual(task, this.#stored.get(task.id))) transaction.put(taskKey(task), task);
+  }
+}
+
+function writeUpdate(
+  transaction: Transaction,
+  parts: ServiceParts,
+  service: ServiceRecord,
+  update: UpdateProgress,
+): void {
+  try {
+    if (update.state === "rolling-back") rollBackService(transaction, parts, service, update.message);
+    else transaction.put(serviceKey(service.id), { ...service, update });
+  } catch (error) {
+    if (!(error instanceof WeftError)) throw error;
+    const message = `${update.message}; the service cannot go back: ${error.message}`;
+    transaction.put(serviceKey(service.id), { ...service, update: { ...update, state: "paused", message } });
+  }
+}

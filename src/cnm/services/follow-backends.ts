@@ -1,0 +1,66 @@
+import type { VirtualService } from "../../balancer/index.ts";
+import { familyOf, type IpAddress } from "../../core/index.ts";
+import { type Effect, hostNetns } from "../../kernel/index.ts";
+import { type Context, serviceOwner, takeDown } from "../context.ts";
+import { protocolNumbers } from "./mesh.ts";
+import {
+  backendsOn,
+  connectedSandbox,
+  endpointsOn,
+  type ServingEndpoint,
+  servicePlans,
+  targetsOf,
+} from "./service-plans.ts";
+
+/**
+ * Makes the services of `changed` endpoints match the records. `changed` has each endpoint as it was before the change, as it is
+ * now, or both. Never rejects: failures are reported as events.
+ */
+export async function followBackends(context: Context, changed: readonly ServingEndpoint[]): Promise<void> {
+  const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
+  const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
+  await applyServices(context, services);
+  const networks = new Set(services.map(({ network }) => network));
+  const backends = new Map([...networks].flatMap((network) => [...backendsOn(context, network)]));
+  for (const service of services) {
+    const now = backends.get(service.id) ?? [];
+    const alive = new Set([
+      ...now.filter(({ silent }) => silent !== true).flatMap(({ addresses }) => addresses),
+      ...targetsOf(now).map(({ address }) => address),
+    ]);
+    const dead = [...changed, ...now]
+      .filter(({ backend }) => backend?.service === service.id)
+      .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
+    const effects = [...new Set(dead)].flatMap((address) => flowsTo(context, service, address));
+    // The kernel searches the flows of each sandbox for some ms, so nobody waits for the search.
+    if (effects.length > 0)
+      context.background.start(serviceOwner(service.id), () => context.reconciler.runEffects(effects));
+  }
+}
+
+/**
+ * Makes the host and its sandboxes match the records of services. A sandbox that has deleted weft's rules must not keep the change
+ * from the other sandboxes, so failures are only reported as events.
+ */
+export async function applyServices(context: Context, services: readonly VirtualService[]): Promise<void> {
+  if (services.length === 0) return;
+  const { removed } = await takeDown(context, new Map(servicePlans(context, services)));
+  removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
+}
+
+/** Returns the effects that forget the flows to a dead task. A client's next packet then reaches a living task, which resets TCP. */
+function flowsTo(context: Context, { network, vips, ports }: VirtualService, task: IpAddress): Effect[] {
+  const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;
+  const vip = vips.find((one) => familyOf(one) === flows.family);
+  if (vip === undefined) return [];
+  const sandboxes = endpointsOn(context, network).flatMap((endpoint) => connectedSandbox(endpoint) ?? []);
+  return [
+    ...ports.map(({ protocol, hostPort }) => ({
+      ...flows,
+      netns: hostNetns,
+      protocol: protocolNumbers[protocol],
+      originalPort: hostPort,
+    })),
+    ...sandboxes.map((sandbox) => ({ ...flows, netns: context.paths.netns(sandbox), originalAddress: vip })),
+  ];
+}

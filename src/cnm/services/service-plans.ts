@@ -1,0 +1,151 @@
+import {
+  type Backend,
+  planMeshAnswers,
+  planVip,
+  type Target,
+  type VirtualService,
+} from "../../balancer/index.ts";
+import { addressPart, type Id, type IpAddress } from "../../core/index.ts";
+import type { KernelObject } from "../../kernel/index.ts";
+import type { OwnerId, Wanted } from "../../plan/index.ts";
+import { type Context, serviceOwner } from "../context.ts";
+import { published } from "../names/resolver.ts";
+import type { EndpointRecord } from "../records/records.ts";
+import { meshPlan } from "./mesh.ts";
+
+/** An endpoint on this host or on another host, as far as it matters to services. */
+export interface ServingEndpoint {
+  readonly backend?: Backend | undefined;
+  readonly addresses: readonly IpAddress[];
+  readonly silent?: true | undefined;
+}
+
+/** What an owner wants from now on. */
+type Change = readonly [OwnerId, readonly Wanted[]];
+
+/** Returns what services need on the host and in each sandbox of their networks. A service without a record needs nothing. */
+export function servicePlans(context: Context, services: readonly VirtualService[]): Change[] {
+  return [...new Set(services.map(({ network }) => network))].flatMap((network) => {
+    const backends = backendsOn(context, network);
+    const clients = endpointsOn(context, network);
+    return services
+      .filter((service) => service.network === network)
+      .flatMap(({ id }): Change[] => {
+        const service = context.tables.services.get(id);
+        const own = backends.get(id) ?? [];
+        const targets = targetsOf(own);
+        return [
+          [
+            serviceOwner(id),
+            service ? [...namesPlan(service, own), ...meshPlan(context, service, targets)] : [],
+          ],
+          ...clients.map(
+            (client): Change => [
+              serviceOwner(id, client.id),
+              service ? clientPlan(context, client, service, targets) : [],
+            ],
+          ),
+        ];
+      });
+  });
+}
+
+/** Returns what the services of a network need in the sandbox of an endpoint that has joined or left. */
+export function clientPlans(context: Context, client: EndpointRecord): Change[] {
+  const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
+  if (services.length === 0) return [];
+  const backends = backendsOn(context, client.network);
+  return services.map((service) => [
+    serviceOwner(service.id, client.id),
+    clientPlan(context, client, service, targetsOf(backends.get(service.id) ?? [])),
+  ]);
+}
+
+/** Returns this host's endpoints of a network, also the endpoints that are being removed. */
+export function endpointsOn({ tables }: Context, network: Id): readonly EndpointRecord[] {
+  return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
+}
+
+/** Returns the sandbox to which an endpoint is connected. */
+export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
+  return join?.answer === undefined || join.leaving === true ? undefined : join.sandbox;
+}
+
+/** Returns an endpoint of this host in the form in which other hosts hear of it. */
+export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
+  return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
+}
+
+/** Returns the tasks' endpoints on all hosts, by service. */
+export function backendsOn(context: Context, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
+  const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
+  const backends = new Map<Id, ServingEndpoint[]>();
+  for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
+    if (endpoint.backend === undefined) continue;
+    const siblings = backends.get(endpoint.backend.service) ?? [];
+    siblings.push(endpoint);
+    backends.set(endpoint.backend.service, siblings);
+  }
+  return backends;
+}
+
+function isReady({ backend, silent }: ServingEndpoint): boolean {
+  return backend?.weight !== 0 && silent !== true;
+}
+
+/**
+ * Returns the addresses that get new connections. If no task is ready, the other tasks are better than a refusal: a draining task
+ * still answers, and of a silent host perhaps only the daemon is down.
+ */
+export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target[] {
+  const heard = backends.filter(({ silent }) => silent !== true);
+  const chosen = [backends.filter(isReady), heard].find(({ length }) => length > 0) ?? backends;
+  return chosen.flatMap(({ addresses, backend }) =>
+    addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
+  );
+}
+
+function namesPlan(
+  { id, network, name, aliases, vips }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  const names = [name, ...aliases];
+  const tasks = {
+    endpoint: `tasks-${id}` as Id, // the resolver only needs a key that no endpoint has
+    names: [...names.map((one) => `tasks.${one}`), ...(vips.length === 0 ? names : [])],
+    addresses: backends
+      .filter(isReady)
+      .flatMap(({ addresses }) => addresses)
+      .sort(),
+  };
+  return [{ endpoint: id, names, addresses: vips }, tasks]
+    .filter(({ addresses }) => addresses.length > 0)
+    .map((spec) => ({ object: published({ network, ...spec }) }));
+}
+
+/**
+ * The seconds for which conntrack keeps the port of a closed connection. With the default of 120, a client with many short
+ * connections runs out of ports for their translation.
+ */
+const timeWait = { key: "net/netfilter/nf_conntrack_tcp_timeout_time_wait", value: "1" } as const;
+
+function clientPlan(
+  { tables, paths }: Context,
+  client: EndpointRecord,
+  { id, vips, balance, ports }: VirtualService,
+  targets: readonly Target[],
+): readonly Wanted[] {
+  const connected = connectedSandbox(client);
+  const sandbox = connected && tables.sandboxes.get(connected);
+  if (sandbox === undefined || vips.length === 0) return [];
+  const netns = paths.netns(sandbox.id);
+  const { join } = client;
+  const objects: readonly KernelObject[] = [
+    ...vips.flatMap((vip) => planVip(netns, vip, balance, targets)),
+    ...(ports.length > 0 && join?.backend?.service === id ? planMeshAnswers(netns, join.ifname) : []),
+    { kind: "sysctl", netns, ...timeWait, opensTraffic: true }, // after the rules, which load conntrack
+  ];
+  return objects
+    .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins
+    .map((object) => ({ object }));
+}

@@ -1,0 +1,30 @@
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+/** A deleted file that another program can open by {@link path}. It disappears with this process. */
+export class UnnamedFile {
+  readonly #fd: number;
+
+  constructor(content: string) {
+    const folder = mkdtempSync(join(tmpdir(), "weft-"));
+    try {
+      this.#fd = openSync(join(folder, "file"), "wx+", 0o600);
+    } finally {
+      rmSync(folder, { recursive: true });
+    }
+    writeSync(this.#fd, content);
+  }
+
+  get path(): string {
+    return `/proc/${process.pid}/fd/${this.#fd}`;
+  }
+
+  text(): string {
+    return readFileSync(this.path, "utf8");
+  }
+
+  close(): void {
+    closeSync(this.#fd);
+  }
+}

@@ -1,0 +1,130 @@
+import { existsSync, statSync } from "node:fs";
+import { z } from "zod";
+import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
+import type { Controller, Endpoint } from "../../cnm/index.ts";
+import { WeftError } from "../../core/index.ts";
+import { EngineApi } from "../docker/engine-api.ts";
+import type { HostEngines } from "../docker/host-engines.ts";
+import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
+import type { Executor, TaskContainer } from "./executor.ts";
+
+/** Where `podman system service` listens for root (podman-system-service(1)). */
+const podmanSocket = "/run/podman/podman.sock";
+
+const Created = z.object({ Id: z.string() });
+const Listed = z.array(z.object({ Id: z.string(), Labels: z.record(z.string(), z.string()) }));
+
+/**
+ * Runs tasks from images: by the Docker Engine that was added to weft, or else by Podman. The engine connects the containers to weft's
+ * networks as it connects its other containers.
+ */
+export class EngineExecutor implements Executor {
+  readonly #engines: HostEngines;
+  readonly #controller: Controller;
+
+  constructor(engines: HostEngines, controller: Controller) {
+    this.#engines = engines;
+    this.#controller = controller;
+  }
+
+  get #api(): EngineApi | undefined {
+    const [docker] = this.#engines.engines();
+    if (docker !== undefined) return new EngineApi(docker.Socket);
+    return existsSync(podmanSocket) ? new EngineApi(podmanSocket) : undefined;
+  }
+
+  async tasks(): Promise<readonly string[]> {
+    return (await this.#labelled(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
+  }
+
+  async start(task: TaskRecord, signal: AbortSignal): Promise<void> {
+    const api = this.#api;
+    if (api === undefined || task.image === undefined)
+      throw new WeftError(
+        "ENGINE_NOT_FOUND",
+        "the node has no engine for images: run weft engine add docker there, or systemctl enable --now podman.socket",
+      );
+    await this.#engines.sync();
+    await pullIfMissing(api, task.image.Name, signal);
+    const { Id } = Created.parse(
+      JSON.parse(await api.post(`/containers/create?name=${task.name}`, containerConfig(task, task.image))),
+    );
+    try {
+      for (const { Network } of task.sandbox.Networks.slice(1))
+        await api.post(`/networks/${Network}/connect`, { Container: Id });
+      await api.post(`/containers/${Id}/start`);
+    } catch (error) {
+      await api.delete(`/containers/${Id}?force=1&v=1`);
+      throw error;
+    }
+  }
+
+  async find(task: string): Promise<TaskContainer | undefined> {
+    const api = this.#api;
+    const [listed] = await this.#labelled(`${taskLabel}=${task}`);
+    if (api === undefined || listed === undefined) return undefined;
+    const path = `/containers/${listed.Id}`;
+    const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
+    return {
+      pid: State.Running ? State.Pid : undefined,
+      health: State.Running ? await api.get(`/images/${Image}/json`, ImageHealth) : undefined,
+      endpoints: () => this.#endpointsOf(State.Pid),
+      async wait(signal) {
+        if (!State.Running) return State.Status === "created" ? null : State.ExitCode;
+        return z
+          .object({ StatusCode: z.number() })
+          .parse(JSON.parse(await api.post(`${path}/wait`, undefined, signal))).StatusCode;
+      },
+      async exec(Cmd, signal) {
+        // The engine waits for the program's end only if the output is attached.
+        const { Id } = Created.parse(
+          JSON.parse(await api.post(`${path}/exec`, { Cmd, AttachStdout: true }, signal)),
+        );
+        await api.run(`/exec/${Id}/start`, signal);
+        return (await api.get(`/exec/${Id}/json`, z.object({ ExitCode: z.number() }))).ExitCode;
+      },
+      async *output({ tail = "all", since = 0, follow }, signal) {
+        const query = `stdout=1&stderr=1&timestamps=1&tail=${tail}&since=${since / 1000}&follow=${follow}`;
+        const chunks = await api.open(`${path}/logs?${query}`, signal);
+        if (chunks !== undefined) yield* outputLines(chunks, Config.Tty);
+      },
+      async stop(signal) {
+        if (State.Running) await api.post(`${path}/stop`, undefined, signal);
+      },
+      remove: () => api.delete(`${path}?force=1&v=1`),
+    };
+  }
+
+  async #labelled(label: string): Promise<z.infer<typeof Listed>> {
+    const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
+    return (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
+  }
+
+  /** Finds the sandbox by its network namespace, because each engine names its sandboxes in another way. */
+  #endpointsOf(pid: number): readonly Endpoint[] {
+    const inodeOf = (path: string) => statSync(path, { throwIfNoEntry: false })?.ino;
+    const netns = inodeOf(`/proc/${pid}/ns/net`);
+    if (netns === undefined) return [];
+    return (
+      this.#controller
+        .sandboxes()
+        .find(({ key }) => inodeOf(key) === netns)
+        ?.endpoints() ?? []
+    );
+  }
+}
+
+/** Throws ENGINE if the engine cannot get the image. */
+async function pullIfMissing(api: EngineApi, image: string, signal: AbortSignal): Promise<void> {
+  if ((await api.open(`/images/${image}/json`))?.resume() !== undefined) return;
+  const tagged = /[:@][^/]*$/.test(image) ? image : `${image}:latest`; // without a tag, the engine would pull all tags
+  const progress = await api.post(
+    `/images/create?fromImage=${encodeURIComponent(tagged)}`,
+    undefined,
+    signal,
+  );
+  const { error } = z
+    .object({ error: z.string().optional() })
+    .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
+  if (error !== undefined) throw new WeftError("ENGINE", `cannot pull image ${image}: ${error}`);
+}

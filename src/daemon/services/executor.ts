@@ -1,0 +1,42 @@
+import type { HealthCheck } from "../../api/index.ts";
+import type { LogBatch, LogRequest, TaskRecord } from "../../cluster/index.ts";
+import type { Endpoint } from "../../cnm/index.ts";
+
+/** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
+export interface Executor {
+  /** Returns the ids of the tasks that have a container. */
+  tasks(): Promise<readonly string[]>;
+  /** Returns a task's container, whether it runs or has ended. */
+  find(task: string): Promise<TaskContainer | undefined>;
+  /** Creates a task's container and starts it. After an error, there is no container. `signal` ends a long preparation. */
+  start(task: TaskRecord, signal: AbortSignal): Promise<void>;
+}
+
+/** The container of a task. */
+export interface TaskContainer {
+  /** The id of its process on the host. Undefined if the container had ended when it was found. */
+  readonly pid: number | undefined;
+  /** The health check that the container's image brings. */
+  readonly health?: HealthCheck | undefined;
+  /** Returns the container's endpoints on weft's networks. */
+  endpoints(): readonly Endpoint[];
+  /** Resolves with the exit status when the command has ended, or with null if the status is unknown. */
+  wait(signal: AbortSignal): Promise<number | null>;
+  /** Runs another program in the container, and returns its exit status. */
+  exec(args: readonly string[], signal: AbortSignal): Promise<number>;
+  output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;
+  /** Sends the stop signal, and SIGKILL after the grace period. Does nothing if the command has ended. */
+  stop(signal: AbortSignal): Promise<void>;
+  remove(): Promise<void>;
+}
+
+/** A line of a container's output. */
+export type OutputLine = LogBatch["Lines"][number];
+
+/** A host's executors: `runtime` runs programs as `weft run` does, and `engine` runs images. */
+export type Executors = Readonly<Record<"runtime" | "engine", Executor>>;
+
+/** Returns the executor that runs a task. */
+export function executorFor({ runtime, engine }: Executors, { image }: TaskRecord): Executor {
+  return image === undefined ? runtime : engine;
+}

@@ -1,0 +1,139 @@
+import type {
+  Created,
+  Filters,
+  LogQuery,
+  Service,
+  ServiceOperations,
+  ServiceSpec,
+  Task,
+  TaskOutput,
+} from "../../api/index.ts";
+import type { ClusterNode, ServiceRecord, TaskRecord } from "../../cluster/index.ts";
+import { type Clock, compact, type Id } from "../../core/index.ts";
+import { checkRequest } from "../containers/container-request.ts";
+import { filterBy, hasLabel, identityKeys } from "../listing-filters.ts";
+import { parseTime, timeText } from "../time-text.ts";
+import { sandboxRequest } from "./runtime-executor.ts";
+
+/** The operations on the services of the cluster. They need a manager. */
+export class HostServices implements ServiceOperations {
+  readonly #node: ClusterNode;
+  readonly #clock: Clock;
+
+  constructor(node: ClusterNode, clock: Clock) {
+    this.#clock = clock;
+    this.#node = node;
+  }
+
+  async createService(spec: ServiceSpec): Promise<Created> {
+    const { services } = this.#node.manager;
+    checkSandbox(spec);
+    return { Id: (await services.create(spec)).id, Warnings: [] };
+  }
+
+  async services(filters: Filters): Promise<readonly Service[]> {
+    const { services } = this.#node.manager;
+    const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
+      ...identityKeys,
+      label: ({ spec }, value) => hasLabel(spec.Labels, value),
+      mode: ({ spec }, value) => spec.Mode === value,
+    });
+    const found = services
+      .all()
+      .filter((service) => passes({ ...service, name: service.spec.Name }))
+      .sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
+    return this.#views(found);
+  }
+
+  async service(reference: string): Promise<Service> {
+    const { services } = this.#node.manager;
+    return this.#views([services.find(reference)])[0] as Service; // one view for each service
+  }
+
+  async tasks(reference: string): Promise<readonly Task[]> {
+    const { services } = this.#node.manager;
+    const service = services.find(reference);
+    const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
+    const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? node));
+    return services
+      .tasks()
+      .filter((task) => task.service === service.id)
+      .sort(
+        (a, b) =>
+          a.slot - b.slot || (a.onlyNode ?? "").localeCompare(b.onlyNode ?? "") || b.created - a.created,
+      )
+      .map((task) => ({
+        Id: task.id,
+        Name: task.name,
+        Service: service.spec.Name,
+        Slot: task.slot,
+        Node: hostname(task),
+        Wanted: task.wanted,
+        State: task.state,
+        Message: task.message,
+        Created: timeText(task.created),
+        Changed: timeText(task.changed),
+      }));
+  }
+
+  async *serviceLogs(
+    reference: string,
+    { tail, since, follow, signal }: LogQuery,
+  ): AsyncIterable<TaskOutput> {
+    const { services } = this.#node.manager;
+    const request = {
+      service: services.find(reference).id,
+      manager: this.#node.member?.node as Id, // a manager is a member
+      follow,
+      ...compact({
+        tail,
+        since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
+      }),
+    };
+    yield* services.logs.read(request, (node) => this.#node.isAlive(node), signal);
+  }
+
+  async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {
+    checkSandbox(spec);
+    return this.#node.manager.services.update(reference, spec, version);
+  }
+
+  rollBackService(reference: string): Promise<void> {
+    return this.#node.manager.services.rollBack(reference);
+  }
+
+  removeService(reference: string): Promise<void> {
+    return this.#node.manager.services.remove(reference);
+  }
+
+  #views(services: readonly ServiceRecord[]): readonly Service[] {
+    const { manager } = this.#node;
+    const networks = new Map(manager.overlays().map(({ id, name }) => [id, name]));
+    return manager.services
+      .status(services, (node) => this.#node.isAlive(node))
+      .map(({ update, ...service }) => ({
+        Id: service.id,
+        Created: timeText(service.created),
+        Updated: timeText(service.updated),
+        Version: service.version,
+        Spec: service.spec,
+        Running: service.running,
+        Wanted: service.wanted,
+        VirtualIPs: Object.fromEntries(
+          service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
+        ),
+        Settled: service.isSettled,
+        ClosedPorts: [...service.closedPorts],
+        Problems: [...service.problems],
+        ...(update && {
+          UpdateStatus: { State: update.state, Message: update.message, Changed: timeText(update.changed) },
+        }),
+      }));
+  }
+}
+
+/** Refuses options with which no node could start a task. Throws the errors of {@link checkRequest}. */
+function checkSandbox({ Name: name, Sandbox }: ServiceSpec): void {
+  const sandbox = { ...Sandbox, Command: { ...Sandbox.Command, Args: ["program"] } }; // an image may bring its own program
+  checkRequest({ id: "0".repeat(64) as Id, config: sandboxRequest({ name, sandbox, ports: [] }) }); // no container gets this id
+}

@@ -1,0 +1,201 @@
+import type { VirtualService } from "../../balancer/index.ts";
+import {
+  type ClusterNode,
+  hasEnded,
+  type TaskRecord,
+  type TaskReport,
+  virtualIdOf,
+  weightOf,
+} from "../../cluster/index.ts";
+import { type Clock, type ConcurrencyLimit, isWeftError, messageOf } from "../../core/index.ts";
+import { ttlSeconds } from "../../dns/index.ts";
+import type { Executor, TaskContainer } from "./executor.ts";
+import { Health, isListening } from "./health.ts";
+
+/** How a task is. */
+type Status = Omit<TaskReport, "Task">;
+
+/** What the life of one task needs. */
+export interface TaskContext {
+  readonly node: Pick<ClusterNode, "records" | "catchUp">;
+  readonly executor: Executor;
+  readonly clock: Clock;
+  /** Limits how many tasks of the host start at a time. */
+  readonly starts: ConcurrencyLimit;
+  /** Tells the managers, as soon as a manager answers. */
+  readonly report: (status: Status) => void;
+  /** Fires when the daemon ends. The container goes on then. */
+  readonly signal: AbortSignal;
+}
+
+/** How long a task goes on after it has left its service, in ms. The other hosts hear of it meanwhile, and short requests end. */
+const drainMs = 2000;
+/** How often a starting task is looked at, and how long weft waits for its networks and ports, in ms. */
+const lookEveryMs = 50;
+const patienceMs = 30_000;
+
+/**
+ * Takes a task from its start to the removal of its container. Each step first looks at what exists, so the caller can call this
+ * function again after an error or a crash. A container whose task has no record is stopped and removed.
+ */
+export async function liveTask(context: TaskContext, id: string): Promise<void> {
+  const { node, executor, signal } = context;
+  const record = () => node.records.tasks.get(id);
+  const isWanted = (task = record()) => task?.wanted === "running" && !hasEnded(task);
+
+  const task = record();
+  const unwanted = new AbortController();
+  let end: Status = { State: "shutdown", Message: "" };
+  if (task !== undefined && isWanted()) {
+    const stop = () => unwanted.abort();
+    until(context, () => !isWanted(), AbortSignal.any([signal, unwanted.signal])).then(stop, stop);
+    try {
+      end = await serve(context, task, unwanted.signal);
+    } catch (error) {
+      if (isWanted() || signal.aborted) throw error;
+    } finally {
+      stop();
+    }
+  }
+
+  // A task that an absent engine has rejected has no container to look for.
+  const container = end.State === "rejected" ? undefined : await executor.find(id);
+  if (container?.pid !== undefined) {
+    await drain(context, container);
+    await container.stop(signal);
+  }
+  context.report(end);
+
+  await until(context, () => record() === undefined, signal); // until then, users can read the container's output
+  if (container !== undefined) await container.remove();
+}
+
+/** Starts a task unless it runs already, and lets it take connections once it is ready. Returns how the task has ended by itself. */
+async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal): Promise<Status> {
+  const { node, executor, starts, report } = context;
+  if (task.state === "assigned" || task.state === "preparing") {
+    report({ State: "preparing", Message: "" });
+    try {
+      await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
+      await starts.run(async () => {
+        signal.throwIfAborted();
+        if ((await executor.find(task.id)) === undefined) await executor.start(task, signal);
+      });
+    } catch (error) {
+      const isAway = isWeftError(error, "MANAGER_UNREACHABLE") || isWeftError(error, "ANSWER_LOST");
+      if (isAway || signal.aborted) throw error;
+      return { State: "rejected", Message: messageOf(error) };
+    }
+  }
+  const container = await executor.find(task.id);
+  if (container === undefined) return { State: "failed", Message: "somebody removed its container" };
+  const exited = container.wait(signal).then(
+    (status): Status => ({
+      State: status === 0 ? "complete" : "failed",
+      Message: `its command exited with status ${status ?? "unknown"}`,
+    }),
+  );
+  if (container.pid === undefined) return exited;
+  const broken = whileHealthy(context, task, container, signal).then(
+    (Message): Status => ({ State: "failed", Message }),
+  );
+  return Promise.race([exited, broken]);
+}
+
+/** Keeps a running container among its service's backends while it is healthy. Returns why it is not. */
+async function whileHealthy(
+  context: TaskContext,
+  task: TaskRecord,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<string> {
+  const check = task.health ?? container.health;
+  const health = check?.Args.length ? new Health(container, check, context.clock) : undefined;
+  if (task.state !== "running") {
+    context.report({ State: "starting", Message: "" });
+    const isConnected = () =>
+      container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
+      task.sandbox.Networks.length;
+    if (!(await soon(context, isConnected, signal)))
+      return "its engine has not connected it to weft's networks";
+    // Without a health check, an open port is the best sign that a server is ready. A task that never opens the port still runs.
+    const ports = publishedTcpPorts(context, task);
+    if (health === undefined) await soon(context, () => isListening(container.pid ?? 0, ports), signal);
+    const failure = await health?.untilHealthy(signal);
+    if (failure !== undefined) return failure;
+  }
+  return Promise.race([
+    takeConnections(context, task, container, signal),
+    ...(health ? [health.untilUnhealthy(signal)] : []),
+  ]);
+}
+
+/** Makes a container a backend of its service, and follows the node's weight. Rejects when `signal` fires. */
+async function takeConnections(
+  context: TaskContext,
+  task: TaskRecord,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<never> {
+  const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
+  for (;;) {
+    signal.throwIfAborted();
+    const weight = weightNow();
+    await Promise.all(
+      container
+        .endpoints()
+        .map((endpoint) =>
+          endpoint.setBackend({ service: virtualIdOf(task.service, endpoint.networkId), weight }),
+        ),
+    );
+    context.report({ State: "running", Message: "" });
+    await until(context, () => weightNow() !== weight, signal);
+  }
+}
+
+/** Takes a container out of its service's names and slots, and waits until no client chooses it any more. */
+async function drain({ node, clock, signal }: TaskContext, container: TaskContainer): Promise<void> {
+  const services: VirtualService[] = [];
+  for (const endpoint of container.endpoints()) {
+    const backend = endpoint.record().join?.backend;
+    if (backend === undefined) continue;
+    await endpoint.setBackend({ ...backend, weight: 0 });
+    services.push(...node.records.services.filter(({ id }) => id === backend.service));
+  }
+  // Without a VIP, clients may use the task's own address for as long as a DNS answer is valid.
+  const cachedMs = services.some(({ vips }) => vips.length === 0) ? ttlSeconds * 1000 : 0;
+  if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
+}
+
+function publishedTcpPorts({ node }: TaskContext, { service, ports }: TaskRecord): readonly number[] {
+  const mesh = node.records.services
+    .filter(({ id, network }) => id === virtualIdOf(service, network))
+    .flatMap((one) => one.ports);
+  return [
+    ...mesh.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port),
+    ...ports.filter(({ Protocol }) => Protocol === "tcp").map(({ Target }) => Target),
+  ];
+}
+
+/** Waits for a condition that no event announces. Returns false after {@link patienceMs}. */
+async function soon({ clock }: TaskContext, condition: () => boolean, signal: AbortSignal): Promise<boolean> {
+  for (const end = clock.monotonic() + patienceMs; !condition(); await clock.sleep(lookEveryMs, signal))
+    if (clock.monotonic() > end) return false;
+  return true;
+}
+
+/** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */
+function until({ node }: TaskContext, condition: () => boolean, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const look = () => {
+      if (!signal.aborted && !condition()) return;
+      unsubscribe();
+      signal.removeEventListener("abort", look);
+      if (signal.aborted) reject(signal.reason);
+      else resolve();
+    };
+    const unsubscribe = node.records.changes.subscribe(look);
+    signal.addEventListener("abort", look);
+    look();
+  });
+}

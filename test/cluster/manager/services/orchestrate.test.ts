@@ -1,0 +1,202 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import type { TaskRecord } from "../../../../src/cluster/manager/services/service-records.ts";
+import { ServiceWorld } from "./service-world.ts";
+
+async function worldOf(count: number): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  for (let i = 0; i < count; i++) await world.addNode();
+  return world;
+}
+
+/** Returns how many tasks run on each node. */
+function counts({ nodes, running }: ServiceWorld): readonly number[] {
+  return nodes.map(({ id }) => running.filter(({ node }) => node === id).length);
+}
+
+const slots = (tasks: readonly TaskRecord[]) => tasks.map(({ slot }) => slot).sort((a, b) => a - b);
+
+test("replicas spread over the nodes, and follow the number that is wanted", async () => {
+  const world = await worldOf(3);
+  await world.put({ Replicas: 6 });
+  await world.run(2000);
+  assert.deepEqual(counts(world), [2, 2, 2]);
+  await world.put({ Replicas: 2 });
+  await world.run(2000);
+  assert.deepEqual(slots(world.running), [1, 2]);
+  await world.services.remove("web");
+  await world.run(2000);
+  assert.deepEqual(world.services.tasks(), []);
+});
+
+test("a global service has one task on each node that fulfils its constraints", async () => {
+  const world = await worldOf(3);
+  const [first, second] = world.nodes;
+  assert.ok(first !== undefined && second !== undefined);
+  await world.changeNode(second, { labels: { disk: "ssd" } });
+  await world.put({ Mode: "global", Constraints: ["node.labels.disk!=ssd"] });
+  await world.run(2000);
+  assert.deepEqual(counts(world), [1, 0, 1]);
+  await world.changeNode(second, { labels: {} });
+  await world.changeNode(first, { availability: "drain" });
+  await world.run(2000);
+  assert.deepEqual(counts(world), [0, 1, 1]);
+});
+
+test("a published port is free for one task on each node, and the others say why they wait", async () => {
+  const world = await worldOf(2);
+  await world.put({ Replicas: 3, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
+  await world.run(2000);
+  assert.deepEqual(counts(world), [1, 1]);
+  const waiting = world.services.tasks().filter(({ state }) => state === "pending");
+  assert.deepEqual(
+    waiting.map(({ message }) => message),
+    ["no node that takes tasks has its published ports free"],
+  );
+});
+
+test("a drained node's tasks run elsewhere before they stop", async () => {
+  const world = await worldOf(2);
+  await world.put({ Replicas: 4 });
+  await world.run(2000);
+  let fewest = 4;
+  world.onStep = () => {
+    fewest = Math.min(fewest, world.running.length);
+  };
+  const [first] = world.nodes;
+  assert.ok(first !== undefined);
+  await world.changeNode(first, { availability: "drain" });
+  await world.run(4000);
+  assert.deepEqual([counts(world), fewest], [[0, 4], 4]);
+});
+
+test("the tasks of a node that is gone run elsewhere", async () => {
+  const world = await worldOf(2);
+  await world.put({ Replicas: 2 });
+  await world.run(2000);
+  const [first] = world.nodes;
+  assert.ok(first !== undefined);
+  world.silent.add(first.id);
+  await world.run(2000);
+  assert.deepEqual(counts(world), [0, 2]);
+  const lost = world.services.tasks().find(({ node }) => node === first.id);
+  assert.deepEqual([lost?.state, lost?.wanted], ["orphaned", "shutdown"]);
+});
+
+for (const [order, fewest, most] of [
+  ["stop-first", 3, 4],
+  ["start-first", 4, 5],
+] as const)
+  test(`an update replaces one task at a time, ${order}`, async () => {
+    const world = await worldOf(2);
+    await world.put({ Replicas: 4, Update: { Order: order, Monitor: 2, Delay: 1 } });
+    await world.run(2000);
+    const seen = new Set<number>();
+    world.onStep = () => void seen.add(world.running.length);
+    await world.put({ Sandbox: { Command: { Args: ["nginx"] } } });
+    await world.run(40_000);
+    assert.deepEqual([Math.min(...seen), Math.max(...seen)], [fewest, most]);
+    assert.equal(world.services.all()[0]?.update?.state, "completed");
+    for (const { sandbox } of world.running) assert.deepEqual(sandbox.Command.Args, ["nginx"]);
+  });
+
+test("an update whose first task fails pauses or goes back", async () => {
+  for (const [FailureAction, state, program] of [
+    ["pause", "paused", "broken"],
+    ["rollback", "rolled-back", "httpd"],
+    ["continue", "completed", "broken"],
+  ] as const) {
+    const world = await worldOf(2);
+    await world.put({ Replicas: 3, Update: { FailureAction } });
+    await world.run(2000);
+    world.fault = ({ sandbox, failures }) =>
+      sandbox.Command.Args[0] === "broken" && failures === 0 ? "exit status 1" : undefined;
+    await world.put({ Sandbox: { Command: { Args: ["broken"] } } });
+    await world.run(120_000);
+    const [service] = world.services.all();
+    assert.equal(service?.update?.state, state);
+    assert.match(
+      service.update.message,
+      FailureAction === "continue" ? /^$/ : /^task web\.\d\..* exit status 1$/,
+    );
+    assert.deepEqual(service.spec.Sandbox.Command.Args, [program]);
+    assert.equal(world.running.length, 3);
+  }
+});
+
+test("a task that fails again and again is started ever more slowly, until its attempts are used up", async () => {
+  const world = await worldOf(1);
+  const starts: number[] = [];
+  world.fault = () => {
+    starts.push(world.now);
+    return "exit status 1";
+  };
+  await world.put({ Restart: { Delay: 1, MaxAttempts: 4 } });
+  await world.run(60_000);
+  const pauses = starts.slice(1).map((time, i) => Math.round((time - (starts[i] ?? 0)) / 1000));
+  assert.deepEqual(pauses, [1, 2, 4, 8]);
+  const [task] = world.services.tasks().filter(({ wanted }) => wanted === "running");
+  assert.deepEqual([task?.state, task?.message], ["failed", "exit status 1"]);
+});
+
+test("a task that has done its work is replaced or not, as the service says", async () => {
+  for (const [Condition, count] of [
+    ["any", 1],
+    ["on-failure", 0],
+    ["none", 0],
+  ] as const) {
+    const world = await worldOf(1);
+    await world.put({ Restart: { Condition, Delay: 0 } });
+    await world.run(1000);
+    const [task] = world.running;
+    assert.ok(task?.node !== undefined);
+    await world.services.report(task.node, { Tasks: [{ Task: task.id, State: "complete", Message: "" }] });
+    await world.run(2000);
+    assert.equal(world.running.length, count, Condition);
+  }
+});
+
+test("whatever happens, each slot has exactly one running task in the end", () =>
+  fc.assert(
+    fc.asyncProperty(
+      fc.array(
+        fc.record({
+          do: fc.constantFrom("scale", "update", "crash", "silence", "return", "drain", "activate"),
+          number: fc.nat(5),
+          order: fc.constantFrom("stop-first" as const, "start-first" as const),
+          pause: fc.integer({ min: 0, max: 6000 }),
+        }),
+        { maxLength: 25 },
+      ),
+      async (steps) => {
+        const world = await worldOf(3);
+        await world.put({ Replicas: 3, Update: { FailureAction: "continue" } });
+        for (const { do: what, number, order, pause } of steps) {
+          const node = world.nodes[number % 3];
+          const task = world.running[number % Math.max(1, world.running.length)];
+          assert.ok(node !== undefined);
+          if (what === "scale") await world.put({ Replicas: number });
+          else if (what === "update")
+            await world.put({
+              Sandbox: { Command: { Args: [`version ${number}`] } },
+              Update: { Order: order, Parallelism: number, FailureAction: "continue" },
+            });
+          else if (what === "crash" && task !== undefined) await world.fail(task);
+          else if (what === "silence") world.silent.add(node.id);
+          else if (what === "return") world.silent.delete(node.id);
+          else if (what === "drain") await world.changeNode(node, { availability: "drain" });
+          else if (what === "activate") await world.changeNode(node, { availability: "active" });
+          await world.run(pause);
+        }
+        world.silent.clear();
+        for (const node of world.nodes) await world.changeNode(node, { availability: "active" });
+        await world.run(400_000);
+        const [service] = world.services.all();
+        const wanted = Array.from({ length: service?.spec.Replicas ?? 0 }, (_, i) => i + 1);
+        assert.deepEqual(slots(world.running), wanted);
+        for (const { version } of world.running) assert.equal(version, service?.taskVersion);
+      },
+    ),
+    { numRuns: 30 },
+  ));
