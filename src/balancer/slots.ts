@@ -44,8 +44,9 @@ export function slotsByKey(keys: readonly string[], targets: readonly Target[]):
     let nearest: IpAddress | undefined;
     let least = Number.POSITIVE_INFINITY;
     for (const { address, weight, hash } of hashed) {
-      // The product of two hashes serves as the hash of the pair, which saves thousands of digests.
-      const fraction = ((Math.imul(key | 1, hash | 1) >>> 0) + 0.5) / 2 ** 32;
+      // Mixing two hashes gives the hash of the pair, which saves thousands of digests.
+      const product = Math.imul(key | 1, hash | 1);
+      const fraction = ((Math.imul(product ^ (product >>> 16), hash | 1) >>> 0) + 0.5) / 2 ** 32;
       const distance = -Math.log(fraction) / weight;
       if (distance < least) [nearest, least] = [address, distance];
     }

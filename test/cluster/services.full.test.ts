@@ -2,125 +2,181 @@ import assert from "node:assert/strict";
 import type { Task } from "../../src/api/index.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { clusterTests, type TestNode } from "./test-cluster.ts";
+import { clusterTests, type TestPlace } from "./test-cluster.ts";
+import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
-const serve = ["--rootfs", "/var/lib/rootfs", "--network", "app", "httpd", "-f", "-h", "/etc"];
+const create = ["service", "create", "--name", "web", "--restart-delay", "0.1s"];
+const idsOf = (tasks: readonly Task[]) => tasks.map(({ Id }) => Id);
 
-/** Waits until a service has this many running tasks and nothing left to do, and returns the tasks. */
-async function settled({ client }: TestNode, service: string, count: number): Promise<readonly Task[]> {
-  let running: readonly Task[] = [];
-  await until(
-    `${service} has ${count} tasks`,
-    async () => {
-      const tasks = await client.tasks(service);
-      running = tasks.filter(({ State }) => State === "running");
-      return running.length === count && running.every(({ Wanted }) => Wanted === "running");
-    },
-    () => running.map(({ Name, Wanted }) => `${Name} ${Wanted}`).join(),
-  );
-  return running;
+/** Waits until a name has so many IPv4 addresses, and returns them. */
+async function addresses(client: TestPlace, name: string, count: number): Promise<readonly string[]> {
+  let found: readonly string[] = [];
+  await until(`${name} has ${count} addresses`, async () => {
+    found = (await client.exec("dig", "+short", "@127.0.0.11", name)).match(/^[\d.]+$/gm) ?? [];
+    return found.length === count;
+  });
+  return found.toSorted();
 }
 
-/** Removes a service, and waits until its containers are gone. */
-async function remove(nodes: readonly TestNode[], service: string): Promise<void> {
-  await nodes[0]?.ok("service", "rm", service);
-  for (const node of nodes)
-    await until(`${node.name} has no task`, async () => (await node.ok("ps", "-aq")) === "");
-}
-
-const hostsOf = (tasks: readonly Task[]) => new Set(tasks.map(({ Node }) => Node));
-
-clusterTest("a service keeps its tasks running, and others find them by name", async ({ lab, nodes }) => {
-  const [one, two, three] = nodes;
-  await one.ok("network", "create", "-d", "overlay", "app");
-  await one.ok("service", "create", "--name", "web", "--replicas", "3", "--restart-delay", "0.1s", ...serve);
-  const tasks = await settled(one, "web", 3);
-  assert.equal(hostsOf(tasks).size, 3);
+clusterTest("a service has one address, and its tasks have theirs", async ({ nodes: [one, two] }) => {
+  await one.ok("network", "create", "-d", "overlay", "--ipv6", "app");
   const client = await two.run("client", "--network", "app");
-  const answers = async (name: string) =>
-    (await two.ok("exec", client.name, "nslookup", name)).match(/^Address: 10\..*$/gm)?.length ?? 0;
-  for (const name of ["web", "tasks.web"])
-    await until(`${name} has three addresses`, async () => (await answers(name)) === 3);
-  assert.match(await two.ok("exec", client.name, "wget", "-qO-", "http://web/passwd"), /^root:/);
+  await one.ok(...create, "--replicas", "3", "--network", "name=app,alias=www", ...webServer);
+  const tasks = await runningTasks(one, "web");
+  assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
+  const [vip, vip6] = (await one.client.service("web")).VirtualIPs.app ?? [];
+  for (const name of ["web", "www"]) assert.deepEqual(await addresses(client, name, 1), [vip]);
+  await untilReached(client, [`http://${vip}/`, `http://[${vip6}]/`], tasks);
+  assert.match(await one.refusal("run", "--network", "app", "--ip", vip ?? "", "true"), /already in use/);
+  assert.match(await one.refusal("network", "rm", "app"), /in use by service web/);
 
-  const [dead] = tasks;
-  assert.ok(dead !== undefined);
-  await nodes.find(({ name }) => name === dead.Node)?.ok("kill", dead.Name);
-  await until("the task has a successor", async () =>
-    (await settled(one, "web", 3)).every(({ Id }) => Id !== dead.Id),
+  await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
+  const heavy = tasks.find(({ Node }) => Node === "node3")?.Name ?? "";
+  await until("the task on node3 gets most requests", async () => {
+    const { answers } = await startLoad(client, [`http://${vip}/`], { count: 60 }).result();
+    return (answers[heavy] ?? 0) > 35;
+  });
+  await one.ok("node", "update", "--label-rm", "weft.weight", "node3");
+
+  await one.ok("service", "update", "--endpoint-mode", "dnsrr", "web");
+  assert.deepEqual(await addresses(client, "www", 3), await addresses(client, "tasks.web", 3));
+  assert.deepEqual(idsOf(await runningTasks(one, "web")), idsOf(tasks));
+});
+
+clusterTest(
+  "only healthy tasks are found, and an unhealthy task is replaced",
+  async ({ lab, nodes: [one] }) => {
+    const check = [
+      "--health-cmd",
+      "test -e /tmp/well || sleep 1000",
+      "--health-interval",
+      "0.1s",
+      "--health-timeout",
+      "2s",
+      "--health-start-period",
+      "5m",
+    ];
+    await one.ok(
+      ...create,
+      "-d",
+      "--replicas",
+      "2",
+      "--constraint",
+      "node.role==manager",
+      ...check,
+      ...webServer,
+    );
+    await until(
+      "both tasks start",
+      async () => (await one.client.tasks("web")).filter(({ State }) => State === "starting").length === 2,
+    );
+    const client = await one.run("client", "--network", "ingress");
+    const [{ Name = "" } = {}] = await one.client.tasks("web");
+    await lab.ok("exec", one.name, "weft", "exec", Name, "touch", "/tmp/well");
+    assert.deepEqual(await addresses(client, "tasks.web", 1), [
+      (await one.client.sandbox(Name)).Networks.ingress?.IPAddress,
+    ]);
+    await until(
+      "no check that took too long is left",
+      async () => !/sleep 1000$/m.test((await one.ok("top", Name)).replaceAll("|| sleep", "")),
+    );
+    await lab.ok("exec", one.name, "weft", "exec", Name, "rm", "/tmp/well");
+    await until("the task has failed", async () =>
+      /failed .* unhealthy: its health check took more than 2 s/.test(await one.ok("service", "ps", "web")),
+    );
+  },
+);
+
+clusterTest(
+  "a killed task is replaced, and the output of both is followed",
+  async ({ nodes: [one, two] }) => {
+    await one.ok(
+      ...create,
+      "--constraint",
+      "node.hostname==node2",
+      "--hostname",
+      "{{.Service.Name}}-{{.Task.Slot}}",
+      "sh",
+      "-c",
+      "hostname; sleep 1000",
+    );
+    const lines = one.client.serviceLogs("web", { follow: true, signal: AbortSignal.timeout(60_000) });
+    const first = (await lines.next()).value;
+    assert.deepEqual([first.Node, first.Text], ["node2", "web-1"]);
+    await two.ok("kill", first.Task);
+    assert.notEqual((await lines.next()).value.Task, first.Task);
+    await lines.return(undefined);
+    assert.match(await one.ok("service", "ps", "web"), /failed .* status 137/);
+    assert.match(await one.ok("service", "logs", "web"), /^(web\.1\.\w+@node2 \| web-1\n?){2}$/);
+  },
+);
+
+clusterTest(
+  "a service goes on while its manager is away, and no task restarts",
+  async ({ lab, nodes, outside }) => {
+    const [one] = nodes;
+    await one.ok(...create, "--replicas", "3", "-p", "8080:80", ...webServer);
+    const tasks = await runningTasks(one, "web");
+    const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
+    await untilReached(outside, urls, tasks);
+    const load = startLoad(outside, urls, { perSecond: 50 });
+    await lab.ok("kill", one.name);
+    await untilReached(outside, urls.slice(0, 1), tasks);
+    await lab.ok("start", one.name);
+    await one.ok("service", "scale", "web=4");
+    assert.deepEqual((await load.stop()).failures, []);
+    assert.deepEqual(idsOf(await runningTasks(one, "web")).slice(0, 3), idsOf(tasks));
+  },
+);
+
+clusterTest(
+  "tasks and requests leave a node that does not answer",
+  async ({ lab, nodes: [one, two, three], outside }) => {
+    await one.ok(...create, "--replicas", "3", "-p", "8080:80", ...webServer);
+    const client = await two.run("client", "--network", "ingress");
+    for (const { name } of [one, two]) await lab.ok("cut", name, "node3");
+    const tasks = await settled(one, "web", (all) => all.every(({ Node }) => Node !== "node3"));
+    const urls = [`http://${two.ipv4}:8080/`];
+    await untilReached(outside, urls, tasks);
+    await addresses(client, "tasks.web", 3);
+    assert.deepEqual((await startLoad(outside, urls, { count: 100 }).result()).failures, []);
+    assert.match(
+      (await one.weft("service", "logs", "-n", "0", "web")).stderr,
+      /@node3 \| weft: output is missing/,
+    );
+    await lab.ok("heal");
+    await until("node3 stops its old task", async () => (await three.ok("ps", "-q")) === "");
+  },
+);
+
+clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) => {
+  const update = [
+    "--update-monitor",
+    "1m",
+    "--update-failure-action",
+    "rollback",
+    "--update-order",
+    "start-first",
+  ];
+  await one.ok(...create, "--replicas", "2", "-p", "80", ...update, ...webServer);
+  const tasks = await runningTasks(one, "web");
+  assert.match(
+    await one.refusal("service", "update", "web", "--", "sh", "-c", "exit 3"),
+    /rolled-back: .* exited with status 3/,
   );
-  await until("its name has too", async () => (await answers("web")) === 3);
-  const ended = (await one.client.tasks("web")).find(({ Id }) => Id === dead.Id);
-  assert.match(ended?.Message ?? "", /status 137/);
-
-  // The nodes' tasks go on while no daemon runs, and the daemons know them afterwards.
-  const before = (await settled(one, "web", 3)).map(({ Id }) => Id);
-  for (const { name } of [one, three]) await lab.ok("kill", name);
-  for (const { name } of [one, three]) await lab.ok("start", name);
-  assert.deepEqual(
-    (await settled(one, "web", 3)).map(({ Id }) => Id),
-    before,
-  );
-  await remove([one, three], "web");
+  assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
+  assert.match(await one.ok("service", "ls"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);
 });
 
-clusterTest("tasks leave a drained node, and one that does not answer", async ({ lab, nodes }) => {
-  const [one, two, three] = nodes;
-  await one.ok("network", "create", "-d", "overlay", "app");
-  await one.ok("service", "create", "--name", "web", "--replicas", "3", ...serve);
-  await settled(one, "web", 3);
-  await one.ok("node", "update", "--availability", "drain", "node2");
-  await until("node2 has no task", async () => !hostsOf(await settled(one, "web", 3)).has("node2"));
-  await one.ok("node", "update", "--availability", "active", "node2");
-  await lab.ok("cut", "node1", "node3");
-  await lab.ok("cut", "node2", "node3");
-  await until("node3 has no task", async () => !hostsOf(await settled(one, "web", 3)).has("node3"));
-  await lab.ok("heal");
-  await until("node3 stops its old tasks", async () => (await three.ok("ps", "-q")) === "");
-  await remove([one, two, three], "web");
-});
-
-clusterTest("an update replaces the tasks one by one, and goes back if one fails", async ({ nodes }) => {
-  const [one] = nodes;
-  await one.ok("network", "create", "-d", "overlay", "app");
-  const update = ["--update-monitor", "0.5s", "--update-failure-action", "rollback"];
-  await one.ok("service", "create", "--name", "web", "--replicas", "2", ...update, ...serve);
-  const first = await settled(one, "web", 2);
-  await one.ok("service", "update", "--env", "LEVEL=debug", "web");
-  const stateOf = async () => (await one.client.service("web")).UpdateStatus?.State;
-  await until("the update is complete", async () => (await stateOf()) === "completed");
-  const second = await settled(one, "web", 2);
-  assert.ok(second.every(({ Id }) => !first.some((former) => former.Id === Id)));
-  await one.ok("service", "update", "web", "sh", "-c", "exit 3");
-  await until("the service has gone back", async () => (await stateOf()) === "rolled-back");
-  await settled(one, "web", 2);
-  const { Spec, UpdateStatus } = await one.client.service("web");
-  assert.equal(Spec.Sandbox.Command.Args[0], "httpd");
-  assert.match(UpdateStatus?.Message ?? "", /failed: its command exited with status 3/);
-  await remove(nodes, "web");
-});
-
-clusterTest("a published port leads to the task on each node", async ({ nodes, outside }) => {
-  const [one, two, three] = nodes;
-  await one.ok("network", "create", "-d", "overlay", "app");
-  const publish = ["--publish", "published=8080,target=80,mode=host"];
-  await one.ok("service", "create", "--name", "web", "--mode", "global", ...publish, ...serve);
-  await settled(one, "web", 3);
-  for (const { ipv4 } of [one, two, three])
-    assert.match(await outside.exec("busybox", "wget", "-qO-", `http://${ipv4}:8080/passwd`), /^root:/);
-  await remove(nodes, "web");
-});
-
-clusterTest("a service that cannot work is refused", async ({ nodes }) => {
-  const [one, two] = nodes;
-  const create = ["service", "create", "--name", "web"];
-  assert.match(await one.refusal(...create, "--network", "none-such", "true"), /network none-such not found/);
-  assert.match(await one.refusal(...create, "--constraint", "zone=a", "true"), /invalid constraint "zone=a"/);
-  assert.match(await one.refusal(...create, "--mode", "global", "--replicas", "2", "true"), /no effect/);
-  assert.match(await one.refusal("service", "create", "--name", "a.b", "true"), /invalid service name "a.b"/);
+clusterTest("a service that cannot work says why", async ({ nodes: [one, two] }) => {
   assert.match(await two.refusal(...create, "true"), /run this command on a manager/);
+  assert.match(await one.refusal(...create, "--cap-add", "FLY", "true"), /FLY/);
   assert.match(await one.refusal("service", "ps", "web"), /service web not found/);
+  assert.match(await one.refusal(...create, "frontend_image"), /service web exists, but .* use --image/);
+  assert.match(await one.refusal("service", "scale", "web=-1"), /a count of 0 or more/);
+  assert.match(await one.refusal("service", "scale", "web=1000000"), /at most 10000, not 1000000/);
+  assert.match(await one.refusal("service", "update", "--image", "nginx", "web"), /weft engine add docker/);
 });

@@ -9,6 +9,7 @@ import type { Sandbox } from "../../src/api/index.ts";
 import type { LabNode } from "../../src/lab/index.ts";
 import { type Ended, runWeft } from "../cli/weft-program.ts";
 import { Agent, agentCommand, agentProcessOf } from "../e2e/agent.ts";
+import { until } from "../e2e/until.ts";
 import { TestLab } from "../lab/test-lab.ts";
 import { runProgram, spawnIn } from "../peers/programs.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
@@ -177,7 +178,7 @@ export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as c
 
 /**
  * Returns a function like `test` for tests that share one lab. Its nodes are in one cluster, unless `joined` is false.
- * After each test, its containers and overlay networks are removed.
+ * After each test, its containers, services and overlay networks are removed.
  */
 export function clusterTests({
   joined = true,
@@ -213,6 +214,13 @@ export function clusterTests({
 async function clean({ nodes }: ClusterScene): Promise<void> {
   await Promise.all(nodes.map((node) => node.remove()));
   const [manager] = nodes;
+  const services = await manager.client.services().catch(() => []); // the node may be in no cluster
+  for (const { Id } of services) await manager.client.removeService(Id);
+  for (const node of services.length === 0 ? [] : nodes)
+    await until(
+      `${node.name} has no task`,
+      async () => (await node.ok("ps", "-aq", "-f", "label=weft.task")) === "",
+    );
   const networks = await manager.client.networks({ driver: ["overlay"] });
   if (networks.length > 0) await manager.ok("network", "rm", ...networks.map(({ Name }) => Name));
 }

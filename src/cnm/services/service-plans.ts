@@ -123,12 +123,6 @@ function namesPlan(
     .map((spec) => ({ object: published({ network, ...spec }) }));
 }
 
-/**
- * The seconds for which conntrack keeps the port of a closed connection. With the default of 120, a client with many short
- * connections runs out of ports for their translation.
- */
-const timeWait = { key: "net/netfilter/nf_conntrack_tcp_timeout_time_wait", value: "1" } as const;
-
 function clientPlan(
   { tables, paths }: Context,
   client: EndpointRecord,
@@ -143,7 +137,6 @@ function clientPlan(
   const objects: readonly KernelObject[] = [
     ...vips.flatMap((vip) => planVip(netns, vip, balance, targets)),
     ...(ports.length > 0 && join?.backend?.service === id ? planMeshAnswers(netns, join.ifname) : []),
-    { kind: "sysctl", netns, ...timeWait, opensTraffic: true }, // after the rules, which load conntrack
   ];
   return objects
     .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins

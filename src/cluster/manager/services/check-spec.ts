@@ -1,8 +1,8 @@
 import type { ServiceSpec } from "../../../api/index.ts";
 import { checkName } from "../../../cnm/index.ts";
 import { WeftError } from "../../../core/index.ts";
+import { parseConstraint } from "./constraints.ts";
 import { checkPlaceholders } from "./placeholders.ts";
-import { parseConstraint } from "./placement.ts";
 
 /** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;

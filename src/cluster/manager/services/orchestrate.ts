@@ -1,6 +1,7 @@
 import type { StoreReader } from "../../../store/index.ts";
 import { type NodeRecord, nodesIn } from "../records.ts";
-import { mayRunOn, place, takesTasks } from "./placement.ts";
+import { mayRunOn, takesTasks } from "./constraints.ts";
+import { place } from "./placement.ts";
 import { hasEnded, type ServiceRecord, servicesIn } from "./service-records.ts";
 import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
 import { TaskBoard } from "./task-board.ts";

@@ -164,7 +164,9 @@ function allocatePorts(
     const { first, last } = chosenPorts;
     const free = [
       ...former.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
-      ...Array.from({ length: last - first + 1 }, (_, i) => first + i),
+      ...Array.from({ length: last - first + 1 }, (_, i) => first + i).filter(
+        (number) => !former.some(({ Published }) => Published === number),
+      ),
     ]
       .map((Published) => ({ ...port, Published }))
       .find((one) => !holders.has(keyOf(one)) && !own.has(keyOf(one)));

@@ -3,7 +3,7 @@ import type { Id } from "../../../core/index.ts";
 import type { StoreReader } from "../../../store/index.ts";
 import type { ClosedPort } from "../../protocol.ts";
 import { closedPortsKey, nodesIn } from "../records.ts";
-import { takesTasks } from "./placement.ts";
+import { takesTasks } from "./constraints.ts";
 import { hasEnded, hasFailed, type ServiceRecord, tasksIn, virtualsIn } from "./service-records.ts";
 import { slotKey } from "./service-tasks.ts";
 

@@ -1,0 +1,45 @@
+import { WeftError } from "../../../core/index.ts";
+import type { NodeRecord } from "../records.ts";
+import type { ServiceRecord } from "./service-records.ts";
+
+/** A condition for the nodes of a service, such as `node.labels.zone==a`. */
+interface Constraint {
+  readonly read: (node: NodeRecord) => string | undefined;
+  readonly isEqual: boolean;
+  readonly value: string;
+}
+
+const fields = new Map<string, Constraint["read"]>([
+  ["node.id", ({ id }) => id],
+  ["node.hostname", ({ hostname }) => hostname],
+  ["node.role", ({ role }) => role],
+]);
+const labelPrefix = "node.labels.";
+
+/** Reads a constraint. Throws INVALID_REQUEST. */
+export function parseConstraint(text: string): Constraint {
+  const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
+  const label = key.startsWith(labelPrefix) ? key.slice(labelPrefix.length) : "";
+  const read = label === "" ? fields.get(key) : ({ labels }: NodeRecord) => labels[label];
+  if (operator === undefined || read === undefined)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with node.id, node.hostname, node.role or node.labels.KEY, and == or !=`,
+    );
+  return { read, isEqual: operator === "==", value };
+}
+
+/** Whether a node fulfils a service's constraints, and takes or keeps tasks. */
+export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+  return (
+    node.availability !== "drain" &&
+    spec.Constraints.map(parseConstraint).every(
+      ({ read, isEqual, value }) => (read(node) === value) === isEqual,
+    )
+  );
+}
+
+/** Whether a node takes new tasks of a service. */
+export function takesTasks(service: ServiceRecord, node: NodeRecord): boolean {
+  return node.availability === "active" && mayRunOn(service, node);
+}

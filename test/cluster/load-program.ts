@@ -1,0 +1,37 @@
+// Fetches some URLs in turn, each request on a new connection, until the count is reached or standard input ends. Prints a LoadResult.
+import { get } from "node:http";
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+
+const [count, perSecond, ...urls] = process.argv.slice(2);
+const answers: Record<string, number> = {};
+const failures: string[] = [];
+const start = performance.now();
+let sent = 0;
+process.stdin.resume();
+
+async function ask(url: string): Promise<void> {
+  try {
+    const body = await new Promise<string>((resolve, reject) => {
+      get(url, { agent: false, signal: AbortSignal.timeout(20_000) }, (answer) => resolve(text(answer))).on(
+        "error",
+        reject,
+      );
+    });
+    answers[body.trim()] = (answers[body.trim()] ?? 0) + 1;
+  } catch (error) {
+    failures.push(`${new Date().toISOString()} ${url}: ${error}`);
+  }
+}
+
+async function client(): Promise<void> {
+  while (sent < Number(count) && !process.stdin.readableEnded) {
+    const number = sent++;
+    await delay(Math.max(0, start + (number * 1000) / Number(perSecond) - performance.now()));
+    await ask(urls[number % urls.length] ?? "");
+  }
+}
+
+await Promise.all(Array.from({ length: 4 }, client)); // busybox's server lets only nine connections wait
+console.log(JSON.stringify({ answers, failures }));
+process.stdin.destroy();

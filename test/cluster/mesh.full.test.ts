@@ -1,0 +1,158 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { until } from "../e2e/until.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { clusterTests, outsideAddresses, TestContainer } from "./test-cluster.ts";
+import { fetched, settled, startLoad, untilReached, webServer } from "./test-services.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const clusterTest = clusterTests();
+const create = ["service", "create", "--name", "frontend", "--publish", "8080:80/tcp"];
+
+clusterTest(
+  "3,000 requests through each node spread over all tasks, which see the client's address",
+  async ({ nodes, outside }) => {
+    const [one] = nodes;
+    await one.ok(...create, "--replicas", "3", "--constraint", "node.hostname!=node3", ...webServer);
+    const tasks = await settled(one, "frontend");
+    for (const { ipv4, ipv6 } of nodes) {
+      const urls = [`http://${ipv4}:8080/`, `http://[${ipv6}]:8080/`];
+      await untilReached(outside, urls, tasks);
+      const { answers, failures } = await startLoad(outside, urls, { count: 3000, perSecond: 5000 }).result();
+      assert.deepEqual(failures, []);
+      assert.deepEqual(
+        Object.keys(answers).sort(),
+        tasks.map(({ Name }) => Name),
+      );
+      assert.ok(Math.max(...Object.values(answers)) <= 1300, JSON.stringify(answers));
+    }
+    const clients: string[] = [];
+    for await (const { Text } of one.client.serviceLogs("frontend"))
+      clients.push(Text.replace(/^\[(?:::ffff:)?(.*)\].*/, "$1"));
+    assert.deepEqual(new Set(clients), new Set(Object.values(outsideAddresses)));
+    assert.ok(clients.length >= 9000);
+    for (const node of nodes) assert.equal(await node.ok("drift"), "");
+  },
+);
+
+clusterTest(
+  "no request fails while a service scales, is updated, and leaves a node",
+  async ({ nodes, outside }) => {
+    const [one, two] = nodes;
+    await one.ok("network", "create", "-d", "overlay", "mynet");
+    await one.ok(
+      ...create,
+      "--replicas",
+      "3",
+      "--network",
+      "mynet",
+      "--update-monitor",
+      "0.2s",
+      ...webServer,
+    );
+    const { VirtualIPs } = await one.client.service("frontend");
+    const ways = [
+      { place: outside, urls: nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`) },
+      { place: await two.run("client", "--network", "mynet"), urls: [`http://${VirtualIPs.mynet?.[0]}/`] },
+    ];
+    const reachAll = async () => {
+      const tasks = await settled(one, "frontend");
+      for (const { place, urls } of ways) await untilReached(place, urls, tasks);
+      return tasks;
+    };
+    await reachAll();
+    const loads = ways.map(({ place, urls }) => startLoad(place, urls));
+    await one.ok("service", "scale", "frontend=10");
+    await reachAll();
+    await one.ok("service", "scale", "frontend=2");
+    await one.ok("service", "update", "--env", "LEVEL=debug", "frontend");
+    const drained = (await reachAll())[0]?.Node ?? "";
+    await one.ok("node", "update", "--availability", "drain", drained);
+    await settled(one, "frontend", (tasks) => tasks.every(({ Node }) => Node !== drained));
+    for (const { answers, failures } of await Promise.all(loads.map(({ stop }) => stop()))) {
+      assert.deepEqual(failures, []);
+      assert.equal(Object.keys(answers).length, 10 + 2 + 1);
+    }
+    await one.ok("node", "update", "--availability", "active", drained);
+  },
+);
+
+clusterTest(
+  "the host itself, tasks, and clients with IPv6 reach a port on a network without IPv6",
+  async ({ nodes, outside }) => {
+    const [one, two] = nodes;
+    await one.ok("network", "create", "-d", "overlay", "mynet");
+    await one.ok("network", "create", "-d", "overlay", "--internal", "back");
+    await one.ok(...create, "--mode", "global", "--network", "back", "--network", "mynet", ...webServer);
+    const tasks = await settled(one, "frontend");
+    await untilReached(outside, [`http://[${two.ipv6}]:8080/`], tasks);
+    await untilReached(
+      two,
+      ["127.0.0.1", "[::1]", two.ipv4, one.ipv4].map((host) => `http://${host}:8080/`),
+      tasks,
+    );
+    const inTask = new TestContainer(
+      two,
+      await two.client.sandbox(tasks.find(({ Node }) => Node === two.name)?.Name ?? ""),
+    );
+    await untilReached(
+      inTask,
+      nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`),
+      tasks,
+    );
+  },
+);
+
+clusterTest(
+  "a program keeps its port, and the mesh gets the port after the program's end",
+  async ({ nodes, outside }) => {
+    const [one, two] = nodes;
+    const url = `http://${two.ipv4}:8080/`;
+    const holder = two.start("busybox", [
+      "httpd",
+      "-f",
+      "-p",
+      "8080",
+      "-h",
+      `/proc/${two.pid}/root/var/lib/rootfs/etc`,
+    ]);
+    await until("the program listens", async () => (await fetched(outside, `${url}passwd`)) !== "");
+    await one.ok(...create, ...webServer);
+    const warning = async () => (await one.weft("service", "ps", "frontend")).stderr;
+    await until("the port is reported", async () =>
+      /a port is closed on node node2: .*8080/.test(await warning()),
+    );
+    assert.match(await fetched(outside, `${url}passwd`), /^root/);
+    assert.match(await one.refusal("run", "-p", "8080:80", "true"), /8080/);
+    holder.kill();
+    await once(holder, "exit");
+    await untilReached(outside, [url], await settled(one, "frontend"));
+    await until("the report is gone", async () => (await warning()) === "");
+
+    await one.ok("service", "rm", "frontend");
+    for (const node of nodes)
+      await until(`${node.name} has nothing of the service`, async () => {
+        const traces = [
+          await node.exec("nft", "list", "tables"),
+          await node.exec("ip", "link"),
+          await node.exec("ss", "-ltn"),
+        ];
+        return !/weft-services|vx-|:8080/.test(traces.join());
+      });
+  },
+);
+
+clusterTest("a port of mode host is open only where a task runs", async ({ nodes: [one, two], outside }) => {
+  const options = [
+    "--publish",
+    "published=8080,target=80,mode=host",
+    "--constraint",
+    "node.hostname==node2",
+    "--network",
+    "bridge",
+  ];
+  await one.ok("service", "create", "--name", "web", ...options, ...webServer);
+  assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
+  assert.equal(await fetched(outside, `http://${one.ipv4}:8080/`), "");
+});
