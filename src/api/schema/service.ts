@@ -52,7 +52,10 @@ export const TaskImage = z
     Volumes: z
       .array(z.strictObject({ Source: z.string(), Target: z.string(), ReadOnly: z.boolean().default(false) }))
       .default([])
-      .meta({ description: "Named volumes of the engine. Each node has its own volumes." }),
+      .meta({
+        description:
+          "Volumes of the engine. Each node has its own. A volume with an empty Source ends with its task.",
+      }),
   })
   .meta({ id: "TaskImage" });
 export type TaskImage = z.infer<typeof TaskImage>;

@@ -22,8 +22,11 @@ const patienceMs = 30_000;
 export class EngineApi {
   /** The path of the Engine's socket. */
   readonly socketPath: string;
+  readonly #name: string;
 
-  constructor(socketPath: string) {
+  /** Refusals name the engine by `name`. Podman serves this API too. */
+  constructor(socketPath: string, name = "Docker") {
+    this.#name = name;
     this.socketPath = socketPath;
   }
 
@@ -39,7 +42,7 @@ export class EngineApi {
   /** Starts a program, and resolves at the end of its output. The output is dropped, because it may be endless. */
   async run(path: string, signal: AbortSignal): Promise<void> {
     const response = await this.#answerTo(this.#request("POST", path, signal), "{}");
-    await finished((await accepted(response, `POST ${path}`)).resume());
+    await finished((await this.#accepted(response, `POST ${path}`)).resume());
   }
 
   async delete(path: string): Promise<void> {
@@ -57,7 +60,7 @@ export class EngineApi {
   /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
   async open(path: string, signal = AbortSignal.timeout(patienceMs)): Promise<IncomingMessage | undefined> {
     const response = await this.#answerTo(this.#request("GET", path, signal));
-    if (response.statusCode !== 404) return accepted(response, `GET ${path}`);
+    if (response.statusCode !== 404) return this.#accepted(response, `GET ${path}`);
     response.resume();
     return undefined;
   }
@@ -69,7 +72,7 @@ export class EngineApi {
     signal = AbortSignal.timeout(patienceMs),
   ): Promise<string> {
     const response = await this.#answerTo(this.#request(method, path, signal), JSON.stringify(body));
-    return text(await accepted(response, `${method} ${path}`));
+    return text(await this.#accepted(response, `${method} ${path}`));
   }
 
   #request(method: string, path: string, signal: AbortSignal): ClientRequest {
@@ -89,13 +92,14 @@ export class EngineApi {
       );
     });
   }
-}
 
-async function accepted(response: IncomingMessage, request: string): Promise<IncomingMessage> {
-  if ((response.statusCode ?? 500) < 400) return response;
-  const answer = await text(response);
-  const { data } = Refusal.safeParse(parsed(answer));
-  throw new WeftError("ENGINE", `Docker refused ${request}: ${data?.message ?? answer}`);
+  async #accepted(response: IncomingMessage, request: string): Promise<IncomingMessage> {
+    if ((response.statusCode ?? 500) < 400) return response;
+    const answer = await text(response);
+    const { data } = Refusal.safeParse(parsed(answer));
+    const reason = data?.message ?? answer;
+    throw new WeftError("ENGINE", `${this.#name} refused ${request}: ${reason}`, { details: { reason } });
+  }
 }
 
 function parsed(answer: string): unknown {

@@ -1,8 +1,9 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
+import type { HealthCheck } from "../../api/index.ts";
 import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { isWeftError, WeftError } from "../../core/index.ts";
 import { EngineApi } from "../docker/engine-api.ts";
 import type { HostEngines } from "../docker/host-engines.ts";
 import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
@@ -10,6 +11,9 @@ import type { Executor, TaskContainer } from "./executor.ts";
 
 /** Where `podman system service` listens for root (podman-system-service(1)). */
 const podmanSocket = "/run/podman/podman.sock";
+
+/** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
+const startPatienceMs = 300_000;
 
 const Created = z.object({ Id: z.string() });
 const Listed = z.array(z.object({ Id: z.string(), Labels: z.record(z.string(), z.string()) }));
@@ -30,7 +34,7 @@ export class EngineExecutor implements Executor {
   get #api(): EngineApi | undefined {
     const [docker] = this.#engines.engines();
     if (docker !== undefined) return new EngineApi(docker.Socket);
-    return existsSync(podmanSocket) ? new EngineApi(podmanSocket) : undefined;
+    return existsSync(podmanSocket) ? new EngineApi(podmanSocket, "Podman") : undefined;
   }
 
   async tasks(): Promise<readonly string[]> {
@@ -46,13 +50,17 @@ export class EngineExecutor implements Executor {
       );
     await this.#engines.sync();
     await pullIfMissing(api, task.image.Name, signal);
+    // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
+    const patience = AbortSignal.timeout(startPatienceMs);
     const { Id } = Created.parse(
-      JSON.parse(await api.post(`/containers/create?name=${task.name}`, containerConfig(task, task.image))),
+      JSON.parse(
+        await api.post(`/containers/create?name=${task.name}`, containerConfig(task, task.image), patience),
+      ),
     );
     try {
       for (const { Network } of task.sandbox.Networks.slice(1))
-        await api.post(`/networks/${Network}/connect`, { Container: Id });
-      await api.post(`/containers/${Id}/start`);
+        await api.post(`/networks/${Network}/connect`, { Container: Id }, patience);
+      await api.post(`/containers/${Id}/start`, undefined, patience);
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
       throw error;
@@ -67,7 +75,7 @@ export class EngineExecutor implements Executor {
     const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
     return {
       pid: State.Running ? State.Pid : undefined,
-      health: State.Running ? await api.get(`/images/${Image}/json`, ImageHealth) : undefined,
+      health: State.Running ? await healthOfImage(api, Image) : undefined,
       endpoints: () => this.#endpointsOf(State.Pid),
       async wait(signal) {
         if (!State.Running) return State.Status === "created" ? null : State.ExitCode;
@@ -114,17 +122,28 @@ export class EngineExecutor implements Executor {
   }
 }
 
+/** Podman 4 tells of an image's health check only in its own API. */
+function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
+  if (api.socketPath === podmanSocket) return api.get(`/v4.0.0/libpod/images/${image}/json`, ImageHealth);
+  return api.get(
+    `/images/${image}/json`,
+    z.object({ Config: ImageHealth.nullish() }).transform(({ Config }) => Config ?? undefined),
+  );
+}
+
 /** Throws ENGINE if the engine cannot get the image. */
 async function pullIfMissing(api: EngineApi, image: string, signal: AbortSignal): Promise<void> {
   if ((await api.open(`/images/${image}/json`))?.resume() !== undefined) return;
   const tagged = /[:@][^/]*$/.test(image) ? image : `${image}:latest`; // without a tag, the engine would pull all tags
-  const progress = await api.post(
-    `/images/create?fromImage=${encodeURIComponent(tagged)}`,
-    undefined,
-    signal,
-  );
+  const failure = (reason: unknown) => new WeftError("ENGINE", `cannot pull image ${image}: ${reason}`);
+  const progress = await api
+    .post(`/images/create?fromImage=${encodeURIComponent(tagged)}`, undefined, signal)
+    .catch((error: unknown) => {
+      throw isWeftError(error) && "reason" in error.details ? failure(error.details.reason) : error;
+    });
+  // An error that comes after the first bytes is the last line of the answer.
   const { error } = z
     .object({ error: z.string().optional() })
     .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
-  if (error !== undefined) throw new WeftError("ENGINE", `cannot pull image ${image}: ${error}`);
+  if (error !== undefined) throw failure(error);
 }

@@ -34,20 +34,27 @@ export function containerConfig({ sandbox, ports }: TaskRecord, image: TaskImage
     ...{ Labels, Hostname, Domainname, StopTimeout, Env, WorkingDir, User, Tty, OpenStdin },
     Healthcheck: { Test: ["NONE"] }, // weft runs the check itself
     ExposedPorts: Object.fromEntries(Object.keys(PortBindings).map((key) => [key, {}])),
+    Volumes: Object.fromEntries(
+      image.Volumes.filter(({ Source }) => Source === "").map(({ Target }) => [Target, {}]),
+    ),
     HostConfig: {
       ...names,
       ...limits,
       NetworkMode: Networks[0]?.Network ?? NetworkMode,
       PortBindings,
       // The engine creates a missing source of `Binds`, but not of `Mounts`.
-      Binds: [...binds.filter(({ CreateSource }) => CreateSource), ...image.Volumes].map(
-        ({ Source, Target, ReadOnly }) => `${Source}:${Target}:${ReadOnly ? "ro" : "rw"}`,
-      ),
+      Binds: [
+        ...binds.filter(({ CreateSource }) => CreateSource),
+        ...image.Volumes.filter(({ Source }) => Source !== ""),
+      ].map(({ Source, Target, ReadOnly }) => `${Source}:${Target}:${ReadOnly ? "ro" : "rw"}`),
       Mounts: binds
         .filter(({ CreateSource }) => !CreateSource)
         .map(({ Type, Source, Target, ReadOnly }) => ({ Type, Source, Target, ReadOnly })),
       Tmpfs: Object.fromEntries(
-        Mounts.filter(({ Type }) => Type === "tmpfs").map(({ Target, Options }) => [Target, Options.join()]),
+        Mounts.filter(({ Type }) => Type === "tmpfs").map(({ Target, Options, ReadOnly }) => [
+          Target,
+          [...Options, ...(ReadOnly ? ["ro"] : [])].join(),
+        ]),
       ),
       ...(Object.keys(LogConfig).length > 0 && {
         LogConfig: {
@@ -74,30 +81,26 @@ const Duration = z
   .optional()
   .transform((ns) => (ns ? Math.min(Math.max(ns / 1e9, 0.01), 86_400) : undefined));
 
-/** Reads an image's health check from the answer to GET /images/ID/json. */
+/** Reads the health check in an image's configuration. */
 export const ImageHealth = z
   .object({
-    Config: z
+    Healthcheck: z
       .object({
-        Healthcheck: z
-          .object({
-            Test: z.array(z.string()).default([]),
-            Interval: Duration,
-            Timeout: Duration,
-            StartPeriod: Duration,
-            Retries: z.number().optional(),
-          })
-          .nullish(),
+        Test: z.array(z.string()).default([]),
+        Interval: Duration,
+        Timeout: Duration,
+        StartPeriod: Duration,
+        Retries: z.number().optional(),
       })
       .nullish(),
   })
-  .transform(({ Config }) => {
-    if (!Config?.Healthcheck) return undefined;
+  .transform(({ Healthcheck }) => {
+    if (!Healthcheck) return undefined;
     const {
       Test: [form, ...words],
       Retries,
       ...times
-    } = Config.Healthcheck;
+    } = Healthcheck;
     const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...words] : words;
     return HealthCheck.parse({ Args, Retries: Retries || undefined, ...times });
   });

@@ -1,0 +1,165 @@
+// The tests of services with images. Docker and Podman both have to pass them.
+import assert from "node:assert/strict";
+import { until } from "../e2e/until.ts";
+import type { TestLab } from "../lab/test-lab.ts";
+import { shell } from "./engines.ts";
+import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
+
+/** A container engine in a lab. */
+export interface TestEngine {
+  readonly program: "docker" | "podman";
+  /** The command that builds an image in Docker's format, which can hold a health check. */
+  readonly build: string;
+  /** Sets the engine up on a node, with the image `box`. */
+  readonly add: (lab: TestLab, node: TestNode) => Promise<void>;
+}
+
+/** A web server whose page has the task's host name and the client's address. */
+const server = `mkdir -p /www/cgi-bin
+printf '#!/bin/sh\\necho; echo $(hostname) $REMOTE_ADDR' > /www/cgi-bin/who
+chmod +x /www/cgi-bin/who
+echo started; echo warned >&2
+exec httpd -f -p 0.0.0.0:80 -h /www`;
+
+const create = ["service", "create", "--stop-grace-period", "0s"];
+const onFirstNode = ["--constraint", "node.hostname==node1", "--restart-condition", "none"];
+
+/** Adds the tests for one engine. */
+export function imageServiceTests(engine: TestEngine): void {
+  const clusterTest = clusterTests();
+  let added: Promise<unknown> | undefined;
+  const tests = {
+    "three replicas answer through the mesh and by their virtual IP": threeReplicas,
+    "a task runs only while its health check succeeds": healthChecks,
+    "a task gets the options of its service": options,
+    "a task says why it could not start": failedStarts,
+  };
+  for (const [name, work] of Object.entries(tests))
+    clusterTest(`${engine.program}: ${name}`, async (scene) => {
+      added ??= Promise.all(scene.nodes.map((node) => engine.add(scene.lab, node)));
+      await added;
+      try {
+        await work(scene, engine);
+      } finally {
+        await removeServices(scene, engine);
+      }
+    });
+}
+
+async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }: TestEngine): Promise<void> {
+  const [one, two] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "mynet");
+  const frontend = "--replicas 3 --name frontend --network mynet --publish 8080:80/tcp --image box".split(
+    " ",
+  );
+  await one.ok(...create, ...frontend, "--hostname", "{{.Node.Hostname}}", "sh", "-c", server);
+  const reachesAll = async (client: string, get: () => Promise<string>) => {
+    const pages = new Set<string>();
+    const hasAll = async () => {
+      pages.add((await get().catch(String)).trim());
+      return nodes.every(({ name }) => pages.has(`${name} ${client}`));
+    };
+    await until(`all tasks see ${client}`, hasAll, () => [...pages].join());
+  };
+  for (const { ipv4 } of nodes)
+    await reachesAll(outsideAddresses.ipv4, () =>
+      outside.exec("timeout", "10", "busybox", "wget", "-qO-", `http://${ipv4}:8080/cgi-bin/who`),
+    );
+
+  await shell(lab, two, `${program} run --detach --name client --network mynet box sleep 100000`);
+  const inClient = (line: string) => shell(lab, two, `${program} exec client ${line}`);
+  const [, address = ""] = /inet (10\.[\d.]+)/.exec(await inClient("ip -4 address")) ?? [];
+  await reachesAll(address, () => inClient("timeout 10 wget -qO- http://frontend/cgi-bin/who"));
+  const { VirtualIPs } = await one.client.service("frontend");
+  assert.ok((await inClient("nslookup -type=a frontend.")).includes(`Address: ${VirtualIPs.mynet?.[0]}`));
+  await shell(lab, two, `${program} kill client && ${program} rm --force client`);
+
+  const { stdout, stderr } = await one.weft("service", "logs", "frontend");
+  assert.equal(stdout.match(/^frontend\.\d\.\w+@node\d \| started$/gm)?.length, 3, stdout + stderr);
+  assert.equal(stderr.match(/ \| warned$/gm)?.length, 3, stderr);
+}
+
+async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEngine): Promise<void> {
+  const file = "FROM box\nHEALTHCHECK --interval=500ms --start-period=10m --retries=1 CMD test -e /image";
+  await shell(lab, one, `cd $(mktemp -d) && echo '${file}' > Dockerfile && ${engine.build} -t checked .`);
+  const times = "--health-interval 500ms --health-start-period 10m --health-retries 1".split(" ");
+  for (const [name, check] of Object.entries({
+    image: [],
+    own: ["--health-cmd", "test -e /own", ...times],
+  })) {
+    await one.ok(
+      ...create,
+      "-d",
+      "--name",
+      name,
+      ...onFirstNode,
+      ...check,
+      "--image",
+      "checked",
+      "sleep",
+      "1d",
+    );
+    const task = async () => (await one.client.tasks(name))[0];
+    const becomes = (state: string) =>
+      until(`${name} is ${state}`, async () => (await task())?.State === state);
+    await becomes("starting");
+    const exec = `${engine.program} exec ${(await task())?.Name}`;
+    await shell(lab, one, `${exec} touch /${name}`);
+    await becomes("running");
+    await shell(lab, one, `${exec} rm /${name} || true`); // the task may end before the engine has answered
+    await becomes("failed");
+    assert.equal((await task())?.Message, "unhealthy: its health check exited with status 1");
+  }
+}
+
+async function options({ lab, nodes: [one], outside }: ClusterScene, { program }: TestEngine): Promise<void> {
+  for (const name of ["front", "back"]) await one.ok("network", "create", "-d", "overlay", name);
+  const given = `--name web --network front --network back --env COLOR=red --workdir /tmp --entrypoint sh
+    -v data:/data -v /var/lib/rootfs/etc:/host:ro --tmpfs /scratch --add-host far:192.0.2.1
+    -p published=8081,target=80,mode=host -p 8082:80 --image box`;
+  await one.ok(...create, ...onFirstNode, ...given.split(/\s+/), "--", "-c", server);
+  const [task] = await one.client.tasks("web");
+  const look = "echo $COLOR $PWD; cat /proc/mounts /etc/hosts";
+  const seen = await shell(lab, one, `${program} exec ${task?.Name} sh -c '${look}'`);
+  for (const part of [
+    /^red \/tmp/,
+    / \/data \S+ rw/,
+    / \/host \S+ ro/,
+    / \/scratch tmpfs/,
+    /192.0.2.1\s+far/,
+  ])
+    assert.match(seen, part);
+  for (const port of [8081, 8082])
+    await until(`port ${port} answers`, () =>
+      outside.exec("timeout", "10", "busybox", "wget", "-qO-", `http://${one.ipv4}:${port}/cgi-bin/who`).then(
+        (page) => page.endsWith(outsideAddresses.ipv4),
+        () => false,
+      ),
+    );
+}
+
+async function failedStarts({ nodes: [one] }: ClusterScene): Promise<void> {
+  const cases = [
+    ["image", ["localhost:1/missing"], /cannot pull image localhost:1\/missing: .*refused/],
+    ["program", ["box", "missing"], /missing.*not found/],
+    ["status", ["box", "-p", "80", "sh", "-c", "exit 3"], /exited with status 3/],
+  ] as const;
+  for (const [name, words, reason] of cases)
+    assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, "--image", ...words), reason);
+}
+
+/** Removes all services, and checks that no container stays. */
+async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEngine): Promise<void> {
+  const [{ client }] = nodes;
+  for (const { Id } of await client.services()) await client.removeService(Id);
+  for (const node of nodes)
+    await until(
+      `${node.name} has no container`,
+      async () => (await shell(lab, node, `${program} ps -aq --filter label=weft.task; weft ps -aq`)) === "",
+    );
+  for (const { Id } of await client.networks({ driver: ["overlay"] }))
+    await until("the manager has heard that the endpoints are gone", async () => {
+      const { Endpoints = [] } = await client.network(Id, { verbose: true });
+      return Endpoints.length === 0;
+    });
+}
