@@ -33,6 +33,8 @@ import type {
   SandboxSummary,
   Service,
   ServiceSpec,
+  StackChange,
+  StackSpec,
   Task,
   TaskOutput,
   Version,
@@ -143,6 +145,10 @@ export interface ServiceOperations {
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollBackService(reference: string): Promise<void>;
   removeService(reference: string): Promise<void>;
+  /** Creates or changes all networks and services of a stack, or none. */
+  deployStack(name: string, spec: StackSpec): Promise<readonly StackChange[]>;
+  /** Resolves when the stack's tasks have ended and its networks are gone. */
+  removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
 }
 
 /** The operations on container engines whose containers use weft's networks. */

@@ -32,6 +32,7 @@ import { psCommand } from "./commands/ps.ts";
 import { runCommand } from "./commands/run.ts";
 import { sandboxCommand } from "./commands/sandbox.ts";
 import { serviceCommand } from "./commands/service.ts";
+import { stackCommand } from "./commands/stack.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
 import { upCommand } from "./commands/up.ts";
@@ -76,6 +77,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "cluster", summary: "Create, join or leave a cluster of hosts", configure: clusterCommand },
     { name: "node", summary: "Manage the nodes of the cluster", configure: nodeCommand },
     { name: "service", summary: "Run containers on the cluster's nodes", configure: serviceCommand },
+    { name: "stack", summary: "Run the services of a Compose file", configure: stackCommand },
   ],
   "Host:": [
     {

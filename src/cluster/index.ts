@@ -1,4 +1,5 @@
 export { type NodeRecord, weightOf } from "./manager/records.ts";
+export { namingPart } from "./manager/services/put-stack.ts";
 export {
   hasEnded,
   type LogRequest,

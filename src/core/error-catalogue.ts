@@ -236,6 +236,7 @@ export const errorCatalogue = {
   SERVICE_NOT_FOUND: entry("NotFound", "The cluster has no service with this name or id."),
   SERVICE_EXISTS: entry("Conflict", "The cluster has a service with this name already."),
   SERVICE_CHANGED: entry("Conflict", "Somebody else changed the service at the same time. Try again."),
+  STACK_NOT_FOUND: entry("NotFound", "No service and no network of the cluster belongs to this stack."),
   NODE_NOT_FOUND: entry("NotFound", "The cluster has no node with this name or id."),
   NODE_IN_USE: entry(
     "Conflict",

@@ -11,6 +11,7 @@ export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./quantities.ts";
+export { stackLabel } from "./stack-label.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./worker-thread.ts";

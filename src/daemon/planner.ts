@@ -123,6 +123,8 @@ const unplannedServices: ServiceOperations = {
   updateService: refuse,
   rollBackService: refuse,
   removeService: refuse,
+  deployStack: refuse,
+  removeStack: refuse,
 };
 const unplannedNetworks: ClusterNetworks = {
   createNetwork: refuse,

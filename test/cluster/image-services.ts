@@ -38,6 +38,10 @@ export function imageServiceTests(engine: TestEngine): void {
     clusterTest(`${engine.program}: ${name}`, async (scene) => {
       added ??= Promise.all(scene.nodes.map((node) => engine.add(scene.lab, node)));
       await added;
+      // The set-up of an engine may restart the daemons, and only nodes that answer get tasks.
+      await until("all nodes answer", async () =>
+        (await scene.nodes[0].client.nodes()).every(({ Status }) => Status === "ready"),
+      );
       try {
         await work(scene, engine);
       } finally {

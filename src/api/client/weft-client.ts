@@ -36,6 +36,8 @@ import type {
   SandboxSummary,
   Service,
   ServiceSpecInput,
+  StackChange,
+  StackSpecInput,
   Task,
   TaskOutput,
   Version,
@@ -326,6 +328,16 @@ export class WeftClient {
 
   removeService(reference: string): Promise<void> {
     return this.change("DELETE", servicePath(reference));
+  }
+
+  /** Creates or changes all networks and services of a stack, or none. They get the label `weft.stack`. */
+  deployStack(name: string, spec: StackSpecInput): Promise<readonly StackChange[]> {
+    return this.change("POST", `/v1/stacks/${segment(name)}`, spec);
+  }
+
+  /** Removes a stack. Resolves when its tasks have ended and its networks are gone. */
+  removeStack(name: string): Promise<readonly StackChange[]> {
+    return this.change("DELETE", `/v1/stacks/${segment(name)}`);
   }
 
   /** Returns the container engines whose containers can use weft's networks. */

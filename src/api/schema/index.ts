@@ -6,3 +6,4 @@ export * from "./host.ts";
 export * from "./network.ts";
 export * from "./sandbox.ts";
 export * from "./service.ts";
+export * from "./stack.ts";

@@ -198,7 +198,7 @@ export class HostNetworks implements NetworkOperations {
  * Returns the cluster's request for an overlay network. Throws INVALID_OPTION for fields that only a host's own network can
  * have.
  */
-function overlayRequest(request: NetworkCreate): OverlayRequest {
+export function overlayRequest(request: NetworkCreate): OverlayRequest {
   const { Name, EnableIPv4, EnableIPv6, Internal, ConfigOnly, ConfigFrom = "", IPAM } = request;
   const refused = [
     ["--ipv4=false", !EnableIPv4],

@@ -5,14 +5,18 @@ import type {
   Service,
   ServiceOperations,
   ServiceSpec,
+  StackChange,
+  StackSpec,
   Task,
   TaskOutput,
 } from "../../api/index.ts";
-import type { ClusterNode, ServiceRecord, TaskRecord } from "../../cluster/index.ts";
+import { type ClusterNode, namingPart, type ServiceRecord, type TaskRecord } from "../../cluster/index.ts";
 import { type Clock, compact, type Id } from "../../core/index.ts";
 import { checkRequest } from "../containers/container-request.ts";
 import { filterBy, hasLabel, identityKeys } from "../listing-filters.ts";
+import { overlayRequest } from "../networks/host-networks.ts";
 import { parseTime, timeText } from "../time-text.ts";
+import { removeStack } from "./remove-stack.ts";
 import { sandboxRequest } from "./runtime-executor.ts";
 
 /** The operations on the services of the cluster. They need a manager. */
@@ -104,6 +108,21 @@ export class HostServices implements ServiceOperations {
 
   removeService(reference: string): Promise<void> {
     return this.#node.manager.services.remove(reference);
+  }
+
+  async deployStack(name: string, { Networks, Services, Prune }: StackSpec): Promise<readonly StackChange[]> {
+    const { services } = this.#node.manager;
+    for (const spec of Services) namingPart("service", spec.Name, () => checkSandbox(spec));
+    return services.deploy({
+      name,
+      networks: Networks.map(overlayRequest),
+      services: Services,
+      prune: Prune,
+    });
+  }
+
+  removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]> {
+    return removeStack(this.#node, this.#clock, name, signal);
   }
 
   #views(services: readonly ServiceRecord[]): readonly Service[] {

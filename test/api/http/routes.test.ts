@@ -27,6 +27,7 @@ import {
   SandboxCreate,
   SandboxProcess,
   SandboxSummary,
+  StackChange,
   Version,
   WaitResult,
 } from "../../../src/api/index.ts";
@@ -293,6 +294,18 @@ const cases: readonly Case[] = [
     operation: "metrics",
     ask: async (client) => assert.equal(await client.metrics(), "# TYPE up gauge\nup 1\n"),
     call: ["metrics"],
+  },
+  {
+    operation: "deployStack",
+    ask: (client) => client.deployStack("app", { Services: [] }),
+    call: ["deployStack", "app", { Networks: [], Services: [], Prune: false }],
+    answer: StackChange.array(),
+  },
+  {
+    operation: "removeStack",
+    ask: (client) => client.removeStack("app"),
+    call: ["removeStack", "app"],
+    answer: StackChange.array(),
   },
 ];
 

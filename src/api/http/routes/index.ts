@@ -8,6 +8,7 @@ import { hostRoutes } from "./host-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
+import { stackRoutes } from "./stack-routes.ts";
 
 const openApiRoute = route({
   method: "GET",
@@ -26,6 +27,7 @@ export const routes: readonly AnyRoute[] = [
   ...sandboxRoutes,
   ...clusterRoutes,
   ...serviceRoutes,
+  ...stackRoutes,
   ...engineRoutes,
   openApiRoute,
 ];

@@ -1,10 +1,11 @@
-import { type ServiceSpec, TaskState } from "../../../api/index.ts";
+import { type ServiceSpec, type StackChange, TaskState } from "../../../api/index.ts";
 import { deepEqual, findByPrefix, type Id, refuseShortId, WeftError } from "../../../core/index.ts";
 import type { Store, StoreReader } from "../../../store/index.ts";
 import type { TaskReports } from "../../protocol.ts";
 import { closedPortsKey, nodeFolder, nodesIn } from "../records.ts";
 import { orchestrate } from "./orchestrate.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
+import { putStack, type StackRequest } from "./put-stack.ts";
 import { ServiceLogs } from "./service-logs.ts";
 import {
   hasEnded,
@@ -93,6 +94,11 @@ export class Services {
       refuseShortId("service", reference, service.spec.Name);
       deleteService(transaction, service);
     });
+  }
+
+  /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
+  deploy(stack: StackRequest): Promise<readonly StackChange[]> {
+    return this.#store.transact((transaction) => putStack(transaction, this.#parts, stack));
   }
 
   /** Records what a node says about its tasks and ports. An ended task stays ended. */

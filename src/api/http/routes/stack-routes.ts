@@ -1,0 +1,25 @@
+import { StackChange, StackSpec } from "../../schema/index.ts";
+import { type AnyRoute, route } from "../route.ts";
+
+/** Routes for stacks. Clients list a stack's services and networks by their label. */
+export const stackRoutes: readonly AnyRoute[] = [
+  route({
+    method: "POST",
+    path: "/v1/stacks/{stack}",
+    operation: "deployStack",
+    summary: "Creates or changes networks and services, all or none, and gives them the label weft.stack.",
+    body: StackSpec,
+    answer: { kind: "list", item: StackChange },
+    notPlanned: true,
+    run: ({ services }, { reference, body }) => services.deployStack(reference, body),
+  }),
+  route({
+    method: "DELETE",
+    path: "/v1/stacks/{stack}",
+    operation: "removeStack",
+    summary: "Removes a stack's services, waits until their tasks have ended, and removes its networks.",
+    answer: { kind: "list", item: StackChange },
+    notPlanned: true,
+    run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
+  }),
+];

@@ -1,0 +1,27 @@
+import { z } from "zod";
+import { NetworkCreate } from "./network.ts";
+import { ServiceSpec } from "./service.ts";
+
+/** Networks and services that are deployed together; the body of POST /v1/stacks/NAME. */
+export const StackSpec = z
+  .strictObject({
+    Networks: z
+      .array(NetworkCreate.extend({ Driver: z.literal("overlay").default("overlay") }))
+      .default([])
+      .meta({ description: "The stack's own networks. Its services can use other networks too." }),
+    Services: z.array(ServiceSpec),
+    Prune: z.boolean().default(false).meta({ description: "Remove the stack's other services." }),
+  })
+  .meta({ id: "StackSpec" });
+export type StackSpec = z.infer<typeof StackSpec>;
+export type StackSpecInput = z.input<typeof StackSpec>;
+
+/** What a request has done with a part of a stack. */
+export const StackChange = z
+  .strictObject({
+    Kind: z.enum(["network", "service"]),
+    Name: z.string(),
+    Action: z.enum(["created", "updated", "unchanged", "removed"]),
+  })
+  .meta({ id: "StackChange" });
+export type StackChange = z.infer<typeof StackChange>;

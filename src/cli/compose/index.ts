@@ -1,0 +1,1 @@
+export { readComposeFile } from "./compose-file.ts";

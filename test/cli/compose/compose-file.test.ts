@@ -1,0 +1,154 @@
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose files write variables in this way
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { readComposeFile } from "../../../src/cli/compose/index.ts";
+
+const environment = (text = "") => ({
+  cwd: () => "/srv",
+  env: { SET: "3", EMPTY: "" },
+  stdin: Readable.from([text]),
+});
+const read = (text: string) => readComposeFile("-", "app", environment(text));
+/** A file whose fourth line is `line`. */
+const withLine = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
+/** Returns a part of what the daemon gets. */
+const sent = (value: unknown, path: string): unknown =>
+  path.split(".").reduce((part, key) => part?.[key], JSON.parse(JSON.stringify(value)));
+
+const port = { Published: 8080, Target: 80, Protocol: "tcp", Mode: "ingress" };
+const translations: readonly (readonly [line: string, field: string, value: unknown])[] = [
+  ["x-note: mine", "Name", "app_web"],
+  ["networks: []", "Sandbox.Networks", [{ Network: "app_default", Aliases: ["web"] }]],
+  ["networks: { default: { aliases: [www] } }", "Sandbox.Networks.0.Aliases", ["web", "www"]],
+  ["networks: [far]\nnetworks: { far: { external: true } }", "Sandbox.Networks.0.Network", "far"],
+  ["networks: [own]\nnetworks: { own: { external: { name: host } } }", "Sandbox.NetworkMode", "host"],
+  ["network_mode: none", "Sandbox.NetworkMode", "none"],
+  [
+    `command: sh -c 'a "b"' "c\\"d" e\\ f ""`,
+    "Sandbox.Command.Args",
+    ["sh", "-c", 'a "b"', 'c"d', "e f", ""],
+  ],
+  ["entrypoint: [sleep, 1]", "Image.Entrypoint", ["sleep", "1"]],
+  ["environment: { B: 1.10, A: true, SET: , UNSET: }", "Sandbox.Command.Env", ["A=true", "B=1.10", "SET=3"]],
+  ["environment: [A=b=c, SET]", "Sandbox.Command.Env", ["A=b=c", "SET=3"]],
+  ["user: $SET ${SET}x $$SET 5$", "Sandbox.Command.User", "3 3x $SET 5$"],
+  ["user: ${EMPTY:-a},${EMPTY-b},${UNSET-${SET}},${SET:+c},${EMPTY:+d}", "Sandbox.Command.User", "a,,3,c,"],
+  ["ports: [8080:80, 80/udp]", "Ports", [port, { ...port, Published: 0, Protocol: "udp" }]],
+  ["ports: [{ published: '8080', target: 80, mode: host }]", "Ports", [{ ...port, Mode: "host" }]],
+  [
+    "volumes: [./a:/b:ro]",
+    "Sandbox.Command.Mounts",
+    [{ Type: "bind", Source: "/srv/a", Target: "/b", ReadOnly: true }],
+  ],
+  ["volumes: [data:/b]\nvolumes: { data: }", "Image.Volumes.0.Source", "app_data"],
+  ["volumes: [/b]", "Image.Volumes", [{ Source: "", Target: "/b", ReadOnly: false }]],
+  [
+    "volumes: [{ type: tmpfs, target: /b, tmpfs: { size: 1k } }]",
+    "Sandbox.Command.Mounts.0.Options",
+    ["size=1024"],
+  ],
+  ["healthcheck: { test: a b, interval: 1m30s }", "Health", { Args: ["/bin/sh", "-c", "a b"], Interval: 90 }],
+  ["healthcheck: { test: [CMD, a], retries: 2 }", "Health", { Args: ["a"], Retries: 2 }],
+  ["healthcheck: { disable: true }", "Health", { Args: [] }],
+  ["extra_hosts: [a:10.0.0.1, b=::1]", "Sandbox.ExtraHosts", ["a:10.0.0.1", "b:::1"]],
+  [
+    "ulimits: { nofile: { soft: 1, hard: 2 } }",
+    "Sandbox.Command.Ulimits",
+    [{ Name: "nofile", Soft: 1, Hard: 2 }],
+  ],
+  ["deploy: { replicas: $SET }", "Replicas", 3],
+  ["deploy: { mode: global }", "Mode", "global"],
+  ["deploy: { endpoint_mode: dnsrr }", "EndpointMode", "dnsrr"],
+  ["deploy: { resources: { limits: { cpus: '0.5' } } }", "Sandbox.Command.NanoCpus", 5e8],
+  ["deploy: { resources: { limits: { memory: 50M } } }", "Sandbox.Command.Memory", 50 * 2 ** 20],
+  ["deploy: { restart_policy: { condition: none, delay: 0s } }", "Restart", { Condition: "none", Delay: 0 }],
+  [
+    "deploy: { x-a: &a { delay: 1s, monitor: 2s }, update_config: { delay: 3s, <<: [*a] } }",
+    "Update",
+    { Delay: 3, Monitor: 2 },
+  ],
+];
+for (const [line, field, value] of translations)
+  test(`${JSON.stringify(line)} sets ${field}`, async () => {
+    const { spec, errors, warnings } = await read(withLine(line));
+    assert.deepEqual([...errors, ...warnings], []);
+    assert.deepEqual(sent(spec.Services[0], field), value);
+  });
+
+const remarks = {
+  warnings: [
+    ["build: .", "4: services.web.build: weft ignores this key"],
+    [
+      "deploy:\n      resources:\n        reservations: {}",
+      "6: services.web.deploy.resources.reservations: weft ignores",
+    ],
+    ["user: $UNSET", "4: services.web.user: variable UNSET is not set"],
+    ["\nnetworks: { idle: }", "5: networks.idle: weft does not create this network"],
+  ],
+  errors: [
+    ["secrets: [key]", "4: services.web.secrets: weft does not support this key: mount a file"],
+    ["x-a: &a { imgae: box }\n    <<: *a", "4: services.web.imgae: weft does not support"],
+    [
+      "ports:\n    - target: 80\n      host_ip: 127.0.0.1",
+      "6: services.web.ports.host_ip: weft does not support",
+    ],
+    ["ports: [127.0.0.1:80:80]", "4: services.web.ports: It should be"],
+    ["deploy: { replicas: -1 }", '4: services.web.deploy.replicas: "-1" should be a whole number'],
+    ["deploy: { replicas: 1000000 }", "2: services.web: Replicas: a service can have at most"],
+    ["deploy: 3", "4: services.web.deploy: it should have keys"],
+    ["user: [a]", "4: services.web.user: it should be a single value"],
+    ["user: ${EMPTY:?who}", "4: services.web.user: required variable EMPTY is missing a value: who"],
+    ["user: ${SET", "4: services.web.user: a variable has no closing brace"],
+    ["command: echo 'a", "4: services.web.command: a quote has no end"],
+    ["networks: [far]", "4: services.web.networks: undefined network far"],
+    ["volumes: [data:/b]", "4: services.web.volumes: undefined volume data"],
+    ["env_file: /none/such", "4: services.web.env_file: ENOENT"],
+    ["healthcheck: { retries: 1 }", "4: services.web.healthcheck: it needs a test"],
+    ["\n  other:", "5: services.other: it needs an image or a command"],
+    ["\n  other: { build: ., command: a }", "5: services.other.build: weft builds no images"],
+    ["\nnetworks: { default: { driver: bridge } }", '5: networks.default.driver: "bridge" should be overlay'],
+    ["image: twice", "4: invalid YAML"],
+    ["user: *none", "4: invalid YAML"],
+    ["deploy: &a { <<: *a }", "1: invalid YAML"],
+  ],
+} as const;
+for (const level of ["warnings", "errors"] as const)
+  for (const [line, start] of remarks[level])
+    test(`${JSON.stringify(line)} is among the ${level}`, async () => {
+      const result = await read(withLine(line));
+      const all = [...result.errors, ...result.warnings];
+      assert.ok(all.length === 1 && result[level][0]?.startsWith(`stdin:${start}`), all.join("\n"));
+    });
+
+test("an empty file is refused, so that --prune removes nothing by mistake", async () => {
+  assert.deepEqual((await read("")).errors, ["stdin:1: the file: it has no services"]);
+});
+
+test("only the stack's own networks are created", async () => {
+  const own =
+    "{ internal: true, driver_opts: { encrypted: '' }, ipam: { config: [{ subnet: 10.9.0.0/24 }] } }";
+  const { spec } = await read(
+    withLine(`networks: [own, far]\nnetworks: { own: ${own}, far: { external: true } }`),
+  );
+  assert.deepEqual(sent(spec, "Networks"), [
+    {
+      Name: "app_own",
+      Internal: true,
+      Options: { encrypted: "" },
+      IPAM: { Config: [{ Subnet: "10.9.0.0/24" }] },
+    },
+  ]);
+});
+
+test("an env_file is beside the Compose file, and environment replaces its values", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, "web.env"), "# comment\nA=file\n\nB=file\n");
+  writeFileSync(join(folder, "compose.yaml"), withLine("environment: [B=own]\n    env_file: web.env"));
+  const { spec } = await readComposeFile(join(folder, "compose.yaml"), "app", environment());
+  assert.deepEqual(sent(spec.Services[0], "Sandbox.Command.Env"), ["A=file", "B=own"]);
+});
