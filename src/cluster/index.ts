@@ -1,3 +1,4 @@
+export { backupOf } from "./manager/backup.ts";
 export { type NodeRecord, weightOf } from "./manager/records.ts";
 export { namingPart } from "./manager/services/put-stack.ts";
 export {
@@ -10,7 +11,10 @@ export {
 } from "./manager/services/service-records.ts";
 export type { ServiceStatus } from "./manager/services/service-status.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
-export { ClusterNode, managerPort, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
+export { ClusterNode, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
+export { managerPort } from "./node/first-manager.ts";
 export type { ManagerAddress } from "./node/manager-client.ts";
+export { isManagerAway } from "./node/managers.ts";
 export type { NodePath } from "./node/paths.ts";
+export type { Quorum } from "./node/quorum.ts";
 export { type LogBatch, longestMessage, mostReports, type TaskReport } from "./protocol.ts";

@@ -33,8 +33,18 @@ export const NodeFacts = z.object({
   KeysRevision: z.int().min(0),
   /** The last revision of the CAs for which the node has a certificate. */
   CasRevision: z.int().min(0),
+  /** Whether the node can be one of several managers. */
+  HasEtcd: z.boolean().optional(),
 });
 export type NodeFacts = z.infer<typeof NodeFacts>;
+
+/** How a manager is. */
+export const ManagerStatus = z.object({
+  HasQuorum: z.boolean(),
+  /** When its records were last restored from a backup, in ms since 1970. 0 means never. */
+  Restored: z.number(),
+});
+export type ManagerStatus = z.infer<typeof ManagerStatus>;
 
 /** A PKCS #10 signing request, in PEM. One of createSigningRequest() has about 400 characters. */
 const SigningRequest = z.string().max(2000);

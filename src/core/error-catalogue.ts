@@ -232,6 +232,10 @@ export const errorCatalogue = {
     "The cluster has as many nodes as it can have. Remove nodes that are gone.",
   ),
   NOT_A_MANAGER: entry("Forbidden", "The node is a worker, and only managers may do this."),
+  NO_QUORUM: entry(
+    "Unavailable",
+    "The manager reaches no majority of the managers, so the cluster takes no changes. `weft doctor` says what to do.",
+  ),
   KEYS_CHANGING: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
   SERVICE_NOT_FOUND: entry("NotFound", "The cluster has no service with this name or id."),
   SERVICE_EXISTS: entry("Conflict", "The cluster has a service with this name already."),

@@ -8,6 +8,7 @@ import { freeBytes } from "../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { pathFindings } from "./path-findings.ts";
 import { portFindings } from "./port-findings.ts";
+import { quorumFinding } from "./quorum-finding.ts";
 import { nameserverFinding, tableFindings, wayOutFindings } from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
 
@@ -53,9 +54,10 @@ async function daemonFindings(
   ];
 }
 
-function clusterFindings({ nodes, silent, paths, problems }: NodeHealth): readonly Finding[] {
+function clusterFindings({ nodes, silent, paths, problems, quorum }: NodeHealth): readonly Finding[] {
   const Check = "cluster";
   const others = [
+    quorumFinding(quorum),
     ...pathFindings(paths),
     ...problems.map(({ what, message }): Finding => {
       const Advice = "weft tries again by itself; the message says what is missing";

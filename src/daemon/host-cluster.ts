@@ -6,6 +6,7 @@ import type {
   ClusterKeys,
   ClusterMembership,
   ClusterOperations,
+  ClusterRestore,
   ClusterUpdate,
   Filters,
   JoinToken,
@@ -13,9 +14,16 @@ import type {
   NodeRole,
   NodeUpdate,
 } from "../api/index.ts";
-import { type ClusterNode, type ManagerAddress, managerPort, type NodeRecord } from "../cluster/index.ts";
+import {
+  backupOf,
+  type ClusterNode,
+  type ManagerAddress,
+  managerPort,
+  type NodeRecord,
+} from "../cluster/index.ts";
 import { compact, findByPrefix, KeyedLock, WeftError } from "../core/index.ts";
 import { filterBy, hasLabel, identityKeys } from "./listing-filters.ts";
+import { quorumFinding } from "./quorum-finding.ts";
 import { timeText } from "./time-text.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
@@ -29,11 +37,9 @@ export class HostCluster implements ClusterOperations {
   }
 
   async init(request: ClusterInit): Promise<ClusterMembership> {
-    const { AdvertiseAddr, DataPathAddr, ListenAddr, DataPathPort, GossipPort, DefaultAddrPools } = request;
+    const { DataPathPort, GossipPort, DefaultAddrPools } = request;
     const options = {
-      advertise: AdvertiseAddr,
-      dataPath: DataPathAddr,
-      listen: ListenAddr === undefined ? undefined : parseManager(ListenAddr),
+      ...addressesOf(request),
       dataPort: DataPathPort,
       gossipPort: GossipPort,
       pools: DefaultAddrPools.map(({ Base, Size }) => ({ base: Base, size: Size })),
@@ -51,10 +57,22 @@ export class HostCluster implements ClusterOperations {
     return this.#membership.run("", () => this.#node.leave(options));
   }
 
+  async *backupCluster(): AsyncIterable<Uint8Array> {
+    yield backupOf(this.#node.manager.records);
+  }
+
+  async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
+    return this.#become(() =>
+      this.#node.restore(Buffer.from(request.Backup, "base64"), addressesOf(request)),
+    );
+  }
+
   async inspect(): Promise<Cluster> {
     const { manager } = this.#node;
     const { id, created, dataPort, pools, certificateExpiry } = manager.info();
     const nodes = manager.nodes();
+    const quorum = await this.#node.quorum();
+    const { voters, needed, silent, standing } = quorum;
     return {
       Id: id,
       Created: timeText(created),
@@ -63,6 +81,14 @@ export class HostCluster implements ClusterOperations {
       CertificateExpiry: certificateExpiry / 1000,
       Nodes: nodes.length,
       Managers: nodes.filter(({ role }) => role === "manager").length,
+      Quorum: {
+        Reached: standing !== "no quorum" && voters - silent.length >= needed,
+        Needed: needed,
+        MayLose: Math.max(0, voters - silent.length - needed),
+        Silent: [...silent],
+        Leads: standing === "leader",
+        Advice: quorumFinding(quorum).Advice,
+      },
     };
   }
 
@@ -74,8 +100,6 @@ export class HostCluster implements ClusterOperations {
 
   async joinToken(role: NodeRole, { rotate }: { readonly rotate: boolean }): Promise<JoinToken> {
     const { manager, member } = this.#node;
-    if (role === "manager")
-      throw new WeftError("INVALID_REQUEST", "a cluster can have only one manager yet: add a worker instead");
     const Token = rotate ? await manager.rotateToken(role) : manager.joinToken(role);
     const own = manager.nodes().find(({ id }) => id === member?.node);
     const host = own?.address.includes(":") ? `[${own.address}]` : own?.address;
@@ -118,9 +142,14 @@ export class HostCluster implements ClusterOperations {
     return this.#view(this.#find(reference));
   }
 
-  updateNode(reference: string, { Availability, Labels, RemovedLabels }: NodeUpdate): Promise<void> {
+  async updateNode(
+    reference: string,
+    { Role, Availability, Labels, RemovedLabels }: NodeUpdate,
+  ): Promise<void> {
     const change = { availability: Availability, labels: Labels, removedLabels: RemovedLabels };
-    return this.#node.manager.updateNode(this.#find(reference).id, compact(change));
+    const { id } = this.#find(reference);
+    await this.#node.manager.updateNode(id, compact(change));
+    if (Role !== undefined) await this.#node.setRole(id, Role);
   }
 
   async removeNode(reference: string, { force }: { readonly force: boolean }): Promise<void> {
@@ -173,6 +202,14 @@ export class HostCluster implements ClusterOperations {
       Self: id === this.#node.member?.node,
     };
   }
+}
+
+function addressesOf({ AdvertiseAddr, DataPathAddr, ListenAddr }: Omit<ClusterRestore, "Backup">) {
+  return {
+    advertise: AdvertiseAddr,
+    dataPath: DataPathAddr,
+    listen: ListenAddr === undefined ? undefined : parseManager(ListenAddr),
+  };
 }
 
 /** Reads HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. Throws INVALID_ADDRESS. */

@@ -88,7 +88,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
   }
 }
 
-async function refuse(): Promise<never> {
+function refuse(): never {
   throw new WeftError(
     "FEATURE_MISSING",
     "a dry run cannot change the cluster, because other hosts take part in it",
@@ -110,6 +110,8 @@ const unplannedCluster: ClusterOperations = {
   nodes: refuse,
   node: refuse,
   updateNode: refuse,
+  restoreCluster: refuse,
+  backupCluster: refuse,
   removeNode: refuse,
 };
 const unplannedServices: ServiceOperations = {
@@ -117,9 +119,7 @@ const unplannedServices: ServiceOperations = {
   services: refuse,
   service: refuse,
   tasks: refuse,
-  async *serviceLogs() {
-    yield await refuse();
-  },
+  serviceLogs: refuse,
   updateService: refuse,
   rollBackService: refuse,
   removeService: refuse,

@@ -18,8 +18,8 @@ export interface LabInit {
   readonly count: number;
   /** The path of weft's program. */
   readonly program: string;
-  /** Whether the nodes form a cluster. The first node is its manager. */
-  readonly cluster: boolean;
+  /** How many nodes, from the first node on, are managers. With 0, the nodes form no cluster. */
+  readonly managers: number;
 }
 
 /**
@@ -29,7 +29,7 @@ export interface LabInit {
  * Throws LAB_EXISTS, NO_ROOT, LAUNCH when a daemon does not start, as Launcher.create does, and the daemons' errors if the
  * nodes cannot form a cluster.
  */
-export async function createLab({ folder: path, count, program, cluster }: LabInit): Promise<void> {
+export async function createLab({ folder: path, count, program, managers }: LabInit): Promise<void> {
   requireRoot();
   const nodes = Array.from({ length: count }, (_, i) => newNode(i + 1));
   const folder = makeFolder(path);
@@ -47,7 +47,7 @@ export async function createLab({ folder: path, count, program, cluster }: LabIn
     writeNodes(folder, await all(nodes.map((node) => startNode(launcher, folder, node))));
     const lab = new Lab(folder);
     await all(nodes.map(({ name }) => lab.start(name)));
-    if (cluster) await formCluster(lab.nodes);
+    if (managers > 0) await formCluster(lab.nodes, managers);
   } catch (error) {
     await new Lab(folder).remove().catch(() => {}); // the caller needs the first error
     throw error;
@@ -56,15 +56,17 @@ export async function createLab({ folder: path, count, program, cluster }: LabIn
   }
 }
 
-async function formCluster(nodes: readonly LabNode[]): Promise<void> {
-  const [manager, ...workers] = nodes.map(({ process }) => {
+async function formCluster(nodes: readonly LabNode[], managers: number): Promise<void> {
+  const [manager, ...others] = nodes.map(({ process }) => {
     const root = `/proc/${process?.pid}/root`; // the node's files, as the kernel shows them to others
     return new WeftClient({ socketPath: join(root, socketPath(defaultFolders.run)) });
   });
   if (manager === undefined) return;
   await manager.initCluster();
   const invitation = await manager.joinToken("worker");
-  await all(workers.map((worker) => worker.joinCluster(invitation)));
+  await all(others.slice(managers - 1).map((worker) => worker.joinCluster(invitation)));
+  for (const node of others.slice(0, managers - 1))
+    await node.joinCluster(await manager.joinToken("manager"));
 }
 
 /** Whether a node's daemon runs. A node has ended when its container has, for example when the machine restarted. */

@@ -14,5 +14,5 @@ export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.
 export { type LogOptions, readLog } from "./log-reader.ts";
 export { checkContainer } from "./oci-config.ts";
 export type { ProcessIdentity } from "./process-identity.ts";
-export { findExecutable, findPrograms, type Programs } from "./programs.ts";
+export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
 export { parseSignal } from "./signals.ts";

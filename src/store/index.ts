@@ -1,9 +1,12 @@
 export { type CheckedStore, checkStore } from "./check-store.ts";
+export { EtcdClient, toEtcd } from "./etcd-client.ts";
+export { EtcdStore } from "./etcd-store.ts";
 export { FolderStore } from "./folder-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore, type LmdbStoreOptions } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
+export { MovableStore } from "./movable-store.ts";
 export { formerFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";
 export type {
@@ -16,3 +19,4 @@ export type {
   StoreWrite,
   Transaction,
 } from "./store.ts";
+export { replaceEntries } from "./store.ts";

@@ -1,20 +1,25 @@
 import type { Unsubscribe } from "../core/index.ts";
 import { checkKey, checkPrefix } from "./key.ts";
 import { Lifetime } from "./lifetime.ts";
-import { readEntries, runWork, type TextReader } from "./overlay.ts";
+import { readEntries, runWork, type TextReader, type WorkOutcome } from "./overlay.ts";
 import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "./store.ts";
 import { decodeValue } from "./value.ts";
-import { Watchers } from "./watchers.ts";
+import { type Commit, Watchers } from "./watchers.ts";
 
 /**
  * A store in memory, for tests and for hosts that keep nothing. It ends with the process. Otherwise it behaves like
  * {@link LmdbStore}, with the same errors.
  */
 export class MemoryStore implements Store {
-  readonly #lifetime = new Lifetime("the store in memory");
+  readonly #lifetime: Lifetime;
   readonly #texts = new SortedTexts();
   readonly #watchers = new Watchers();
   #revision = 0;
+
+  /** `name` is the store's name in error messages. */
+  constructor(name = "the store in memory") {
+    this.#lifetime = new Lifetime(name);
+  }
 
   get revision(): number {
     this.#lifetime.check();
@@ -36,7 +41,7 @@ export class MemoryStore implements Store {
 
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
     this.#lifetime.check();
-    return this.#lifetime.track(this.#commit(work));
+    return this.#lifetime.track(this.commit(work));
   }
 
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
@@ -48,18 +53,25 @@ export class MemoryStore implements Store {
     return this.#lifetime.close(async () => {});
   }
 
-  async #commit<T>(work: (transaction: Transaction) => T): Promise<T> {
+  protected async commit<T>(work: (transaction: Transaction) => T): Promise<T> {
     // As in every store, `work` runs after transact() has returned, so that no caller relies on an earlier run.
     await null;
-    const { result, writes } = this.#lifetime.work(() => runWork(this.#texts, work));
-    if (writes.size > 0) {
-      for (const [key, text] of writes) this.#texts.set(key, text);
-      this.#revision++;
-      const commit = { revision: this.#revision, writes };
-      this.#watchers.made(commit);
-      this.#watchers.durable(commit);
-    }
+    const { result, writes } = this.run(work);
+    if (writes.size > 0) this.apply({ revision: this.#revision + 1, writes });
     return result;
+  }
+
+  /** Runs a transaction's function, and changes nothing. */
+  protected run<T>(work: (transaction: Transaction) => T): WorkOutcome<T> {
+    return this.#lifetime.work(() => runWork(this.#texts, work));
+  }
+
+  /** Makes a commit visible, and tells the watchers. */
+  protected apply(commit: Commit): void {
+    for (const [key, text] of commit.writes) this.#texts.set(key, text);
+    this.#revision = commit.revision;
+    this.#watchers.made(commit);
+    this.#watchers.durable(commit);
   }
 }
 

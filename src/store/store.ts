@@ -82,3 +82,11 @@ export interface Store extends StoreReader {
   /** Waits for the commits in progress, then closes files and connections. */
   close(): Promise<void>;
 }
+
+/** Replaces all entries of a store, in one transaction. */
+export function replaceEntries(store: Store, entries: readonly StoreEntry[]): Promise<void> {
+  return store.transact((transaction) => {
+    for (const { key } of [...transaction.range("")]) transaction.delete(key);
+    for (const { key, value } of entries) transaction.put(key, value);
+  });
+}

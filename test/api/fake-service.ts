@@ -127,6 +127,7 @@ export const sampleCluster: Cluster = {
   CertificateExpiry: 7_776_000,
   Nodes: 2,
   Managers: 1,
+  Quorum: { Reached: true, Needed: 1, MayLose: 0, Silent: [], Leads: true, Advice: "" },
 };
 
 export const sampleNode: Node = {
@@ -254,6 +255,10 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     rotateCa: async () => {},
     nodes: async () => [sampleNode],
     node: async () => sampleNode,
+    async *backupCluster() {
+      yield Buffer.from("records");
+    },
+    restoreCluster: async () => ({ ClusterId: id, NodeId: id }),
     updateNode: async () => {},
     removeNode: async () => {},
     createService: async () => ({ Id: id, Warnings: [] }),

@@ -33,7 +33,7 @@ interface LabHost {
 export async function betweenHosts(): Promise<ReadonlyMap<string, string>> {
   const parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-path-"));
   const folder = join(parent, "lab");
-  await createLab({ folder, count: 2, program: weftProgram, cluster: true });
+  await createLab({ folder, count: 2, program: weftProgram, managers: 1 });
   const lab = new Lab(folder);
   try {
     return await partsOf(lab.nodes);

@@ -7,6 +7,7 @@ import type {
   ClusterJoin,
   ClusterKeys,
   ClusterMembership,
+  ClusterRestore,
   ClusterUpdate,
   Created,
   DriftItem,
@@ -287,6 +288,16 @@ export class WeftClient {
   /** With `force`, removes also a node that is ready. */
   removeNode(reference: string, { force = false }: { readonly force?: boolean } = {}): Promise<void> {
     return this.change("DELETE", withQuery(nodePath(reference), { force }));
+  }
+
+  /** Yields a file with all records and secrets of the cluster. */
+  async *backupCluster(signal?: AbortSignal): AsyncGenerator<Uint8Array> {
+    yield* this.#chunks(get("/v1/cluster/backup"), signal);
+  }
+
+  /** Makes this host the only manager of the cluster in a backup. */
+  restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
+    return this.change("POST", "/v1/cluster/restore", request);
   }
 
   /** Creates a service. Its tasks start soon after. */

@@ -167,7 +167,7 @@ async function checkedInput(
   const query = checkedQuery(new URL(req.url).searchParams, route);
   const reference = Object.values(req.param())[0] ?? "";
   if (route.body !== undefined) {
-    const body = exchange === undefined ? env.body : await readJson(exchange);
+    const body = exchange === undefined ? env.body : await readJson(exchange, route.bodyBytes);
     return { reference, query, body: check(route.body, body, "body"), signal };
   }
   if (exchange === undefined ? env.body !== undefined : hasBody(exchange.incoming))

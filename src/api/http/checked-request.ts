@@ -24,16 +24,19 @@ export function hasBody(incoming: IncomingMessage): boolean {
  * Reads the whole body of a request and parses it as JSON. Throws UNSUPPORTED_MEDIA_TYPE, BODY_TOO_LARGE and
  * INVALID_REQUEST, and ABORTED when the connection closes before the end of the body.
  */
-export async function readJson({ incoming, outgoing, limits, awaitsContinue }: Exchange): Promise<unknown> {
+export async function readJson(
+  { incoming, outgoing, limits, awaitsContinue }: Exchange,
+  bodyBytes = limits.bodyBytes,
+): Promise<unknown> {
   const type = incoming.headers["content-type"] ?? "";
   if (hasBody(incoming) && !jsonType.test(type))
     throw new WeftError(
       "UNSUPPORTED_MEDIA_TYPE",
       `unsupported Content-Type ${JSON.stringify(type)}: it should be application/json`,
     );
-  if (Number(incoming.headers["content-length"] ?? 0) > limits.bodyBytes) throw tooLarge(limits.bodyBytes);
+  if (Number(incoming.headers["content-length"] ?? 0) > bodyBytes) throw tooLarge(bodyBytes);
   if (awaitsContinue) outgoing.writeContinue();
-  return parseBody(await readBody(incoming, limits.bodyBytes));
+  return parseBody(await readBody(incoming, bodyBytes));
 }
 
 /** Stops reading when more than `limit` bytes have arrived. */

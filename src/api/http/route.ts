@@ -58,6 +58,8 @@ export interface Route<
   readonly summary: string;
   readonly query?: Query;
   readonly body?: Body;
+  /** The size of the largest body, if it is not the server's usual limit. */
+  readonly bodyBytes?: number;
   readonly answer: Answer;
   /** POST /v1/plan refuses this operation, because it changes no network or sandbox of this host, or only waits. */
   readonly notPlanned?: true;

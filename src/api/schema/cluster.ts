@@ -49,6 +49,12 @@ export const ClusterInit = z
 export type ClusterInit = z.infer<typeof ClusterInit>;
 export type ClusterInitInput = z.input<typeof ClusterInit>;
 
+/** The body of POST /v1/cluster/restore. The addresses are for a host that is in no cluster. */
+export const ClusterRestore = ClusterInit.pick({ AdvertiseAddr: true, ListenAddr: true, DataPathAddr: true })
+  .extend({ Backup: z.string().meta({ description: "The answer of GET /v1/cluster/backup, in base64." }) })
+  .meta({ id: "ClusterRestore" });
+export type ClusterRestore = z.infer<typeof ClusterRestore>;
+
 /** How a host joins a cluster; the body of POST /v1/cluster/join. */
 export const ClusterJoin = z
   .strictObject({
@@ -84,6 +90,16 @@ export const Cluster = z
     CertificateExpiry,
     Nodes: z.number().int().meta({ description: "The number of nodes, with the managers." }),
     Managers: z.number().int(),
+    Quorum: z.strictObject({
+      Reached: z.boolean().meta({ description: "Whether this manager takes changes." }),
+      Needed: z.number().int().meta({ description: "How many managers have to answer." }),
+      MayLose: z.number().int().meta({ description: "How many more managers may fail." }),
+      Silent: z.array(z.string()).meta({ description: "The managers that do not answer." }),
+      Leads: z
+        .boolean()
+        .meta({ description: "Whether this manager places the tasks and replaces the keys." }),
+      Advice: z.string().meta({ description: "What to do. Empty if all is well." }),
+    }),
   })
   .meta({ id: "Cluster" });
 export type Cluster = z.infer<typeof Cluster>;
@@ -148,6 +164,7 @@ export type Node = z.infer<typeof Node>;
 /** Changes of a node; the body of POST /v1/nodes/{node}/update. */
 export const NodeUpdate = z
   .strictObject({
+    Role: NodeRole.optional(),
     Availability: Availability.optional(),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),

@@ -1,3 +1,5 @@
+import { readFile } from "node:fs/promises";
+import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
 import { familyOf, parseDuration, parsePrefix } from "../../core/index.ts";
@@ -15,6 +17,7 @@ import {
   type OptionsFor,
   text,
 } from "../weft-command.ts";
+import { backupCommand } from "./store.ts";
 
 /** `weft cluster …`. */
 export function clusterCommand(command: Command, context: Context): void {
@@ -24,6 +27,12 @@ export function clusterCommand(command: Command, context: Context): void {
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
   joinTokenCommand(command.command("join-token"), context);
+  backupCommand(
+    command.command("backup").description("Back up the cluster's records and secrets"),
+    context,
+    () => context.client.backupCluster(),
+  );
+  restoreCommand(command.command("restore"), context);
   const keys = command
     .command("keys")
     .description("Manage the keys by which the nodes encrypt their messages");
@@ -96,6 +105,27 @@ function joinCommand(command: Command, context: Context): void {
       const token = Token === "-" ? await context.readLine() : Token;
       const { NodeId } = await context.client.joinCluster({ Token: token, Manager: manager, ...addresses });
       await context.print(`This host is now node ${idText(NodeId, false)} of the cluster.\n`);
+      await warnOfQuorum(context);
+    });
+}
+
+/** Prints what is wrong with the number of managers, if this host is a manager. */
+export async function warnOfQuorum(context: Context): Promise<void> {
+  const cluster = await context.client.cluster().catch(() => undefined); // this host is a worker
+  if (cluster?.Quorum.Advice) await context.printWarnings([cluster.Quorum.Advice]);
+}
+
+function restoreCommand(command: Command, context: Context): void {
+  const { DataPathPort: _, GossipPort: __, ...options } = initOptions;
+  addFieldOptions(command, context.environment, "Options for a new host:", options)
+    .description("Make this host the only manager of the cluster in a backup")
+    .argument("<file>", "File from `weft cluster backup`")
+    .action(async (file: string, addresses: FieldsOf<typeof options>) => {
+      const Backup = await readFile(resolve(context.environment.cwd(), file), "base64");
+      const { NodeId } = await context.client.restoreCluster({ Backup, ...addresses });
+      await context.print(
+        `This host is now node ${idText(NodeId, false)}, the only manager of the restored cluster.\n`,
+      );
     });
 }
 

@@ -83,14 +83,34 @@ async function openLab(context: Context): Promise<Lab> {
 function upCommand(command: Command, context: Context): void {
   command
     .option("--nodes <count>", "Number of nodes", count, 3)
+    .option("--managers <count>", "Number of managers; several need etcd", count, 1)
     .option("--no-cluster", "Leave each node alone; `weft cluster init` and `join` connect them")
-    .action(async ({ nodes, cluster }: { readonly nodes: number; readonly cluster: boolean }) => {
-      const { createLab, mostNodes } = await import("../../lab/index.ts");
-      if (nodes < 1 || nodes > mostNodes)
-        throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${mostNodes}`);
-      const program = process.argv[1] ?? "";
-      await createLab({ folder: folderOf(context), count: nodes, program, cluster });
-    });
+    .action(
+      async ({
+        nodes,
+        managers,
+        cluster,
+      }: {
+        readonly nodes: number;
+        readonly managers: number;
+        readonly cluster: boolean;
+      }) => {
+        const { createLab, mostNodes } = await import("../../lab/index.ts");
+        if (nodes < 1 || nodes > mostNodes)
+          throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${mostNodes}`);
+        if (managers < 1 || managers > nodes)
+          throw new UsageError(`invalid --managers ${managers}: it should be 1 to ${nodes}`);
+        if (managers > 1 && !cluster)
+          throw new UsageError("conflicting options: --managers has no effect with --no-cluster");
+        const program = process.argv[1] ?? "";
+        await createLab({
+          folder: folderOf(context),
+          count: nodes,
+          program,
+          managers: cluster ? managers : 0,
+        });
+      },
+    );
 }
 
 interface NodeLine {

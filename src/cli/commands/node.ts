@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from "commander";
-import type { Node, NodeUpdate } from "../../api/index.ts";
+import type { Node, NodeRole, NodeUpdate } from "../../api/index.ts";
 import type { Context } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import {
@@ -19,6 +19,7 @@ import {
   type OptionsFor,
   words,
 } from "../weft-command.ts";
+import { warnOfQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
 
 /** `weft node …`. */
@@ -26,6 +27,8 @@ export function nodeCommand(command: Command, context: Context): void {
   listCommand(command.command("ls").alias("list"), context);
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
+  roleCommand(command.command("promote"), context, "manager");
+  roleCommand(command.command("demote"), context, "worker");
   removeCommand(command.command("rm").alias("remove"), context);
 }
 
@@ -77,7 +80,7 @@ const updateOptions = {
   },
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
-} satisfies OptionsFor<NodeUpdate>;
+} satisfies OptionsFor<Omit<NodeUpdate, "Role">>;
 
 function updateCommand(command: Command, context: Context): void {
   addFieldOptions(command, context.environment, "Options:", updateOptions)
@@ -88,6 +91,19 @@ function updateCommand(command: Command, context: Context): void {
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);
+    });
+}
+
+function roleCommand(command: Command, context: Context, Role: NodeRole): void {
+  command
+    .description(`Make nodes ${Role}s`)
+    .argument("<node...>", "Hostnames or IDs")
+    .action(async (names: readonly string[]) => {
+      await context.forEach(names, async (name) => {
+        await context.client.updateNode(name, { Role });
+        await context.print(`${name}\n`);
+      });
+      await warnOfQuorum(context);
     });
 }
 

@@ -7,17 +7,25 @@ import { fieldLines } from "../text/printable.ts";
 
 /** `weft store …`. */
 export function storeCommand(command: Command, context: Context): void {
-  backupCommand(command.command("backup"), context);
+  backupCommand(
+    command.command("backup").description("Back up the store of the running daemon"),
+    context,
+    () => context.client.backup(),
+  );
   restoreCommand(command.command("restore"), context);
   checkCommand(command.command("check"), context);
 }
 
-function backupCommand(command: Command, context: Context): void {
+/** Lets a command write what `read` yields to a file that the user names. */
+export function backupCommand(
+  command: Command,
+  context: Context,
+  read: () => AsyncIterable<Uint8Array>,
+): void {
   command
-    .description("Back up the store of the running daemon")
     .argument("<file>", "File to create or replace; - is standard output")
     .action(async (file: string) => {
-      const chunks = context.client.backup();
+      const chunks = read();
       if (file === "-") for await (const chunk of chunks) await context.print(chunk);
       else await replaceFile(resolve(context.environment.cwd(), file), chunks);
     });

@@ -1,5 +1,5 @@
 import { createPrivateKey, createPublicKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
-import { type Clock, type Id, isWeftError, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 
 /** What a node may do in the cluster. A manager may also do all that a worker may. */
 export type Role = "manager" | "worker";
@@ -9,6 +9,9 @@ export interface NodeIdentity {
   readonly id: Id;
   readonly role: Role;
 }
+
+/** The name in the certificates of the managers' etcd. No node has it as its id. */
+export const etcdName = "weft etcd";
 
 /** The cluster's certificate authority (CA), a value for a Store. Both members are PEM texts. */
 export interface CertificateAuthority {
@@ -71,12 +74,13 @@ export async function createSigningRequest(): Promise<{ readonly key: string; re
 export async function signRequest(
   ca: CertificateAuthority,
   request: string,
-  { id, role }: NodeIdentity,
+  holder: NodeIdentity | { readonly etcdAt: IpAddress },
   clock: Clock,
   lifetime = defaultLifetime,
 ): Promise<string> {
   const x509 = await loadX509();
   const publicKey = await verifiedKey(request);
+  const { id, role } = "etcdAt" in holder ? { id: etcdName, role: "etcd" } : holder;
   const issuer = new x509.X509Certificate(ca.certificate);
   const caKey = createPrivateKey(ca.key).export({ type: "pkcs8", format: "der" });
   const certificate = await x509.X509CertificateGenerator.create({
@@ -88,6 +92,9 @@ export async function signRequest(
     extensions: [
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       await x509.AuthorityKeyIdentifierExtension.create(issuer),
+      ...("etcdAt" in holder
+        ? [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: holder.etcdAt }])]
+        : []),
     ],
   });
   return certificate.toString("pem");
@@ -100,7 +107,12 @@ export function renewalTime(certificate: string): number {
   return signed + ((end - signed) * 2) / 3;
 }
 
-/** Whether the CA with the certificate `ca` (PEM) signed a node's certificate. */
+/** Returns the role that a node's certificate (PEM) proves. */
+export function roleIn(certificate: string): Role {
+  return /^OU=manager$/m.test(new X509Certificate(certificate).subject) ? "manager" : "worker";
+}
+
+/** Whether the CA with the first certificate in `ca` (PEM) signed a node's certificate. */
 export function isSignedBy(certificate: string, ca: string): boolean {
   return new X509Certificate(certificate).verify(new X509Certificate(ca).publicKey);
 }

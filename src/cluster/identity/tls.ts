@@ -28,7 +28,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
 /**
  * Returns the options of a connection to a manager, for an https.Agent or for tls.connect(). The other end has to prove
  * that it is a manager of the CA's cluster; its host name does not matter. A joining node has only `ca`, from
- * {@link fetchCa}. The connection fails with NOT_A_MANAGER, NODE_REMOVED, or an error of node:tls.
+ * {@link fetchCa}. The connection fails with NOT_A_MANAGER, also for a former manager, or with an error of node:tls.
  */
 export function clientTls(
   { certificate, key, ca }: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
@@ -39,7 +39,11 @@ export function clientTls(
     ca,
     minVersion,
     rejectUnauthorized: true, // also if NODE_TLS_REJECT_UNAUTHORIZED is 0
-    checkServerIdentity: (_host, peer) => refusalOf(identityIn(peer), "manager", isRemoved),
+    checkServerIdentity: (_host, peer) => {
+      const { id, role } = identityIn(peer);
+      // NODE_REMOVED would tell the caller that its own node was removed.
+      return refusalOf({ id, role: isRemoved(id) ? "worker" : role }, "manager", () => false);
+    },
     maxCachedSessions: 0, // Node does not call checkServerIdentity for resumed connections
   };
 }

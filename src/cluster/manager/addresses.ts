@@ -105,6 +105,21 @@ export function freeAll(transaction: Transaction, network: Id, node?: Id): void 
     for (const { key } of [...transaction.range(`${lastFolder}${network}/`)]) transaction.delete(key);
 }
 
+/**
+ * Continues the search for free addresses half a subnet further. After a restore, the next addresses are the ones that nodes most
+ * likely have got since the backup.
+ */
+export function skipAhead(transaction: Transaction, { id, subnets }: OverlayRecord): void {
+  for (const { subnet, range } of subnets) {
+    const { family, first, last } = rangeOf(range);
+    const size = last - first + 1n;
+    const key = `${lastFolder}${id}/${subnet}`;
+    const former = transaction.get(key) as IpAddress | undefined; // chooseFree() wrote it
+    const offset = former === undefined ? 0n : addressToBigInt(former) - first;
+    transaction.put(key, addressFromBigInt(family, first + ((offset + size / 2n) % size)));
+  }
+}
+
 /** Which addresses each node has: `assigned/NETWORK/NODE/SUBNET`. */
 const assignedFolder = "assigned/";
 /** Which node has an address: `taken/NETWORK/ADDRESS`. This entry makes an address unique. */

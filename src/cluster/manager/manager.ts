@@ -77,9 +77,12 @@ export interface FabricRecord {
   readonly keys: Ring<string>;
   /** The certificates of the CAs (PEM). The first one signs. */
   readonly cas: Ring<string>;
+  /** When the records were last restored from a backup, in ms since 1970. */
+  readonly restored?: number;
 }
 
-const clusterKey: StoreKey = "cluster";
+/** The key of what only the managers know about the cluster. */
+export const clusterKey: StoreKey = "cluster";
 /** The key of the {@link FabricRecord}. */
 export const fabricKey: StoreKey = "fabric";
 /** The records that all nodes get. Each node gets its own tasks too. The others are the managers' own: keys, tokens and allocations. */
@@ -109,7 +112,7 @@ export type ClusterSettings = Pick<ClusterRecord, "pools" | "certificateExpiry">
 /** What users see of a cluster. */
 export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
   ClusterSettings &
-  Pick<FabricRecord, "dataPort">;
+  Pick<FabricRecord, "dataPort" | "restored">;
 
 /**
  * A manager of the cluster. It lets nodes join, creates overlay networks, gives nodes their addresses, and tells them of
@@ -139,7 +142,7 @@ export class Manager {
     const id = newId(this.#random);
     const cas = newRing(await createCa(id, this.#clock), this.#clock.now());
     const tokens = this.#newTokens(cas);
-    const keys = newRing(this.#newKey(), this.#clock.now());
+    const keys = newRing(newSecret(this.#random), this.#clock.now());
     await this.#store.transact((transaction) => {
       if (transaction.get(clusterKey) !== undefined)
         throw new WeftError("IN_CLUSTER", "this node is already a manager of a cluster");
@@ -161,11 +164,21 @@ export class Manager {
     return { id, ca: certificatesOf(cas).members.join("\n") };
   }
 
+  /** All records. They may lack the latest changes of other managers: see {@link catchUp}. */
+  get records(): StoreReader {
+    return this.#store;
+  }
+
+  /** Resolves when this manager has all changes that any manager has confirmed. Throws NO_QUORUM. */
+  catchUp(): Promise<void> {
+    return this.#store.transact(() => {});
+  }
+
   /** Returns the cluster's settings. */
   info(): ClusterInfo {
     const { id, created, pools, certificateExpiry } = this.#cluster;
-    const { dataPort } = this.#store.get(fabricKey) as FabricRecord; // create() wrote it
-    return { id, created, pools, certificateExpiry, dataPort };
+    const { dataPort, restored } = this.#store.get(fabricKey) as FabricRecord; // create() wrote it
+    return { id, created, pools, certificateExpiry, dataPort, ...compact({ restored }) };
   }
 
   /**
@@ -222,7 +235,7 @@ export class Manager {
     await this.#store.transact((transaction) => {
       const fabric = transaction.get(fabricKey) as FabricRecord; // as above
       if (fabric.keys.revision !== ring.revision) return; // another manager was faster
-      transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => this.#newKey(), now) });
+      transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
       if (settled) transaction.put(clusterKey, { ...clusterIn(transaction), areKeysKnown: false });
     });
   }
@@ -273,10 +286,6 @@ export class Manager {
     return { manager: token(), worker: token() };
   }
 
-  #newKey(): string {
-    return Buffer.from(this.#random.bytes(keyBytes)).toString("base64");
-  }
-
   /** Lets a node join. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED, and the errors of signRequest() and addNode(). */
   async join({ Token, SigningRequest, Node }: JoinRequest): Promise<Joined> {
     const { id: cluster, cas, tokens, certificateExpiry } = this.#cluster;
@@ -295,11 +304,37 @@ export class Manager {
     return { Cluster: cluster, Node: identity.id, Certificate: certificate };
   }
 
-  /** Returns a new certificate for a node. Throws INVALID_REQUEST. */
-  async renew(node: NodeIdentity, signingRequest: string): Promise<Renewed> {
+  /** Returns a new certificate for a node, with the role that the node has now. Throws INVALID_REQUEST and NODE_REMOVED. */
+  async renew({ id }: Pick<NodeIdentity, "id">, signingRequest: string): Promise<Renewed> {
+    const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
     const { cas, certificateExpiry } = this.#cluster;
     return {
-      Certificate: await signRequest(cas.members[0], signingRequest, node, this.#clock, certificateExpiry),
+      Certificate: await signRequest(
+        cas.members[0],
+        signingRequest,
+        { id, role },
+        this.#clock,
+        certificateExpiry,
+      ),
+    };
+  }
+
+  /**
+   * Returns a certificate for a manager's etcd. It is valid as long as a CA, because nobody could renew it without etcd, and a
+   * manager has the CA's key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST and NODE_REMOVED.
+   */
+  async certifyEtcd(id: Id, signingRequest: string): Promise<Renewed> {
+    const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
+    if (role !== "manager")
+      throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
+    return {
+      Certificate: await signRequest(
+        this.#cluster.cas.members[0],
+        signingRequest,
+        { etcdAt: address },
+        this.#clock,
+        caLifetime,
+      ),
     };
   }
 
@@ -418,6 +453,12 @@ export class Manager {
     });
   }
 
+  /** Returns all records that a node needs. */
+  recordsFor(node: Id): RecordChanges {
+    const records = [...shared, tasksOfNode(node)].flatMap((prefix) => [...this.#store.range(prefix)]);
+    return { Complete: true, Records: Object.fromEntries(records.map(({ key, value }) => [key, value])) };
+  }
+
   /** Yields the records that a node needs: first all of them, then each change, until `signal` fires. */
   async *follow(node: Id, signal: AbortSignal): AsyncIterable<RecordChanges> {
     const folders = [...shared, tasksOfNode(node)];
@@ -431,8 +472,7 @@ export class Manager {
     );
     signal.addEventListener("abort", () => wake(), { once: true });
     try {
-      const records = folders.flatMap((prefix) => [...this.#store.range(prefix)]);
-      yield { Complete: true, Records: Object.fromEntries(records.map(({ key, value }) => [key, value])) };
+      yield this.recordsFor(node);
       while (!signal.aborted) {
         if (changed.size === 0)
           await new Promise<void>((resolve) => {
@@ -450,6 +490,11 @@ export class Manager {
   get #cluster(): ClusterRecord {
     return clusterIn(this.#store);
   }
+}
+
+/** Returns a new member of {@link FabricRecord.keys}. */
+export function newSecret(random: Random): string {
+  return Buffer.from(random.bytes(keyBytes)).toString("base64");
 }
 
 function certificatesOf(cas: Ring<CertificateAuthority>): Ring<string> {

@@ -8,6 +8,7 @@ import type {
   JoinRequest,
   LogBatch,
   LogReceipt,
+  ManagerStatus,
   NodeFacts,
   RecordChanges,
   Renewed,
@@ -21,6 +22,8 @@ export interface SessionParts {
   readonly manager: Manager;
   readonly clock: Clock;
   readonly refusals: RefusalLog;
+  /** Returns a signal that fires when the manager has no quorum. */
+  readonly quorum: () => AbortSignal;
 }
 
 /** The operations of a manager for one node: those that the certificate of the node's connection allows. */
@@ -42,43 +45,61 @@ export class NodeSession {
     }
   }
 
-  renew(signingRequest: string): Promise<Renewed> {
-    return this.#parts.manager.renew(this.#node(), signingRequest);
+  async renew(signingRequest: string): Promise<Renewed> {
+    return this.#parts.manager.renew(await this.#node(), signingRequest);
   }
 
-  update(facts: NodeFacts): Promise<void> {
-    return this.#parts.manager.updateFacts(this.#node().id, facts);
+  async certifyEtcd(signingRequest: string): Promise<Renewed> {
+    const { id } = await this.#node();
+    return this.#parts.manager.certifyEtcd(id, signingRequest).catch((error: unknown) => {
+      throw this.#refused(error);
+    });
   }
 
-  leave(): Promise<void> {
-    return this.#parts.manager.removeNode(this.#node().id);
+  async status(): Promise<ManagerStatus> {
+    await this.#node();
+    const { manager, quorum } = this.#parts;
+    return { HasQuorum: !quorum().aborted, Restored: manager.info().restored ?? 0 };
   }
 
-  assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
-    return this.#parts.manager.assignAddresses(this.#node().id, network, request);
+  async update(facts: NodeFacts): Promise<void> {
+    return this.#parts.manager.updateFacts((await this.#node()).id, facts);
   }
 
-  reportTasks(reports: TaskReports): Promise<void> {
-    return this.#parts.manager.services.report(this.#node().id, reports);
+  async leave(): Promise<void> {
+    return this.#parts.manager.removeNode((await this.#node()).id);
   }
 
-  sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return this.#parts.manager.services.logs.take(this.#node().id, batch);
+  async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
+    return this.#parts.manager.assignAddresses((await this.#node()).id, network, request);
+  }
+
+  async reportTasks(reports: TaskReports): Promise<void> {
+    return this.#parts.manager.services.report((await this.#node()).id, reports);
+  }
+
+  async sendLogs(batch: LogBatch): Promise<LogReceipt> {
+    return this.#parts.manager.services.logs.take((await this.#node()).id, batch);
   }
 
   /**
-   * Ends when the node is removed or its certificate expires. The node then asks again, and gets the reason as an error.
+   * Ends when the node is removed or its certificate expires, and when this manager loses the quorum. The node then asks again,
+   * and gets the reason as an error.
    */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
-    const { id } = this.#node();
-    for await (const changes of this.#parts.manager.follow(id, signal)) {
+    const { manager, quorum } = this.#parts;
+    const { id } = await this.#node();
+    await manager.catchUp(); // the node may have newer records from another manager
+    for await (const changes of manager.follow(id, AbortSignal.any([signal, quorum()]))) {
       if (!this.#isAdmitted) return;
       yield changes;
     }
   }
 
   /** Returns the node at the other end. Throws CERTIFICATE_REFUSED and NODE_REMOVED. */
-  #node(): NodeIdentity {
+  async #node(): Promise<NodeIdentity> {
+    // The node may have joined a moment ago at another manager.
+    if (this.#connection.authorized && !this.#isAdmitted) await this.#parts.manager.catchUp();
     try {
       return this.#peer();
     } catch (error) {

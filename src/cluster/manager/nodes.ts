@@ -11,7 +11,8 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
-import type { NodeIdentity } from "../identity/index.ts";
+import { etcdMissing } from "../etcd/etcd-process.ts";
+import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
 import {
@@ -25,11 +26,13 @@ import {
   nodesIn,
   overlaysIn,
   removedManagerKey,
+  votersAmong,
   weightOf,
 } from "./records.ts";
 
 /** What a user changes about a node. What is not given stays. */
 export interface NodeChange {
+  readonly role?: Role;
   readonly availability?: Availability;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
@@ -55,7 +58,7 @@ export function addNode(
   const node: NodeRecord = {
     id,
     number,
-    role,
+    role: others.length === 0 ? role : "worker",
     availability: "active",
     labels: {},
     joined: clock.now(),
@@ -63,6 +66,7 @@ export function addNode(
   };
   transaction.put(nodeKey(id), node);
   recordFollowed(transaction, id, facts);
+  if (role !== node.role) updateNode(transaction, id, { role });
 }
 
 /**
@@ -77,12 +81,19 @@ export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts):
   recordFollowed(transaction, id, facts);
 }
 
-function recordFollowed(transaction: Transaction, id: Id, { KeysRevision, CasRevision }: NodeFacts): void {
-  const followed: FollowedRecord = { keys: KeysRevision, cas: CasRevision };
+function recordFollowed(
+  transaction: Transaction,
+  id: Id,
+  { KeysRevision, CasRevision, HasEtcd = false }: NodeFacts,
+): void {
+  const followed: FollowedRecord = { keys: KeysRevision, cas: CasRevision, hasEtcd: HasEtcd };
   if (!deepEqual(followed, followedBy(transaction, id))) transaction.put(followedKey(id), followed);
 }
 
-/** Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label that it does not have. */
+/**
+ * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label that it does not have.
+ * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager.
+ */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
   const node = nodeOf(transaction, id);
   const { availability = node.availability, removedLabels = [] } = change;
@@ -90,7 +101,11 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   for (const key of removedLabels)
     if (!labels.delete(key))
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
-  const changed = { ...node, availability, labels: Object.fromEntries(labels) };
+  const changed = {
+    ...withRole(transaction, node, change.role),
+    availability,
+    labels: Object.fromEntries(labels),
+  };
   const weight = weightOf(changed);
   if (!Number.isInteger(weight) || weight < 1 || weight > 100)
     throw new WeftError(
@@ -100,9 +115,32 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   transaction.put(nodeKey(id), changed);
 }
 
-/** Removes a node and frees its addresses. Throws NODE_REMOVED. */
+function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
+  if (role === node.role) return node;
+  const others = votersAmong(nodesIn(transaction)).filter(({ id }) => id !== node.id);
+  if (role === "worker") {
+    if (others.length === 0)
+      throw new WeftError(
+        "NODE_IN_USE",
+        `node ${node.hostname} is the last manager: promote another node first`,
+      );
+    transaction.put(removedManagerKey(node.id), true);
+  } else {
+    const lacking = [node, ...others].find(({ id }) => followedBy(transaction, id).hasEtcd !== true);
+    if (lacking !== undefined) throw etcdMissing(`node ${lacking.hostname}`);
+    transaction.delete(removedManagerKey(node.id));
+  }
+  return { ...node, role, isNewManager: role === "manager" };
+}
+
+/** Removes a node and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */
 export function removeNode(transaction: Transaction, id: Id): void {
-  const { role } = nodeOf(transaction, id);
+  const { role, seat, hostname } = nodeOf(transaction, id);
+  if (seat?.votes === true && votersAmong(nodesIn(transaction)).some((voter) => voter.id !== id))
+    throw new WeftError(
+      "NODE_IN_USE",
+      `node ${hostname} is a manager: run weft node demote ${hostname} first`,
+    );
   transaction.delete(nodeKey(id));
   transaction.delete(followedKey(id));
   transaction.delete(closedPortsKey(id));

@@ -29,6 +29,24 @@ export interface NodeRecord {
   readonly mtu?: number;
   /** Time at which the node joined, in ms since 1970. */
   readonly joined: number;
+  /** Set while the node is a member of the managers' etcd cluster. */
+  readonly seat?: Seat;
+  /** Set on managers that came after the first manager. Such a manager has no records until its seat votes. */
+  readonly isNewManager?: boolean;
+}
+
+/** A manager's place in etcd. */
+export interface Seat {
+  /** etcd's id of the member, in decimal. */
+  readonly member: string;
+  /** False until the member has copied all records. */
+  readonly votes: boolean;
+}
+
+/** Returns the managers of which a majority has to agree to each change. Before etcd, the first manager decides alone. */
+export function votersAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
+  const managers = nodes.filter(({ role }) => role === "manager");
+  return managers.filter(({ seat, isNewManager }) => seat?.votes ?? isNewManager !== true);
 }
 
 /**
@@ -40,6 +58,8 @@ export interface FollowedRecord {
   readonly keys: number;
   /** The last revision of the CAs for which the node has a certificate. */
   readonly cas: number;
+  /** Whether the node can be one of several managers. */
+  readonly hasEtcd?: boolean;
 }
 
 /** A subnet of an overlay network. */
@@ -99,7 +119,7 @@ export function overlayKey(id: Id): StoreKey {
 }
 
 /**
- * Returns the key of the record that a manager was removed from the cluster. Its certificate may still be valid, so the
+ * Returns the key of the record that a manager was demoted or removed. Its certificate may still be valid, so the
  * other nodes have to refuse it. A removed worker needs no such record: no node connects to a worker.
  */
 export function removedManagerKey(id: Id): StoreKey {

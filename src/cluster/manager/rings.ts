@@ -19,6 +19,11 @@ export function newRing<T>(member: T, now: number): Ring<T> {
   return { members: [member], revision: 0, changed: now };
 }
 
+/** Returns a ring with one member, and with a revision that no earlier ring of the cluster had. */
+export function restarted<T>(member: T, now: number): Ring<T> {
+  return { ...newRing(member, now), revision: Math.floor(now) * steps };
+}
+
 /** Whether no replacement is under way. */
 export function isSettled({ revision }: Ring<unknown>): boolean {
   return revision % steps === 0;

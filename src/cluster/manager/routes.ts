@@ -9,6 +9,7 @@ import {
   JoinRequest,
   LogBatch,
   LogReceipt,
+  ManagerStatus,
   NodeFacts,
   silenceMs as protocolSilenceMs,
   RecordChanges,
@@ -42,6 +43,23 @@ const managerApplication = new Application<NodeSession>([
     body: RenewRequest,
     answer: { kind: "json", status: 201, schema: Renewed },
     run: (session, { body }) => session.renew(body.SigningRequest),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/etcd/certificate",
+    operation: "certifyEtcd",
+    summary: "Returns a certificate for the etcd of a node that is a manager.",
+    body: RenewRequest,
+    answer: { kind: "json", status: 201, schema: Renewed },
+    run: (session, { body }) => session.certifyEtcd(body.SigningRequest),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/status",
+    operation: "status",
+    summary: "Says how this manager is.",
+    answer: { kind: "json", status: 200, schema: ManagerStatus },
+    run: (session) => session.status(),
   }),
   route({
     method: "POST",
@@ -114,6 +132,8 @@ export interface ManagerServerOptions {
   readonly port: number;
   readonly log: HttpLog & WarningLog;
   readonly clock?: Clock;
+  /** Returns a signal that fires when the manager has no quorum. Default: it never fires. */
+  readonly quorum?: () => AbortSignal;
   /** Default: the protocol's. */
   readonly silenceMs?: number;
 }
@@ -123,9 +143,17 @@ export interface ManagerServerOptions {
  * {@link serverTls}. Throws INVALID_ADDRESS, and the errors of listenForNodes().
  */
 export function serveManager(options: ManagerServerOptions): Promise<TlsServer> {
-  const { manager, credentials, host, port, log, clock = systemClock } = options;
+  const {
+    manager,
+    credentials,
+    host,
+    port,
+    log,
+    clock = systemClock,
+    quorum = () => new AbortController().signal,
+  } = options;
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
-  const parts = { manager, clock, refusals: new RefusalLog(log, clock) };
+  const parts = { manager, clock, quorum, refusals: new RefusalLog(log, clock) };
   return serveTls({
     application: managerApplication,
     serviceOf: (connection) => new NodeSession(parts, connection as TLSSocket), // the server has TLS

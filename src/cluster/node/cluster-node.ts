@@ -1,32 +1,31 @@
+import { join } from "node:path";
 import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../cnm/index.ts";
-import {
-  type Clock,
-  type Id,
-  isIpv4,
-  isWeftError,
-  messageOf,
-  parseAddress,
-  type Random,
-  WeftError,
-} from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, messageOf, type Random, WeftError } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { FolderStore, type Store } from "../../store/index.ts";
-import { createSigningRequest } from "../identity/index.ts";
+import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
+import { EtcdProcess } from "../etcd/etcd-process.ts";
+import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
-import { overlayKey } from "../manager/records.ts";
+import { overlayKey, votersAmong } from "../manager/records.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
+import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
 import type { ManagerAddress } from "./manager-client.ts";
+import { Managers } from "./managers.ts";
 import { nodeFacts } from "./node-facts.ts";
-import { type ManagerConnection, type NodeNetwork, socketNetwork } from "./node-network.ts";
-import { NodeOverlay, notInCluster } from "./node-overlay.ts";
-import { type MemberRecord, NodeRecords } from "./node-records.ts";
+import { type NodeNetwork, socketNetwork } from "./node-network.ts";
+import { NodeOverlay } from "./node-overlay.ts";
+import { type MemberRecord, NodeRecords, notInCluster } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
-import { type NodeLog, Session } from "./session.ts";
+import type { NodeLog } from "./problems.ts";
+import { changeRole, type Quorum, type QuorumParts, quorumOf, untilSeated } from "./quorum.ts";
+import { Session } from "./session.ts";
 
 /** The parts of a host that {@link ClusterNode} uses. */
 export interface ClusterNodeInit {
   /** The controller's store. */
   readonly store: Store;
+  /** The folder of the daemon's data. */
+  readonly root: string;
   readonly facts: HostFacts;
   readonly clock: Clock;
   readonly random: Random;
@@ -36,12 +35,7 @@ export interface ClusterNodeInit {
 }
 
 /** What the user chose for a new cluster. */
-export interface InitOptions extends ClusterOptions {
-  readonly listen?: ManagerAddress | undefined;
-  /** An address of this host, or one of its interfaces. */
-  readonly advertise?: string | undefined;
-  readonly dataPath?: string | undefined;
-}
+export type InitOptions = ClusterOptions & HostAddresses;
 
 /** What the user chose for a host that joins a cluster. */
 export interface JoinOptions {
@@ -60,6 +54,7 @@ export interface NodeHealth {
   readonly nodes: number;
   /** The host names of the nodes that do not answer. */
   readonly silent: readonly string[];
+  readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
   /** What failed and is tried again. */
@@ -74,6 +69,7 @@ export class ClusterNode {
   readonly #init: ClusterNodeInit;
   readonly #records: NodeRecords;
   readonly #managerStore: Store;
+  readonly #etcd: EtcdProcess;
   /** What the controller needs for overlay networks. */
   readonly overlay: NodeOverlay;
   #controller: Controller | undefined;
@@ -84,12 +80,13 @@ export class ClusterNode {
     this.#init = init;
     this.#records = new NodeRecords(new FolderStore(store, "node/"));
     this.#managerStore = new FolderStore(store, "manager/");
+    this.#etcd = new EtcdProcess(join(init.root, "etcd"), clock);
     this.overlay = new NodeOverlay({
       store,
       clock,
       random,
       records: this.#records,
-      ask: (network, request) => this.#joined.client.assignAddresses(network, request),
+      ask: (network, request) => this.managers.ask((manager) => manager.assignAddresses(network, request)),
       onReserveError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
@@ -120,7 +117,8 @@ export class ClusterNode {
       overlay: this.overlay,
       records: this.#records,
       controller,
-      manager: this.#records.member?.listen === undefined ? undefined : this.#newManager(),
+      localStore: this.#managerStore,
+      etcd: this.#etcd,
     });
     this.#session.run();
   }
@@ -129,40 +127,47 @@ export class ClusterNode {
    * Creates a cluster with this host as its first manager and first node. Throws IN_CLUSTER, INVALID_OPTION, and the kernel's
    * errors if the manager cannot listen; then there is no cluster.
    */
-  async create({ listen, advertise, dataPath, ...options }: InitOptions): Promise<MemberRecord> {
+  async create(options: InitOptions): Promise<MemberRecord> {
     this.#refuseSecondCluster();
-    const facts = await nodeFacts(this.#init.facts, {
-      advertise,
-      dataPath,
-      listen: listen ?? { host: "", port: managerPort },
-    });
-    const address = listen ?? {
-      host: isIpv4(parseAddress(facts.Address)) ? "0.0.0.0" : "::",
-      port: managerPort,
-    };
-    const manager = this.#newManager();
+    const manager = new Manager(this.#managerStore, this.#init.clock, this.#init.random);
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
       await manager.create(options);
-      const { key, request } = await createSigningRequest();
-      const joined = await manager.join({
-        Token: manager.joinToken("manager"),
-        SigningRequest: request,
-        Node: facts,
-      });
-      return await this.#become({
-        cluster: joined.Cluster as Id, // ids of newId()
-        node: joined.Node as Id,
-        credentials: { certificate: joined.Certificate, key, ca: manager.cluster.ca },
-        manager: { host: localAddressFor(address.host), port: address.port },
-        listen: address,
-        advertise,
-        dataPath,
-      });
+      return await this.#become(await firstManager(this.#init.facts, manager, options, "manager"));
     } catch (error) {
       await this.#forgetCluster();
       throw error;
     }
+  }
+
+  /**
+   * Makes this host the only manager of the cluster in a backup. Its containers go on. Throws CLUSTER_IN_USE while several managers
+   * have a quorum, and the errors of {@link restoredManager}; then nothing has changed.
+   */
+  async restore(backup: Uint8Array, addresses: HostAddresses): Promise<MemberRecord> {
+    if (this.#hasOtherManagers) {
+      const { voters, silent, needed } = await this.quorum();
+      if (voters - silent.length >= needed)
+        throw new WeftError(
+          "CLUSTER_IN_USE",
+          "the cluster's managers have a quorum, and a restore would split the cluster: stop or demote the other managers first",
+        );
+    }
+    const { member, entries, copies } = await restoredManager(this.#init, backup, this.#records, addresses);
+    const isNew = this.member === undefined;
+    await this.#session?.close();
+    try {
+      await replaceEntries(this.#managerStore, entries);
+      await this.#records.take(copies);
+      if (isNew) return await this.#become(member);
+      await this.#records.putMember(member);
+      await this.#etcd.erase();
+    } finally {
+      if (!isNew && this.#controller !== undefined) this.start(this.#controller);
+    }
+    await this.#joined.update();
+    for (const { id } of this.#records.overlays) await this.overlay.reserve.recall(id);
+    return member;
   }
 
   /** Lets this host join a cluster. Throws IN_CLUSTER, and the errors of joinCluster(). */
@@ -182,7 +187,9 @@ export class ClusterNode {
     const session = this.#joined;
     if (!force) this.#refuseToLeave();
     try {
-      await session.client.leave();
+      if (this.#hasOtherManagers && this.#records.own?.role === "manager")
+        await this.setRole(this.#records.joined.node, "worker");
+      await session.managers.ask((manager) => manager.leave());
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
     }
@@ -190,13 +197,19 @@ export class ClusterNode {
   }
 
   /**
-   * Tells a manager that this host leaves the cluster, and changes nothing else. For a host from which weft is removed. Throws
+   * Tells a manager that this host leaves the cluster, and deletes this host's etcd. For a host from which weft is removed. Throws
    * the errors of ManagerClient.leave().
    */
   async sayGoodbye(): Promise<void> {
-    const { member } = this;
-    if (member !== undefined && member.listen === undefined)
-      await this.#network.connect(member, (id) => this.#records.isRemoved(id)).leave();
+    await this.#etcd.erase();
+    if (this.member === undefined || (this.member.listen !== undefined && !this.#hasOtherManagers)) return;
+    const managers = new Managers({
+      ...this.#init,
+      network: this.#network,
+      records: this.#records,
+      gossip: () => undefined,
+    });
+    await managers.ask((manager) => manager.leave());
   }
 
   /**
@@ -236,10 +249,15 @@ export class ClusterNode {
     await session.update();
   }
 
-  /** This host's manager. Throws NOT_IN_CLUSTER and NOT_A_MANAGER. */
+  /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
   get manager(): Manager {
-    const { manager } = this.#joined;
+    const { manager } = this.#joined.role;
     if (manager !== undefined) return manager;
+    if (this.#records.own?.role === "manager")
+      throw new WeftError(
+        "NO_QUORUM",
+        `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${this.#etcd.lastWords})`,
+      );
     throw new WeftError("NOT_A_MANAGER", "this node is a worker: run this command on a manager");
   }
 
@@ -247,11 +265,12 @@ export class ClusterNode {
   async health(): Promise<NodeHealth | undefined> {
     const session = this.#session;
     if (session === undefined) return undefined;
-    await session.checkPaths({ again: true });
+    const [quorum] = await Promise.all([this.quorum(), session.checkPaths({ again: true })]);
     const names = new Map<string, string>(this.#overlays().map(({ id, name }) => [id, name]));
     for (const { id, name } of this.#records.overlays) names.set(id, name);
     const nodes = this.#records.nodes;
     return {
+      quorum,
       nodes: nodes.length,
       silent: nodes.filter(({ id }) => !this.isAlive(id)).map(({ hostname }) => hostname),
       paths: session.paths.all().filter(({ node }) => this.isAlive(node.id)),
@@ -281,9 +300,19 @@ export class ClusterNode {
       }));
   }
 
-  /** The connection to a manager. Throws NOT_IN_CLUSTER. */
-  get client(): ManagerConnection {
-    return this.#joined.client;
+  /** Asks the managers whether they answer. Throws NOT_IN_CLUSTER. */
+  quorum(): Promise<Quorum> {
+    return quorumOf(this.#quorumParts);
+  }
+
+  /** Promotes or demotes a node; see {@link changeRole}. */
+  setRole(node: Id, role: Role): Promise<void> {
+    return changeRole(this.#quorumParts, this.manager, node, role);
+  }
+
+  /** The way to the managers. Throws NOT_IN_CLUSTER. */
+  get managers(): Managers {
+    return this.#joined.managers;
   }
 
   /** Resolves when this host has the networks and services of its records. Throws the reason if it lacks one of `networks`. */
@@ -317,9 +346,12 @@ export class ClusterNode {
     return this.#session;
   }
 
-  #newManager(): Manager {
-    const { clock, random } = this.#init;
-    return new Manager(this.#managerStore, clock, random);
+  get #quorumParts(): QuorumParts {
+    return { session: this.#joined, records: this.#records, clock: this.#init.clock };
+  }
+
+  get #hasOtherManagers(): boolean {
+    return votersAmong(this.#records.nodes).some(({ id }) => id !== this.member?.node);
   }
 
   async #become(member: MemberRecord): Promise<MemberRecord> {
@@ -327,9 +359,13 @@ export class ClusterNode {
     if (this.#controller !== undefined) this.start(this.#controller);
     const session = this.#joined;
     await Promise.race([session.ready, this.#init.clock.sleep(readyTimeoutMs)]);
-    const problem = session.problems.get("manager's server") ?? session.problems.get("gossip");
+    let problem = session.problems.get("manager's server") ?? session.problems.get("gossip");
+    if (member.listen === undefined && this.#records.own?.role === "manager")
+      problem ??= await untilSeated(this.#quorumParts, member.node, "manager").catch(
+        (error: unknown) => error,
+      );
     if (problem === undefined) return member;
-    await session.client.leave().catch(() => {}); // the managers will see that the node is down
+    await session.managers.ask((manager) => manager.leave()).catch(() => {}); // the managers will see that the node is down
     await this.#end(session);
     throw problem;
   }
@@ -367,7 +403,7 @@ export class ClusterNode {
     const reason =
       used.length > 0
         ? `sandboxes on this host use its networks: ${used.join(", ")}`
-        : this.#joined.manager === undefined
+        : this.member?.listen === undefined || this.#hasOtherManagers
           ? undefined
           : "this is its last manager, and the cluster ends with it";
     if (reason !== undefined)
@@ -380,20 +416,12 @@ export class ClusterNode {
   /** Erases everything that this host's store has about the cluster. */
   async #forgetCluster(): Promise<void> {
     await this.#records.erase();
-    await this.#managerStore.transact((transaction) => {
-      for (const { key } of [...transaction.range("")]) transaction.delete(key);
-    });
+    await replaceEntries(this.#managerStore, []);
+    await this.#etcd.erase();
   }
 }
 
-/** The TCP port of managers, as in Docker's swarm. */
-export const managerPort = 2377;
 /** How long a host that joins waits for the cluster's networks, in ms. It gets them later if a manager is slow. */
 const readyTimeoutMs = 10_000;
 /** How long news of another node takes at most while all is well, in ms. */
 const newsMs = 1000;
-
-/** Returns where this host itself reaches a server that listens on `host`. */
-function localAddressFor(host: string): string {
-  return host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host;
-}

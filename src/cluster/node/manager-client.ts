@@ -7,6 +7,7 @@ import {
   type Joined,
   type LogBatch,
   type LogReceipt,
+  type ManagerStatus,
   type NodeFacts,
   type RecordChanges,
   type Renewed,
@@ -75,6 +76,20 @@ export class ManagerClient {
     return answerOf(this.#connection, "POST", "/v1/certificate", { SigningRequest });
   }
 
+  /** Returns a certificate for this manager's etcd. */
+  certifyEtcd(SigningRequest: string): Promise<Renewed> {
+    return answerOf(this.#connection, "POST", "/v1/etcd/certificate", { SigningRequest });
+  }
+
+  async status(): Promise<ManagerStatus> {
+    try {
+      return await answerOf(this.#connection, "GET", "/v1/status");
+    } catch (error) {
+      if (isWeftError(error) && error.kind === "NotFound") return { HasQuorum: true, Restored: 0 }; // an older weft, and so the only manager
+      throw error;
+    }
+  }
+
   async update(facts: NodeFacts): Promise<void> {
     await answerOf(this.#connection, "POST", "/v1/node", facts);
   }
@@ -137,7 +152,7 @@ export class ManagerClient {
 /** Throws MANAGER_UNREACHABLE if the manager is silent, besides the errors of Connection.send(). */
 async function answerOf<T>(
   connection: Connection,
-  method: "POST" | "DELETE",
+  method: "GET" | "POST" | "DELETE",
   path: string,
   body?: unknown,
 ): Promise<T> {

@@ -13,6 +13,7 @@ import {
   weftVersion,
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
+import { hasEtcd } from "../etcd/etcd-process.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import type { NodeFacts } from "../protocol.ts";
 import type { MemberRecord } from "./node-records.ts";
@@ -42,6 +43,7 @@ export async function nodeFacts(
     Mtu: linkMtuOf(facts, DataAddress),
     KeysRevision: 0,
     CasRevision: 0,
+    HasEtcd: hasEtcd(),
   };
 }
 

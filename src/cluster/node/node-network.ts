@@ -17,10 +17,7 @@ import { joinCluster, type ManagerAddress, ManagerClient, type Membership } from
 import type { MemberRecord } from "./node-records.ts";
 
 /** What a node asks of a manager; see {@link ManagerClient}. */
-export type ManagerConnection = Pick<
-  ManagerClient,
-  "records" | "assignAddresses" | "reportTasks" | "sendLogs" | "update" | "renew" | "leave"
->;
+export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
 
 /** How a node reaches the others. Tests replace it by a network in memory. */
 export interface NodeNetwork {

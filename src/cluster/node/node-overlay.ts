@@ -3,10 +3,9 @@ import {
   type Clock,
   type Id,
   type InterfaceAddress,
-  isWeftError,
   newId,
   type Random,
-  WeftError,
+  type WeftError,
 } from "../../core/index.ts";
 import {
   type Announcement,
@@ -22,7 +21,9 @@ import { FolderStore, type Store } from "../../store/index.ts";
 import { mtuBetween } from "../manager/records.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
+import { isManagerAway } from "./managers.ts";
 import type { NodeRecords } from "./node-records.ts";
+import { notInCluster } from "./node-records.ts";
 import { poolIdOf, Reserve, type ReserveParts, type ReserveRecord } from "./reserve.ts";
 
 /** The input of {@link NodeOverlay}. */
@@ -74,8 +75,7 @@ export class NodeOverlay implements OverlayFacts {
             else transaction.put(pool, record);
           }),
         onError: (error) => {
-          const isAway = isWeftError(error, "MANAGER_UNREACHABLE") || isWeftError(error, "ANSWER_LOST");
-          if (!isAway) onReserveError(error);
+          if (!isManagerAway(error)) onReserveError(error);
         },
       },
       records,
@@ -173,12 +173,4 @@ export class NodeOverlay implements OverlayFacts {
   #networksInUse(): readonly Id[] {
     return [...this.#heard.values(), ...[...this.#told.values()].map(({ network }) => network)];
   }
-}
-
-/** The error for a host that is no node. */
-export function notInCluster(): WeftError {
-  return new WeftError(
-    "NOT_IN_CLUSTER",
-    "this host is in no cluster: run weft cluster init or weft cluster join first",
-  );
 }

@@ -1,7 +1,7 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { Events, type Id } from "../../core/index.ts";
+import { Events, type Id, type IpAddress, WeftError } from "../../core/index.ts";
 import { isEncrypted } from "../../drivers/index.ts";
-import { FolderStore, type Store } from "../../store/index.ts";
+import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
 import { type FabricRecord, fabricKey } from "../manager/manager.ts";
 import {
   type NodeRecord,
@@ -30,6 +30,19 @@ export interface MemberRecord extends Membership {
   readonly dataPath?: string | undefined;
   /** Set on a manager: where it answers the nodes. */
   readonly listen?: ManagerAddress | undefined;
+  /** Set on a manager whose records are in etcd. */
+  readonly etcd?: EtcdRecord | undefined;
+}
+
+/** A manager's member of the etcd cluster. */
+export interface EtcdRecord {
+  /** etcd's id of the member. */
+  readonly member: string;
+  /** The address in the certificate. */
+  readonly address: IpAddress;
+  /** Both are PEM texts. */
+  readonly certificate: string;
+  readonly key: string;
 }
 
 const memberKey = "member";
@@ -54,6 +67,13 @@ export class NodeRecords {
   /** Undefined if this host is in no cluster. */
   get member(): MemberRecord | undefined {
     return this.#store.get(memberKey) as MemberRecord | undefined; // only putMember() writes it
+  }
+
+  /** Like {@link member}, but throws NOT_IN_CLUSTER. */
+  get joined(): MemberRecord {
+    const { member } = this;
+    if (member === undefined) throw notInCluster();
+    return member;
   }
 
   /** Undefined until the first records have arrived. */
@@ -103,7 +123,7 @@ export class NodeRecords {
     return this.#all.encrypted;
   }
 
-  /** Whether a manager with a valid certificate was removed from the cluster. */
+  /** Whether a manager with a valid certificate was demoted or removed. */
   isRemoved(id: Id): boolean {
     return this.#copies.get(removedManagerKey(id)) !== undefined;
   }
@@ -127,9 +147,7 @@ export class NodeRecords {
 
   /** Forgets the cluster. */
   async erase(): Promise<void> {
-    await this.#store.transact((transaction) => {
-      for (const { key } of [...transaction.range("")]) transaction.delete(key);
-    });
+    await replaceEntries(this.#store, []);
     this.#read = undefined;
     this.changes.emit();
   }
@@ -144,4 +162,12 @@ function readAll(copies: Store) {
     services: virtualsIn(copies),
     encrypted: new Set(overlays.filter(isEncrypted).map(({ id }) => id)),
   };
+}
+
+/** The error for a host that is no node. */
+export function notInCluster(): WeftError {
+  return new WeftError(
+    "NOT_IN_CLUSTER",
+    "this host is in no cluster: run weft cluster init or weft cluster join first",
+  );
 }

@@ -1,36 +1,25 @@
 import { hkdfSync } from "node:crypto";
 import { setMaxListeners } from "node:events";
-import type { NetworkOptions } from "../../cnm/index.ts";
-import {
-  deepEqual,
-  type Id,
-  type IpAddress,
-  isId,
-  isWeftError,
-  KeyedLock,
-  messageOf,
-  type Random,
-} from "../../core/index.ts";
-import { checkOverlayMtu, overlayOption } from "../../drivers/index.ts";
+import { deepEqual, type Id, type IpAddress, isWeftError, KeyedLock, type Random } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import {
   createSigningRequest,
   isSignedBy,
   type NodeCredentials,
   renewalTime,
-  serverTls,
+  roleIn,
 } from "../identity/index.ts";
-import type { Manager } from "../manager/manager.ts";
-import { mtuBetween, type NodeRecord, type OverlayRecord } from "../manager/records.ts";
-import { type ClosedPort, longestMessage, mostReports, type NodeFacts } from "../protocol.ts";
+import { mtuBetween, type NodeRecord } from "../manager/records.ts";
+import type { NodeFacts } from "../protocol.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
-import type { ManagerAddress } from "./manager-client.ts";
+import { ManagerRole, type ManagerRoleInit } from "./manager-role.ts";
+import { Managers } from "./managers.ts";
 import { nodeFacts } from "./node-facts.ts";
-import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
-import type { MemberRecord } from "./node-records.ts";
+import type { NodeNetwork } from "./node-network.ts";
+import { OverlayKeeper } from "./overlay-keeper.ts";
 import { Paths } from "./paths.ts";
+import { type NodeLog, Problems } from "./problems.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
-import { clusterIpam, networkOption } from "./reserve.ts";
 
 /** How often a node checks what no event tells it, in ms. */
 const checkIntervalMs = 5000;
@@ -41,22 +30,12 @@ const reconnectMs = 1000;
 /** How many nodes that do not answer are asked to gossip at a time. */
 const maxContacts = 3;
 
-/** The part of a pino logger that a node uses. */
-export type NodeLog = Readonly<
-  Record<
-    "debug" | "info" | "warn" | "error",
-    (fields: Readonly<Record<string, unknown>>, message: string) => void
-  >
->;
-
 /** The input of {@link Session}. */
-export interface SessionInit extends RemoteEndpointsInit {
+export interface SessionInit extends RemoteEndpointsInit, Pick<ManagerRoleInit, "localStore" | "etcd"> {
   readonly facts: HostFacts;
   readonly random: Random;
   readonly log: NodeLog;
   readonly network: NodeNetwork;
-  /** Set on a manager. */
-  readonly manager: Manager | undefined;
 }
 
 /**
@@ -69,20 +48,17 @@ export class Session {
   readonly #lock = new KeyedLock();
   /** The update that has not begun yet. */
   #next: Promise<void> | undefined;
-  readonly #problems = new Map<string, unknown>();
-  /** Ends the connection by which the records arrive. */
-  #reconnect = new AbortController();
+  readonly problems: Problems;
+  readonly managers: Managers;
+  readonly role: ManagerRole;
+  readonly #overlays: OverlayKeeper;
   /** The ways to the other nodes. */
   readonly paths: Paths;
   readonly #remotes: RemoteEndpoints;
   /** Resolves when this host has the cluster's networks, and the session knows the other nodes. */
   readonly ready: Promise<void>;
   #markReady = () => {};
-  #client: ManagerConnection;
-  #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
   #gossip: EndpointGossip | undefined;
-  /** How often this session has connected again since a manager answered. */
-  #attempts = 0;
   /** The last revision of the cluster's keys that this node follows. */
   #keysRevision = 0;
   /** The epoch that this host has told the others, and what the host's encryption was last made from. */
@@ -92,19 +68,26 @@ export class Session {
   #isTellingPlugins = false;
   /** When this node needs a new certificate, in ms since 1970. */
   #renewal = 0;
+  /** What this node's certificates were last compared with. */
+  #certified = "";
   /** What this node has told the managers and does not find in its record. Undefined if they may have forgotten it. */
-  #told: Pick<NodeFacts, "KeysRevision" | "CasRevision"> | undefined;
-  #closedPorts: readonly ClosedPort[] | undefined;
+  #told: Pick<NodeFacts, "KeysRevision" | "CasRevision" | "HasEtcd"> | undefined;
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
-  /** How often the managers have called back the spare addresses of each network, as far as this node has followed. */
-  readonly #recalls = new Map<Id, number>();
 
   constructor(init: SessionInit) {
     this.#init = init;
     setMaxListeners(0, this.#stop.signal); // many checks of paths listen at once
-    this.#client = this.#newClient();
+    this.problems = new Problems(init, this.#stop.signal);
+    this.managers = new Managers({ ...init, gossip: () => this.#gossip });
+    const parts = { ...init, problems: this.problems, managers: this.managers };
+    this.role = new ManagerRole({
+      ...parts,
+      isAlive: (node) => this.#isAlive(node),
+      wake: () => void this.update(),
+    });
+    this.#overlays = new OverlayKeeper(parts);
     this.#epoch = init.overlay.peers.epoch;
     this.paths = new Paths(init);
     this.#remotes = new RemoteEndpoints(init);
@@ -113,30 +96,25 @@ export class Session {
     });
   }
 
-  get client(): ManagerConnection {
-    return this.#client;
-  }
-
   /** Undefined until the first records have arrived. */
   get gossip(): EndpointGossip | undefined {
     return this.#gossip;
   }
 
-  /** Undefined on a worker. */
-  get manager(): Manager | undefined {
-    return this.#init.manager;
-  }
-
   /** Takes part in the cluster until {@link close}. */
   run(): void {
+    const { problems, managers, role } = this;
+    const { signal } = this.#stop;
+    role.begin();
+    void problems.repeat("host", checkIntervalMs, signal, () => this.update());
+    void problems.repeat("choice of a manager", reconnectMs, signal, () => managers.check());
+    void problems.repeat(
+      "other managers",
+      checkIntervalMs,
+      signal,
+      async () => this.#init.records.joined.etcd && managers.survey(),
+    );
     void this.#followRecords();
-    void this.#checkRegularly();
-    void this.#orchestrate();
-  }
-
-  /** What failed last, with the errors. A network that this host could not create or delete has its id as key. */
-  get problems(): ReadonlyMap<string, unknown> {
-    return this.#problems;
   }
 
   /** Makes the host match the records. Calls during one update share the next one. Never rejects. */
@@ -145,14 +123,12 @@ export class Session {
       await Promise.resolve(); // until #next is set
       this.#next = undefined;
       const isKnown = this.#init.records.own !== undefined; // the records may arrive meanwhile
-      await this.#attempt("manager's server", () => this.#serve());
-      await this.#attempt("certificate", () => this.#renewCertificate());
-      await this.#attempt("gossip", () => this.#keepGossip());
-      await this.#attempt("facts about this node", () => this.#tellFacts());
-      await this.#attempt("keys", async () => this.#init.manager?.turnKeys((id) => this.#isAlive(id)));
-      await this.#attempt("CA", async () => this.#init.manager?.turnCa());
-      await this.#keepNetworks();
-      await this.#attempt("services", () => this.#keepServices());
+      await this.problems.attempt("manager's server", () => this.role.keep());
+      await this.problems.attempt("certificate", () => this.#renewCertificate());
+      await this.problems.attempt("gossip", () => this.#keepGossip());
+      await this.problems.attempt("facts about this node", () => this.#tellFacts());
+      await this.#overlays.keepNetworks();
+      await this.problems.attempt("services", () => this.#overlays.keepServices());
       if (this.#gossip !== undefined) this.#remotes.check(this.#gossip);
       void this.checkPaths();
       void this.#tellPlugins();
@@ -166,7 +142,7 @@ export class Session {
    * after some minutes, or at once with `again`. Never rejects.
    */
   checkPaths({ again = false } = {}): Promise<void> {
-    return this.#attempt("paths to the other nodes", async () => {
+    return this.problems.attempt("paths to the other nodes", async () => {
       const { signal } = this.#stop;
       const isNew = await this.paths.check(({ node }) => this.#isAlive(node.id), { again, signal });
       if (isNew) await this.update();
@@ -179,9 +155,8 @@ export class Session {
     this.#markReady();
     await this.#lock.run("update", async () => {
       await (leaves ? this.#gossip?.leave() : this.#gossip?.close());
-      await this.#server?.close(0);
+      await this.role.close();
       this.#gossip = undefined;
-      this.#server = undefined;
     });
   }
 
@@ -192,7 +167,7 @@ export class Session {
     const { records, controller } = this.#init;
     const own = records.own?.id;
     const hosts = records.nodes.map(({ id, vtep }) => ({ address: vtep, isSelf: id === own }));
-    await this.#attempt("plugins", () => controller.discover(hosts));
+    await this.problems.attempt("plugins", () => controller.discover(hosts));
     this.#isTellingPlugins = false;
   }
 
@@ -200,128 +175,55 @@ export class Session {
     return this.#gossip?.isAlive(node) ?? false;
   }
 
-  get #member(): MemberRecord {
-    const { member } = this.#init.records;
-    if (member === undefined) throw new Error("a session without a membership"); // leave() closes the session first
-    return member;
-  }
-
-  #newClient(): ManagerConnection {
-    const { records, network } = this.#init;
-    const managers = this.#managers();
-    const manager = managers[this.#attempts % managers.length] ?? this.#member.manager;
-    return network.connect({ ...this.#member, manager }, (id) => records.isRemoved(id));
-  }
-
   async #followRecords(): Promise<void> {
     const { records, clock, log, controller } = this.#init;
     const { signal } = this.#stop;
     const tunnels = () => records.own && `${records.own.vtep} ${mtuBetween(records.nodes)}`;
     while (!signal.aborted) {
-      this.#reconnect = new AbortController();
       try {
-        const either = AbortSignal.any([signal, this.#reconnect.signal]);
-        for await (const changes of this.#client.records(either)) {
-          this.#attempts = 0;
+        for await (const changes of this.managers.records(signal)) {
           if (changes.Complete) this.#told = undefined; // the manager may have lost its last records
           const former = tunnels();
           await records.take(changes);
-          if (this.#problems.delete("manager")) log.info({}, "this node follows a manager again");
+          if (this.problems.delete("manager")) log.info({}, "this node follows a manager again");
           if (former !== undefined && former !== tunnels()) await controller.repair(); // they have a new address or MTU
           void this.update(); // further changes may arrive before it begins
         }
       } catch (error) {
-        if (!this.#reconnect.signal.aborted) this.#report("manager", error);
+        this.problems.report("manager", error);
         if (isWeftError(error, "NODE_REMOVED")) return this.close(); // a removed node never returns
       }
       await clock.sleep(reconnectMs, signal).catch(() => {}); // the session ends
-      if (signal.aborted) return;
-      this.#client = this.#newClient();
-      this.#attempts++;
     }
   }
 
-  /** Returns where a manager may answer. One may have moved since this node joined, and gossip knows it first. */
-  #managers(): readonly ManagerAddress[] {
-    const { manager, listen } = this.#member;
-    if (listen !== undefined) return [manager]; // it is this host
-    const nodes = this.#init.records.nodes.filter(({ role }) => role === "manager");
-    const now = nodes.map(({ id, address }) => this.#gossip?.addressOf(id) ?? address);
-    return [...now.map((host) => ({ host, port: manager.port })), manager];
-  }
-
-  async #checkRegularly(): Promise<void> {
-    const { signal } = this.#stop;
-    while (!signal.aborted) {
-      await this.update();
-      await this.#init.clock.sleep(checkIntervalMs, signal).catch(() => {}); // the session ends
-    }
-  }
-
-  async #orchestrate(): Promise<void> {
-    const { manager, clock } = this.#init;
-    const { signal } = this.#stop;
-    while (manager !== undefined && !signal.aborted) {
-      await this.#attempt("tasks", () => manager.services.run((node) => this.#isAlive(node), signal));
-      await clock.sleep(checkIntervalMs, signal).catch(() => {}); // the session ends
-      this.#problems.delete("tasks");
-    }
-  }
-
-  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
-    if (this.#stop.signal.aborted) return;
-    try {
-      await work();
-      this.#problems.delete(what);
-    } catch (error) {
-      this.#report(what, error);
-    }
-  }
-
-  /** Remembers a failure, and logs it unless it is the same as the last time. */
-  #report(what: string, error: unknown): void {
-    if (this.#stop.signal.aborted) return;
-    const former = this.#problems.get(what);
-    if (former === undefined || messageOf(former) !== messageOf(error))
-      this.#init.log.warn({ what, err: error }, "failed: trying again");
-    this.#problems.set(what, error);
-  }
-
-  async #serve(): Promise<void> {
-    const { manager, log, network } = this.#init;
-    const { listen, credentials } = this.#member;
-    if (manager === undefined || listen === undefined || this.#server !== undefined) return;
-    this.#server = await network.serve({ manager, credentials, ...listen, log });
-  }
-
-  /** Trusts the CAs that the cluster has now, and gets a new certificate if the own one is old or of a former CA. */
+  /** Trusts the CAs that the cluster has now. Gets a new certificate if the node's certificate is old, or of a former CA or role. */
   async #renewCertificate(): Promise<void> {
     const { clock, records } = this.#init;
-    const cas = records.fabric?.cas;
-    if ((cas?.revision ?? 0) === this.#casRevision && clock.now() < this.#renewal) return;
-    const member = this.#member;
+    const { own, fabric, joined: member } = records;
+    const cas = fabric?.cas;
+    const basis = `${cas?.revision} ${own?.role} ${own?.address} ${member.etcd?.member}`;
+    if (basis === this.#certified && clock.now() < this.#renewal) return;
     const ca = cas?.members.join("\n") ?? member.credentials.ca;
     const { certificate } = member.credentials;
     const isCurrent =
       clock.now() < renewalTime(certificate) &&
-      (cas === undefined || isSignedBy(certificate, cas.members[0]));
-    if (!isCurrent || ca !== member.credentials.ca) {
-      const credentials = isCurrent ? member.credentials : await this.#newCertificate();
-      await records.putMember({ ...member, credentials: { ...credentials, ca } });
-      this.#client = this.#newClient();
-      this.#server?.setTls(serverTls(this.#member.credentials));
-    }
+      (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
+    const credentials = { ...(isCurrent ? member.credentials : await this.#newCertificate()), ca };
+    if (!deepEqual(credentials, member.credentials)) await records.putMember({ ...member, credentials });
+    await this.role.renew();
+    this.#certified = basis;
     this.#casRevision = cas?.revision ?? 0;
-    this.#renewal = renewalTime(this.#member.credentials.certificate);
+    this.#renewal = renewalTime(credentials.certificate);
   }
 
   async #newCertificate(): Promise<Omit<NodeCredentials, "ca">> {
-    const { manager } = this.#init;
     const { key, request } = await createSigningRequest();
     // A manager signs its own. If it has expired, because the host was off for long, no connection works any more.
-    const { Certificate } = await (manager === undefined
-      ? this.#client.renew(request)
-      : manager.renew({ id: this.#member.node, role: "manager" }, request));
+    const { Certificate } = await (this.role.manager?.renew(
+      { id: this.#init.records.joined.node },
+      request,
+    ) ?? this.managers.ask((manager) => manager.renew(request)));
     return { certificate: Certificate, key };
   }
 
@@ -330,7 +232,11 @@ export class Session {
     const { own } = this.#init.records;
     if (own === undefined) return;
     const found = await this.#factsNow(own);
-    const followed = { KeysRevision: this.#keysRevision, CasRevision: this.#casRevision };
+    const followed = {
+      KeysRevision: this.#keysRevision,
+      CasRevision: this.#casRevision,
+      HasEtcd: found.HasEtcd,
+    };
     const now = { ...found, Mtu: this.paths.mtu(found.Mtu, own.mtu), ...followed };
     const known = {
       Hostname: own.hostname,
@@ -342,17 +248,17 @@ export class Session {
       ...this.#told,
     };
     if (deepEqual(now, known)) return;
-    await this.#client.update(now);
+    await this.managers.ask((manager) => manager.update(now));
     this.#told = followed;
     // No answer arrives at the former address.
-    if (now.Address !== own.address) this.#reconnect.abort();
+    if (now.Address !== own.address) this.managers.reconnect();
   }
 
   /** Returns facts about this host that are at most a second old. Many records may change in a second. */
   async #factsNow(own: NodeRecord): Promise<NodeFacts> {
     const time = this.#init.clock.monotonic();
     if (this.#facts === undefined || time - this.#facts.time > factsLifetimeMs)
-      this.#facts = { time, found: await nodeFacts(this.#init.facts, this.#member, own) };
+      this.#facts = { time, found: await nodeFacts(this.#init.facts, this.#init.records.joined, own) };
     return this.#facts.found;
   }
 
@@ -408,68 +314,11 @@ export class Session {
     this.#encryption = encryption;
     this.#keysRevision = keysRevision;
   }
-
-  /** Gives the host the cluster's services, and tells the managers which of their ports stay closed here. */
-  async #keepServices(): Promise<void> {
-    const { records, controller } = this.#init;
-    const problems = await controller.setServices(records.services);
-    const ClosedPorts = problems.slice(0, mostReports).map(({ service, error }) => ({
-      Service: service.id,
-      Message: messageOf(this.#problems.get(service.network) ?? error).slice(0, longestMessage),
-    }));
-    if (records.services.length === 0 || deepEqual(ClosedPorts, this.#closedPorts)) return;
-    await this.#client.reportTasks({ Tasks: [], ClosedPorts });
-    this.#closedPorts = ClosedPorts;
-  }
-
-  /** Creates the networks of the cluster on this host, and deletes those that were removed. */
-  async #keepNetworks(): Promise<void> {
-    const { records, controller } = this.#init;
-    const own = records.own;
-    if (records.fabric === undefined || own === undefined) return;
-    const wanted = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
-    const known = new Set<string>([...wanted.keys(), ...controller.networks().map(({ id }) => id)]);
-    for (const what of this.#problems.keys()) if (isId(what) && !known.has(what)) this.#problems.delete(what);
-    for (const network of controller.networks()) {
-      if (network.driver !== "overlay" || wanted.delete(network.id)) continue;
-      await this.#attempt(network.id, () => network.delete());
-    }
-    for (const { id, recalls } of records.overlays) {
-      // After a restart, the node keeps what it has: whoever still lacks addresses calls them back again.
-      const isNew = recalls !== (this.#recalls.get(id) ?? recalls);
-      this.#recalls.set(id, recalls);
-      if (isNew) await this.#attempt("spare addresses", () => this.#init.overlay.reserve.recall(id));
-    }
-    const mtu = mtuBetween(records.nodes);
-    for (const overlay of records.overlays)
-      await this.#attempt(overlay.id, async () => {
-        const options = networkOptions(overlay);
-        if (wanted.has(overlay.id)) await controller.createNetwork("overlay", overlay.name, options);
-        checkOverlayMtu(options, { vtep: own.vtep, mtu });
-      });
-  }
 }
 
 /** Derives the key of the gossip from a secret of the cluster. */
 function gossipKeyOf(secret: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32));
-}
-
-function networkOptions({ id, vni, internal, subnets, options, labels }: OverlayRecord) {
-  return {
-    id,
-    internal,
-    labels,
-    attachable: true,
-    ipv4: subnets.some(({ family }) => family === 4),
-    ipv6: subnets.some(({ family }) => family === 6),
-    options: { ...options, [overlayOption.vni]: String(vni) },
-    ipam: {
-      driver: clusterIpam,
-      options: { [networkOption]: id },
-      subnets: subnets.map(({ subnet }) => ({ subnet })),
-    },
-  } satisfies NetworkOptions;
 }
 
 function gossipLog(log: NodeLog) {

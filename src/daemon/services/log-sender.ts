@@ -60,7 +60,8 @@ export class LogSender {
     const { node, clock } = this.#init;
     const post = async (Lines: OutputLine[], Last = false) => {
       const batch = { Request: request.id, Task: task.id, Lines, Last };
-      while (!(await node.client.sendLogs(batch)).Taken) await clock.sleep(pauseMs, signal);
+      while (!(await node.managers.at(request.manager).sendLogs(batch)).Taken)
+        await clock.sleep(pauseMs, signal);
     };
     const postAll = async (lines: readonly OutputLine[]) => {
       for (const batch of inBatches(lines)) await post(batch);

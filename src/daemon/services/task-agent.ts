@@ -95,7 +95,8 @@ export class TaskAgent {
   async #sendReports(): Promise<void> {
     const { node } = this.#init;
     const Tasks = [...this.#unsent.values()].slice(0, mostReports);
-    if (Tasks.length > 0 && node.member !== undefined) await node.client.reportTasks({ Tasks });
+    if (Tasks.length > 0 && node.member !== undefined)
+      await node.managers.ask((manager) => manager.reportTasks({ Tasks }));
     for (const report of Tasks)
       if (this.#unsent.get(report.Task) === report) this.#unsent.delete(report.Task);
   }

@@ -2,12 +2,13 @@ import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ClusterNode,
   hasEnded,
+  isManagerAway,
   type TaskRecord,
   type TaskReport,
   virtualIdOf,
   weightOf,
 } from "../../cluster/index.ts";
-import { type Clock, type ConcurrencyLimit, isWeftError, messageOf } from "../../core/index.ts";
+import { type Clock, type ConcurrencyLimit, messageOf } from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { Health, isListening } from "./health.ts";
@@ -82,8 +83,7 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
         if ((await executor.find(task.id)) === undefined) await executor.start(task, signal);
       });
     } catch (error) {
-      const isAway = isWeftError(error, "MANAGER_UNREACHABLE") || isWeftError(error, "ANSWER_LOST");
-      if (isAway || signal.aborted) throw error;
+      if (isManagerAway(error) || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
     }
   }

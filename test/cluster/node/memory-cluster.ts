@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { setTimeout as realTime } from "node:timers/promises";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
-import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { clusterKey, Manager } from "../../../src/cluster/manager/manager.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import type { NodeNetwork } from "../../../src/cluster/node/node-network.ts";
 import { nativeDriverNames } from "../../../src/cnm/controller-options.ts";
@@ -165,7 +165,14 @@ export class MemoryHost {
       );
     const log = { debug: () => {}, info: write, warn: write, error: write };
     const { hostNetnsPath } = this.#base;
-    const node = new ClusterNode({ ...parts, clock, random, log, network: this.#network() });
+    const node = new ClusterNode({
+      root: "/not/there",
+      ...parts,
+      clock,
+      random,
+      log,
+      network: this.#network(),
+    });
     const controller = await Controller.assemble(
       {
         ...parts,
@@ -209,7 +216,11 @@ export class MemoryHost {
     const hostAt = (address: string) => cluster.hosts.find((host) => host.address === address);
     const managerFor = (address: string): Manager => {
       const host = address === "127.0.0.1" ? this : hostAt(address);
-      if (host?.isUp !== true || cluster.isCut(this.address, host.address))
+      if (
+        host?.isUp !== true ||
+        host.managerStore.get(clusterKey) === undefined ||
+        cluster.isCut(this.address, host.address)
+      )
         throw new WeftError("MANAGER_UNREACHABLE", `no manager answers at ${address}`);
       return new Manager(host.managerStore, virtualClock(time), cluster.random);
     };
@@ -244,13 +255,15 @@ export class MemoryHost {
           managerFor(host); // the answer is lost if the connection is cut meanwhile
           return answer;
         },
+        status: async () => ({ HasQuorum: true, Restored: managerFor(host).info().restored ?? 0 }),
+        certifyEtcd: async (request) => managerFor(host).certifyEtcd(node, request),
         sendLogs: async (batch) => managerFor(host).services.logs.take(node, batch),
         reportTasks: async (reports) => managerFor(host).services.report(node, reports),
         update: async (facts) => managerFor(host).updateFacts(node, facts),
         renew: async (request) => {
           if (Date.parse(new X509Certificate(credentials.certificate).validTo) < virtualClock(time).now())
             throw new WeftError("CERTIFICATE_REFUSED", "the node's certificate has expired");
-          return managerFor(host).renew({ id: node, role: "worker" }, request);
+          return managerFor(host).renew({ id: node }, request);
         },
         leave: async () => managerFor(host).removeNode(node),
       }),

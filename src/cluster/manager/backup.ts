@@ -1,0 +1,63 @@
+import { gunzipSync, gzipSync } from "node:zlib";
+import { z } from "zod";
+import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
+import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
+import { skipAhead } from "./addresses.ts";
+import { clusterKey, type FabricRecord, fabricKey, newSecret } from "./manager.ts";
+import { nodeKey, nodesIn, overlayKey, overlaysIn, removedManagerKey } from "./records.ts";
+import { restarted } from "./rings.ts";
+
+const format = "weft cluster 1";
+const Backup = z.object({
+  format: z.literal(format),
+  entries: z
+    .array(z.object({ key: z.string(), value: z.unknown() }))
+    .refine((all) => [clusterKey, fabricKey].every((needed) => all.some(({ key }) => key === needed))),
+});
+
+/** Returns all records of a cluster, secrets included, as compressed JSON. */
+export function backupOf(records: StoreReader): Uint8Array {
+  return gzipSync(JSON.stringify({ format, entries: [...records.range("")] }));
+}
+
+/** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST. */
+export async function readBackup(file: Uint8Array): Promise<Store> {
+  try {
+    const store = new MemoryStore();
+    await replaceEntries(
+      store,
+      Backup.parse(JSON.parse(gunzipSync(file, { maxOutputLength: 2 ** 28 }).toString())).entries,
+    );
+    return store;
+  } catch (cause) {
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "the file is damaged, or is not from weft cluster backup: use another backup",
+      { cause },
+    );
+  }
+}
+
+/** Changes the records of a backup so that the node `manager` is the only manager. The other managers become workers. */
+export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
+  const now = clock.now();
+  return store.transact((transaction) => {
+    for (const { seat: _, isNewManager: __, ...node } of nodesIn(transaction)) {
+      transaction.put(nodeKey(node.id), { ...node, role: node.id === manager ? "manager" : "worker" });
+      if (node.role === "manager") transaction.put(removedManagerKey(node.id), true);
+    }
+    transaction.delete(removedManagerKey(manager));
+    // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
+    for (const overlay of overlaysIn(transaction)) {
+      transaction.put(overlayKey(overlay.id), { ...overlay, recalls: now });
+      skipAhead(transaction, overlay);
+    }
+    // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.
+    const fabric = transaction.get(fabricKey) as FabricRecord; // readBackup() has looked for it
+    transaction.put(fabricKey, {
+      ...fabric,
+      keys: restarted(newSecret(random), now),
+      restored: now,
+    } satisfies FabricRecord);
+  });
+}

@@ -1,0 +1,97 @@
+import { type Clock, type Id, isIpv4, parseAddress, type Random, WeftError } from "../../core/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+import type { StoreEntry } from "../../store/index.ts";
+import { createSigningRequest, type Role } from "../identity/index.ts";
+import { readBackup, takeOver } from "../manager/backup.ts";
+import { Manager } from "../manager/manager.ts";
+import type { RecordChanges } from "../protocol.ts";
+import type { ManagerAddress } from "./manager-client.ts";
+import { localAddressFor } from "./managers.ts";
+import { nodeFacts } from "./node-facts.ts";
+import type { MemberRecord, NodeRecords } from "./node-records.ts";
+
+/** The TCP port of managers, as in Docker's swarm. */
+export const managerPort = 2377;
+
+/** The addresses that the user chose for a manager. */
+export interface HostAddresses {
+  readonly listen?: ManagerAddress | undefined;
+  /** An address of this host, or one of its interfaces. */
+  readonly advertise?: string | undefined;
+  readonly dataPath?: string | undefined;
+}
+
+/** Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION and the errors of Manager.join(). */
+export async function firstManager(
+  host: HostFacts,
+  manager: Manager,
+  { listen, advertise, dataPath }: HostAddresses,
+  role: Role,
+): Promise<MemberRecord> {
+  const Node = await nodeFacts(host, { advertise, dataPath });
+  const { key, request } = await createSigningRequest();
+  const joined = await manager.join({ Token: manager.joinToken(role), SigningRequest: request, Node });
+  return {
+    cluster: joined.Cluster as Id, // ids of newId()
+    node: joined.Node as Id,
+    credentials: { certificate: joined.Certificate, key, ca: manager.cluster.ca },
+    ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
+    advertise,
+    dataPath,
+  };
+}
+
+/** What a host has to write to become the only manager of a restored cluster. */
+export interface Restoration {
+  readonly member: MemberRecord;
+  /** The manager's records, and the node's copies of them. */
+  readonly entries: readonly StoreEntry[];
+  readonly copies: RecordChanges;
+}
+
+/**
+ * Prepares a restore in memory. This host has to be a node in the backup, or in no cluster. Throws INVALID_REQUEST, and the errors of
+ * {@link firstManager}.
+ */
+export async function restoredManager(
+  { facts, clock, random }: { readonly facts: HostFacts; readonly clock: Clock; readonly random: Random },
+  backup: Uint8Array,
+  { member: former, own, fabric }: NodeRecords,
+  addresses: HostAddresses,
+): Promise<Restoration> {
+  const store = await readBackup(backup);
+  const manager = new Manager(store, clock, random);
+  const { ca } = manager.cluster;
+  const refusal =
+    former &&
+    [
+      manager.isRemoved(former.node) &&
+        "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
+      fabric !== undefined &&
+        !ca.includes(fabric.cas.members[0]) &&
+        "the backup is older than the cluster's CA, so no node would trust it: use a newer backup",
+      Object.values(addresses).some((one) => one !== undefined) &&
+        "this host keeps its addresses in the cluster: leave the options out",
+    ].find((one) => one !== false);
+  if (refusal !== undefined) throw new WeftError("INVALID_REQUEST", refusal);
+
+  const node = former ?? (await firstManager(facts, manager, addresses, "worker"));
+  await takeOver(store, node.node, clock, random);
+  const { key, request } = await createSigningRequest();
+  const { Certificate: certificate } = await manager.renew({ id: node.node }, request);
+  const listen = node.listen ?? anyAddress(own?.address ?? "0.0.0.0", node.manager.port);
+  return {
+    member: { ...node, ...servedAt(listen), credentials: { certificate, key, ca }, etcd: undefined },
+    entries: [...store.range("")],
+    copies: manager.recordsFor(node.node),
+  };
+}
+
+/** Returns where a manager listens by default: on all addresses of the family of its own address. */
+export function anyAddress(own: string, port: number): ManagerAddress {
+  return { host: isIpv4(parseAddress(own)) ? "0.0.0.0" : "::", port };
+}
+
+function servedAt(listen: ManagerAddress): Pick<MemberRecord, "listen" | "manager"> {
+  return { listen, manager: { ...listen, host: localAddressFor(listen.host) } };
+}

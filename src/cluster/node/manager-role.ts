@@ -1,0 +1,262 @@
+import { type Clock, type Id, newId, type Random, WeftError } from "../../core/index.ts";
+import { EtcdStore, MovableStore, replaceEntries, type Store } from "../../store/index.ts";
+import { campaign, type Standing } from "../etcd/election.ts";
+import type { EtcdConfig, EtcdProcess } from "../etcd/etcd-process.ts";
+import { keepSeats, peerUrl } from "../etcd/seats.ts";
+import { createSigningRequest, isSignedBy, serverTls } from "../identity/index.ts";
+import { Manager } from "../manager/manager.ts";
+import type { NodeRecord } from "../manager/records.ts";
+import { anyAddress } from "./first-manager.ts";
+import type { Managers } from "./managers.ts";
+import type { NodeNetwork } from "./node-network.ts";
+import type { EtcdRecord, NodeRecords } from "./node-records.ts";
+import type { NodeLog, Problems } from "./problems.ts";
+
+/** The parts of a node that {@link ManagerRole} uses. */
+export interface ManagerRoleInit {
+  readonly records: NodeRecords;
+  /** Has the cluster's records until a second manager comes. */
+  readonly localStore: Store;
+  readonly etcd: EtcdProcess;
+  readonly managers: Managers;
+  readonly network: NodeNetwork;
+  readonly problems: Problems;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: NodeLog;
+  readonly isAlive: (node: Id) => boolean;
+  /** Asks for the next call of {@link ManagerRole.keep}. */
+  readonly wake: () => void;
+}
+
+/** How often the leader looks at etcd's members and the keys, and how often a starting manager asks for etcd, in ms. */
+const lookEveryMs = 1000;
+const retryMs = 200;
+/** How long the first etcd may take to start, in ms. */
+const firstStartMs = 15_000;
+
+/**
+ * Makes this host a manager while its record says so: it has the cluster's records, answers the nodes, and may lead. The only
+ * manager of a cluster keeps the records in its own store. With a second manager, they move to etcd.
+ */
+export class ManagerRole {
+  readonly #init: ManagerRoleInit;
+  /** Ends the work of this manager. Absent on a worker. */
+  #term: AbortController | undefined;
+  #open: { readonly manager: Manager; readonly store: MovableStore } | undefined;
+  #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
+  #campaign: Promise<void> | undefined;
+  #leading: AbortController | undefined;
+  #quorum = new AbortController();
+
+  constructor(init: ManagerRoleInit) {
+    this.#init = init;
+  }
+
+  /** Undefined on a worker, and until this host's etcd has found a quorum. */
+  get manager(): Manager | undefined {
+    return this.#open?.manager;
+  }
+
+  get standing(): Standing {
+    if (this.#open === undefined || this.#quorum.signal.aborted) return "no quorum";
+    return this.#leading === undefined ? "follower" : "leader";
+  }
+
+  /** Opens the records, if this host is a manager that has not opened them yet. */
+  begin(): void {
+    const { records, localStore } = this.#init;
+    const { listen, etcd } = records.joined;
+    if (listen === undefined || this.#term !== undefined) return;
+    this.#term = new AbortController();
+    const { signal } = this.#term;
+    if (etcd === undefined) {
+      this.#use(localStore);
+      this.#stand("leader");
+    } else this.#campaign = this.#joinElection(signal);
+  }
+
+  /** Takes the next steps towards the role in this host's record. Throws what keeps it from doing so. */
+  async keep(): Promise<void> {
+    const { records, etcd, network, log } = this.#init;
+    const { own } = records;
+    if (own !== undefined) await this.#keepSeat(own);
+    const member = records.joined;
+    if (own !== undefined && member.etcd !== undefined) await etcd.run(this.#etcdConfig(own, member.etcd));
+    // A demoted manager's etcd goes on until its seat is gone, because the other managers may need its vote for the removal.
+    if (own?.role === "worker") return this.#end();
+    this.begin();
+    const { manager } = this;
+    const { listen, credentials } = member;
+    if (manager === undefined || listen === undefined) return;
+    this.#server ??= await network.serve({
+      manager,
+      credentials,
+      ...listen,
+      log,
+      quorum: () => this.#quorum.signal,
+    });
+    if (
+      own !== undefined &&
+      member.etcd === undefined &&
+      records.nodes.some(({ id, role }) => role === "manager" && id !== own.id)
+    )
+      await this.#moveToEtcd(own);
+  }
+
+  /** Follows a change of this host's certificate, of its address, or of the CAs. */
+  async renew(): Promise<void> {
+    const { records, etcd } = this.#init;
+    const { own, joined: member } = records;
+    this.#server?.setTls(serverTls(member.credentials));
+    if (own?.role !== "manager" || member.etcd === undefined) return;
+    const isCurrent =
+      member.etcd.address === own.address && isSignedBy(member.etcd.certificate, member.credentials.ca);
+    const renewed = isCurrent ? member.etcd : { ...member.etcd, ...(await this.#newCertificate(own)) };
+    if (!isCurrent) await records.putMember({ ...member, etcd: renewed });
+    await etcd.run(this.#etcdConfig(own, renewed));
+  }
+
+  /** Stops the manager and its etcd. */
+  async close(): Promise<void> {
+    await this.#end();
+    await this.#init.etcd.stop();
+  }
+
+  /** Takes the seat in etcd that the leader has given to this node, or gives a former seat up. */
+  async #keepSeat(own: NodeRecord): Promise<void> {
+    const { records, etcd } = this.#init;
+    const { role, seat, address } = own;
+    const { etcd: held, manager } = records.joined;
+    if (held !== undefined && (seat === undefined ? role === "worker" : seat.member !== held.member)) {
+      await this.#end();
+      await etcd.erase();
+      const host =
+        records.nodes.find((node) => node.role === "manager" && node !== own)?.address ?? manager.host;
+      await records.putMember({
+        ...records.joined,
+        manager: { ...manager, host },
+        listen: undefined,
+        etcd: undefined,
+      });
+    }
+    const member = records.joined;
+    if (role !== "manager" || seat === undefined || member.listen !== undefined) return;
+    const certified = await this.#newCertificate(own);
+    await etcd.erase();
+    const listen = anyAddress(address, manager.port);
+    await records.putMember({ ...member, listen, etcd: { member: seat.member, ...certified } });
+  }
+
+  /** Starts an etcd cluster with this host alone, and moves the records there. A crash before putMember() leaves them where they were. */
+  async #moveToEtcd(own: NodeRecord): Promise<void> {
+    const { records, etcd, random, log } = this.#init;
+    const [open, term] = [this.#open, this.#term];
+    if (open === undefined || term === undefined) return;
+    const certified = await this.#newCertificate(own);
+    let target: Store | undefined;
+    try {
+      await etcd.erase();
+      await etcd.run({ ...this.#etcdConfig(own, certified), newCluster: newId(random) });
+      target = await this.#openEtcd(AbortSignal.timeout(firstStartMs));
+      const member = (await etcd.client.call("cluster/member/list")).header.member_id;
+      await open.store.moveTo(target, () =>
+        records.putMember({ ...records.joined, etcd: { member, ...certified } }),
+      );
+    } catch (error) {
+      await target?.close();
+      await etcd.erase();
+      throw error;
+    }
+    log.info({}, "the cluster's records are in etcd now");
+    this.#campaign = this.#joinElection(term.signal);
+  }
+
+  async #newCertificate({ address }: NodeRecord): Promise<Omit<EtcdRecord, "member">> {
+    const { key, request } = await createSigningRequest();
+    const { Certificate } = await this.#init.managers.ask((manager) => manager.certifyEtcd(request));
+    return { address, certificate: Certificate, key };
+  }
+
+  #etcdConfig(own: NodeRecord, { certificate, key }: Omit<EtcdRecord, "member">): EtcdConfig {
+    const { nodes, joined } = this.#init.records;
+    const { listen, manager, credentials } = joined;
+    const seated = [own, ...nodes.filter(({ seat }) => seat !== undefined)];
+    return {
+      node: own.id,
+      listen: peerUrl(listen?.host ?? own.address, manager.port),
+      peers: new Map(seated.map(({ id, address }) => [id, peerUrl(address, manager.port)])),
+      credentials: { certificate, key, ca: credentials.ca },
+    };
+  }
+
+  /** Waits until this host's etcd votes and has a quorum. Throws STORE when `signal` fires. */
+  async #openEtcd(signal: AbortSignal): Promise<Store> {
+    const { etcd, clock, random } = this.#init;
+    while (!signal.aborted) {
+      const store = await EtcdStore.open({ client: etcd.client, clock, random }).catch(() => undefined);
+      if (store !== undefined) return store;
+      await clock.sleep(retryMs);
+    }
+    throw new WeftError("STORE", `etcd does not start: ${etcd.lastWords}`);
+  }
+
+  async #joinElection(signal: AbortSignal): Promise<void> {
+    const { etcd, clock, localStore, problems, wake } = this.#init;
+    await problems.attempt("records from before etcd", () => replaceEntries(localStore, []));
+    if (this.#open === undefined) {
+      const store = await this.#openEtcd(signal).catch(() => undefined); // the term has ended
+      if (store === undefined) return;
+      this.#use(store);
+      wake();
+    }
+    await campaign(etcd.client, clock, (standing) => this.#stand(standing), signal);
+  }
+
+  #use(backing: Store): void {
+    const store = new MovableStore(backing);
+    this.#open = { store, manager: new Manager(store, this.#init.clock, this.#init.random) };
+  }
+
+  /** Begins or ends the leader's loops, and ends the nodes' streams when the quorum is lost. */
+  #stand(standing: Standing): void {
+    if (standing === "no quorum") this.#quorum.abort();
+    else if (this.#quorum.signal.aborted) this.#quorum = new AbortController();
+    if (standing !== "leader") {
+      this.#leading?.abort();
+      this.#leading = undefined;
+    } else if (this.#leading === undefined && this.#open !== undefined) {
+      this.#leading = new AbortController();
+      this.#lead(this.#open.manager, this.#open.store, this.#leading.signal);
+    }
+  }
+
+  #lead(manager: Manager, store: Store, signal: AbortSignal): void {
+    const { problems, records, etcd, isAlive } = this.#init;
+    void problems.repeat("tasks", lookEveryMs, signal, () => {
+      problems.delete("tasks"); // the loop runs until its next failure
+      return manager.services.run(isAlive, signal);
+    });
+    void problems.repeat("keys", lookEveryMs, signal, () => manager.turnKeys(isAlive));
+    void problems.repeat("CA", lookEveryMs, signal, () => manager.turnCa());
+    void problems.repeat("members of etcd", lookEveryMs / 2, signal, async () => {
+      const {
+        etcd: held,
+        node,
+        manager: { port },
+      } = records.joined;
+      if (held !== undefined) await keepSeats(store, etcd.client, node, port);
+    });
+  }
+
+  async #end(): Promise<void> {
+    if (this.#term === undefined) return;
+    this.#term.abort();
+    this.#stand("no quorum");
+    await this.#server?.close(0);
+    await this.#campaign;
+    const open = this.#open;
+    this.#term = this.#open = this.#server = undefined;
+    await open?.store.close();
+  }
+}

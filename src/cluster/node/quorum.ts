@@ -1,0 +1,97 @@
+import { type Clock, type Id, messageOf, WeftError } from "../../core/index.ts";
+import type { Standing } from "../etcd/election.ts";
+import type { Role } from "../identity/index.ts";
+import type { Manager } from "../manager/manager.ts";
+import { votersAmong } from "../manager/records.ts";
+import type { NodeRecords } from "./node-records.ts";
+import type { Session } from "./session.ts";
+
+/** How many managers a cluster has, as one node sees it. The cluster takes changes while most of them answer. */
+export interface Quorum {
+  /** The number of managers that vote, and the smallest majority of them. */
+  readonly voters: number;
+  readonly needed: number;
+  /** The host names of the voters that do not answer, and of new managers that do not vote yet. */
+  readonly silent: readonly string[];
+  readonly joining: readonly string[];
+  /** Undefined on a worker. */
+  readonly standing: Standing | undefined;
+}
+
+/** The parts of a node that this file uses. */
+export interface QuorumParts {
+  readonly session: Session;
+  readonly records: NodeRecords;
+  readonly clock: Clock;
+}
+
+/** How long a new role may take, and how often it is looked at, in ms. */
+const roleTimeoutMs = 60_000;
+const lookEveryMs = 200;
+
+const majorityOf = (count: number) => Math.floor(count / 2) + 1;
+
+/** Asks the managers whether they answer, which can take some seconds. */
+export async function quorumOf({ session, records }: QuorumParts): Promise<Quorum> {
+  const answering = await session.managers.survey();
+  const voters = votersAmong(records.nodes);
+  return {
+    voters: voters.length,
+    needed: majorityOf(voters.length),
+    silent: voters.filter(({ id }) => !answering.includes(id)).map(({ hostname }) => hostname),
+    joining: records.nodes
+      .filter((node) => node.role === "manager" && !voters.includes(node))
+      .map(({ hostname }) => hostname),
+    standing: records.own?.role === "manager" ? session.role.standing : undefined,
+  };
+}
+
+/**
+ * Promotes or demotes a node, and waits until the node has its role. Throws NODE_IN_USE if the cluster would lose its quorum, and the
+ * errors of Manager.updateNode() and {@link untilSeated}. A promotion that fails is undone.
+ */
+export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, role: Role): Promise<void> {
+  const { session } = parts;
+  const node = manager.nodes().find((one) => one.id === id);
+  if (node === undefined || node.role === role) return;
+  const answering = await session.managers.survey();
+  const others = votersAmong(manager.nodes()).filter((one) => one.id !== id);
+  const silent = others.filter((one) => !answering.includes(one.id)).map(({ hostname }) => hostname);
+  const refuse = (why: string) =>
+    new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
+  if (role === "manager" && session.gossip?.isAlive(id) !== true)
+    throw refuse("it does not answer: start weft there");
+  // etcd takes a new member only while all members answer.
+  if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
+    throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
+  await manager.updateNode(id, { role });
+  try {
+    await untilSeated(parts, id, role);
+  } catch (error) {
+    if (role === "manager") await manager.updateNode(id, { role: "worker" });
+    throw error;
+  }
+}
+
+/** Waits until a new manager votes and answers, or until a former manager has no seat any more. Throws NO_QUORUM after a minute. */
+export async function untilSeated(
+  { session, records, clock }: QuorumParts,
+  id: Id,
+  role: Role,
+): Promise<void> {
+  const isDone = async () => {
+    const node = records.node(id);
+    if (node?.role !== role) return false;
+    if (role === "worker") return node.seat === undefined;
+    return node.seat?.votes === true && (await session.managers.survey()).includes(id);
+  };
+  for (const end = clock.monotonic() + roleTimeoutMs; !(await isDone()); await clock.sleep(lookEveryMs)) {
+    if (clock.monotonic() < end) continue;
+    const { port } = records.joined.manager;
+    const reasons = Array.from(session.problems.values(), (error) => `: ${messageOf(error)}`).join("");
+    throw new WeftError(
+      "NO_QUORUM",
+      `the node has not become a ${role} within a minute${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
+    );
+  }
+}

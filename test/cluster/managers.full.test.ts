@@ -1,0 +1,211 @@
+// One cluster of five nodes goes through the life of its managers. Two services and their clients must not notice.
+import assert from "node:assert/strict";
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { until } from "../e2e/until.ts";
+import { TestLab } from "../lab/test-lab.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { findProgram } from "../peers/programs.ts";
+import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
+import { joinWorker, TestNode, TestPlace } from "./test-cluster.ts";
+import { allocate, byLeadership, etcdOf, killManager } from "./test-managers.ts";
+import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const lab = new TestLab();
+const outside = new TestPlace(join(lab.folder, "run/netns/switch"));
+const backup = join(lab.folder, "backup");
+const node = (number: number) => new TestNode(lab, lab.nodes[number - 1] ?? assert.fail());
+const nodes = (...numbers: readonly number[]) => numbers.map(node);
+const urls = () => nodes(4, 5).map(({ ipv4 }) => `http://${ipv4}:8080/`);
+const steadyTasks = async () => (await runningTasks(node(1), "steady")).map(({ Id }) => Id);
+const roles = (manager: TestNode) =>
+  manager
+    .ok("node", "ls", "-f", "role=manager", "--format", "{{.Hostname}}")
+    .then((text) => text.split("\n").sort().join());
+const addresses: string[] = [];
+
+/** Gets more addresses on the workers than they have spare. */
+async function allocateOnWorkers(each: number, afterEach = () => {}): Promise<void> {
+  await Promise.all(
+    nodes(4, 5).map(async (worker) => {
+      for (let i = 0; i < each; i++) {
+        addresses.push(await allocate(worker));
+        afterEach();
+      }
+    }),
+  );
+}
+
+/** A test during which no request fails, no task of the service `steady` restarts, and no address is given twice. */
+function unnoticed(name: string, work: () => Promise<void>): void {
+  test(name, async () => {
+    const tasks = await steadyTasks();
+    const load = startLoad(outside, urls(), { perSecond: 20 });
+    try {
+      await work();
+    } catch (error) {
+      for (const one of nodes(1, 2, 3, 4, 5)) console.error(one.lastWords());
+      throw error;
+    }
+    assert.deepEqual((await load.stop()).failures, []);
+    assert.deepEqual(await steadyTasks(), tasks);
+    assert.equal(new Set(addresses).size, addresses.length);
+  });
+}
+
+before(async () => {
+  await lab.ok("up", "--nodes", "5", "--no-cluster");
+  const one = node(1);
+  await one.ok("cluster", "init");
+  for (const worker of nodes(3, 4, 5)) await joinWorker(one, worker);
+  for (const { name } of nodes(4, 5)) {
+    makeBusyboxRoot(join(lab.folder, "nodes", name));
+    await one.ok("node", "update", "--label-add", "works=yes", name);
+  }
+  await one.ok("network", "create", "-d", "overlay", "--subnet", "10.9.0.0/22", "app");
+  const options = [
+    "--replicas",
+    "2",
+    "--network",
+    "app",
+    "--constraint",
+    "node.labels.works==yes",
+    "--update-monitor",
+    "1s",
+    ...webServer,
+  ];
+  await one.ok("service", "create", "--name", "steady", "-p", "8080:80", ...options);
+  await one.ok("service", "create", "--name", "rolling", ...options);
+  await untilReached(outside, urls(), await runningTasks(one, "steady"));
+});
+after(async () => {
+  await outside.end();
+  await lab.remove();
+});
+
+unnoticed("a second manager moves the records to etcd, and every manager answers", async () => {
+  const [one, two, three] = [node(1), node(2), node(3)];
+  assert.match(await one.refusal("node", "demote", "node1"), /is the last manager/);
+  const joining = [
+    "cluster",
+    "join",
+    "--token",
+    await one.ok("cluster", "join-token", "-q", "manager"),
+    one.ipv4,
+  ];
+  await lab.ok("exec", "node2", "chmod", "-x", findProgram("etcd"));
+  assert.match(await two.refusal(...joining), /node node2 has no etcd.*etcd-server/);
+  assert.equal(etcdOf(lab, one), undefined);
+  await lab.ok("exec", "node2", "chmod", "+x", findProgram("etcd"));
+
+  const [{ stderr }] = await Promise.all([two.weft(...joining), allocateOnWorkers(15)]);
+  assert.match(stderr, /two managers are worse than one/);
+  await two.ok("node", "promote", "node3");
+  await byLeadership([one, two, three]);
+  assert.equal((await three.client.cluster()).Quorum.MayLose, 1);
+  await three.ok("network", "create", "-d", "overlay", "other");
+  assert.match(await two.refusal("network", "create", "-d", "overlay", "other"), /already exists/);
+  assert.match((await three.weft("service", "logs", "-n", "1", "steady")).stderr, /@node4 \| .*response:200/);
+  assert.match(await one.refusal("node", "rm", "-f", "node3"), /demote node3 first/);
+});
+
+unnoticed("the leader dies in the middle of 100 allocations and a rolling update", async () => {
+  const [leader, survivor = leader] = await byLeadership(nodes(1, 2, 3));
+  await survivor.ok("service", "update", "-d", "--force", "rolling");
+  let count = 0;
+  await allocateOnWorkers(50, () => {
+    if (++count === 20) killManager(lab, leader);
+  });
+  await settled(survivor, "rolling");
+  assert.deepEqual(
+    (await survivor.client.tasks("rolling")).map(({ State }) => State),
+    ["running", "shutdown", "running", "shutdown"],
+  );
+  assert.match((await node(4).weft("doctor")).stdout, /2 of 3 managers answer: 0 may be lost/);
+  assert.match(await survivor.refusal("node", "demote", survivor.name), /does not answer: start or demote/);
+  await lab.ok("start", leader.name);
+  await byLeadership(nodes(1, 2, 3));
+});
+
+unnoticed("a manager that is cut off refuses changes, and the other managers go on", async () => {
+  const [leader, ...majority] = await byLeadership(nodes(1, 2, 3));
+  for (const { name } of [...majority, ...nodes(4, 5)]) await lab.ok("cut", leader.name, name);
+  await allocateOnWorkers(10);
+  assert.match(
+    await leader.refusal("service", "rm", "steady"),
+    /reaches no majority of the managers, and nothing has changed/,
+  );
+  assert.match((await leader.client.cluster()).Quorum.Advice, /weft cluster restore/);
+  const [next] = await byLeadership(majority);
+  await next.ok("service", "scale", "rolling=3");
+  await lab.ok("heal");
+  await byLeadership(nodes(1, 2, 3));
+  assert.equal((await leader.client.service("rolling")).Running, 3);
+});
+
+unnoticed("the managers' etcd follows a new CA, and starts again after its death", async () => {
+  const trusted = (one: TestNode) => lab.ok("exec", one.name, "cat", "/var/lib/weft/etcd/ca.pem");
+  const former = await trusted(node(1));
+  await node(2).ok("cluster", "ca", "rotate");
+  for (const one of nodes(1, 2, 3))
+    await until(`${one.name} trusts only the new CA`, async () => !(await trusted(one)).includes(former));
+  await byLeadership(nodes(1, 2, 3));
+  for (const one of nodes(1, 2)) {
+    await until("etcd runs", () => etcdOf(lab, one) !== undefined);
+    process.kill(etcdOf(lab, one) ?? assert.fail(), "SIGKILL");
+  }
+  await until(
+    "the managers take changes",
+    async () => (await node(1).weft("node", "update", "--label-add", "a=b", "node1")).status === 0,
+  );
+});
+
+unnoticed("the leader demotes itself and is promoted again", async () => {
+  const [leader, other = leader] = await byLeadership(nodes(1, 2, 3));
+  await Promise.all([leader.ok("node", "demote", "self"), allocateOnWorkers(10)]);
+  await until(
+    "its copy of the secrets is gone",
+    () => !existsSync(join(lab.folder, "nodes", leader.name, "weft/etcd")),
+  );
+  assert.match(await leader.refusal("node", "ls"), /this node is a worker/);
+  await Promise.all([other.ok("node", "promote", leader.name), allocateOnWorkers(10)]);
+  assert.equal(await roles(leader), "node1,node2,node3");
+});
+
+unnoticed("two of three managers are lost, the cluster is restored, and they return as workers", async () => {
+  const one = node(1);
+  await node(2).ok("cluster", "backup", backup);
+  assert.match(await one.refusal("cluster", "restore", backup), /have a quorum/);
+  await allocateOnWorkers(10); // the backup lacks these addresses
+  for (const lost of nodes(2, 3)) killManager(lab, lost);
+  assert.match((await one.weft("doctor")).stdout, /the quorum is lost/);
+  writeFileSync(`${backup}.bad`, "no backup");
+  assert.match(await one.refusal("cluster", "restore", `${backup}.bad`), /the file is damaged/);
+  await one.ok("cluster", "restore", backup);
+  for (let i = 0; i < 10; i++) addresses.push(await allocate(one));
+  await allocateOnWorkers(10);
+
+  for (const { name } of nodes(2, 3)) await lab.ok("start", name);
+  for (const lost of nodes(2, 3))
+    await until(
+      `${lost.name} is a worker`,
+      async () =>
+        /is a worker/.test((await lost.weft("node", "ls")).stderr) &&
+        (await one.client.node(lost.name)).Status === "ready",
+    );
+  await one.ok("node", "promote", "node2");
+  assert.equal(await roles(node(2)), "node1,node2");
+});
+
+unnoticed("one of two managers leaves the cluster", async () => {
+  await node(2).ok("cluster", "leave");
+  assert.equal(etcdOf(lab, node(2)), undefined);
+  assert.equal(await roles(node(1)), "node1");
+  await allocateOnWorkers(10);
+  await lab.ok("kill", "node1"); // its etcd outlives it
+  await lab.ok("start", "node1");
+  await byLeadership(nodes(1));
+});

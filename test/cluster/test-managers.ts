@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { lockHolder } from "../../src/kernel/index.ts";
+import { until } from "../e2e/until.ts";
+import type { TestLab } from "../lab/test-lab.ts";
+import type { TestNode } from "./test-cluster.ts";
+
+/** Waits until exactly one of the managers leads and all of them take changes. Returns the leader first. */
+export async function byLeadership(
+  managers: readonly TestNode[],
+): Promise<readonly [TestNode, ...TestNode[]]> {
+  let leaders: readonly TestNode[] = [];
+  await until("one manager leads", async () => {
+    const views = await Promise.all(managers.map(({ client }) => client.cluster().catch(() => undefined)));
+    leaders = managers.filter((_, at) => views[at]?.Quorum.Leads);
+    return leaders.length === 1 && views.every((view) => view?.Quorum.Reached);
+  });
+  const [leader] = leaders;
+  assert.ok(leader !== undefined);
+  return [leader, ...managers.filter((node) => node !== leader)];
+}
+
+/** Returns the process of a node's etcd, if it runs. */
+export function etcdOf(lab: TestLab, { name }: TestNode): number | undefined {
+  return lockHolder(join(lab.folder, "nodes", name, "weft/etcd/data/member/snap/db"));
+}
+
+/** Kills a manager's daemon and its etcd with SIGKILL. */
+export function killManager(lab: TestLab, node: TestNode): void {
+  for (const pid of [lockHolder(join(lab.folder, "nodes", node.name, "weft/lock")), etcdOf(lab, node)]) {
+    assert.ok(pid !== undefined);
+    process.kill(pid, "SIGKILL");
+  }
+}
+
+/** Creates a sandbox without a command on the network `app`, and returns its address. */
+export async function allocate({ client }: TestNode): Promise<string> {
+  const { Id } = await client.createSandbox({ Networks: [{ Network: "app" }], Labels: { allocated: "" } });
+  return (await client.sandbox(Id)).Networks.app?.IPAddress ?? "";
+}

@@ -1,0 +1,135 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { connect, createServer, type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, type TestContext, test } from "node:test";
+import { systemClock, systemRandom } from "../../src/core/index.ts";
+import { EtcdClient, EtcdStore, type Store, toEtcd } from "../../src/store/index.ts";
+import { until } from "../e2e/until.ts";
+import { findProgram } from "../peers/programs.ts";
+import { atEnd } from "./cleanup.ts";
+import { testStore } from "./store-compliance.ts";
+
+// A real etcd with Unix sockets only, so that it does not touch the machine's network.
+const folder = mkdtempSync(join(tmpdir(), "weft-etcd-"));
+const socket = join(folder, "client:0");
+const [clients, peers] = ["unix://client:0", "unix://localhost:0"];
+const etcd = spawn(
+  findProgram("etcd"),
+  [
+    `--listen-client-urls=${clients}`,
+    `--advertise-client-urls=${clients}`,
+    `--listen-peer-urls=${peers}`,
+    `--initial-advertise-peer-urls=${peers}`,
+    `--initial-cluster=default=${peers}`,
+    "--max-txn-ops=100000",
+    "--max-request-bytes=10000000",
+  ],
+  { cwd: folder, stdio: "ignore" },
+);
+const direct = new EtcdClient(socket);
+const everything = { key: toEtcd("\0"), range_end: toEtcd("\0") };
+const clear = () => direct.call("kv/txn", { success: [{ request_delete_range: everything }] }, 60_000);
+
+before(() =>
+  until("etcd answers", () =>
+    clear().then(
+      () => true,
+      () => false,
+    ),
+  ),
+);
+after(async () => {
+  direct.close();
+  etcd.kill("SIGKILL");
+  await once(etcd, "exit");
+  rmSync(folder, { recursive: true });
+});
+
+let wires = 0;
+
+/** Opens a store whose connections to etcd all break when `breaks` says so of a piece of a request or an answer. */
+async function open(t: TestContext, breaks = (_piece: string) => false, patienceMs = 60_000): Promise<Store> {
+  const path = join(folder, `wire${wires++}`);
+  const ends = new Set<Socket>();
+  let isOpen = false;
+  const pass = (from: Socket, to: Socket) => {
+    ends.add(from);
+    from.on("error", () => {}).on("close", () => ends.delete(from) && to.destroy());
+    from.on("data", (piece) => {
+      if (isOpen && breaks(piece.toString())) for (const end of ends) end.destroy();
+      else to.write(piece);
+    });
+  };
+  const wire = createServer((near) => {
+    const far = connect(socket);
+    pass(near, far);
+    pass(far, near);
+  });
+  await once(wire.listen(path), "listening");
+  const client = new EtcdClient(path);
+  const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, patienceMs });
+  isOpen = true;
+  atEnd(t, async () => {
+    await store.close();
+    client.close();
+    wire.close();
+  });
+  return store;
+}
+
+/** Breaks at distances that grow, so that each step of a transaction is hit, and large values still get through. */
+function nowAndThen(): () => boolean {
+  let [count, distance] = [0, 2];
+  return () => {
+    if (++count < distance) return false;
+    [count, distance] = [0, distance + 1 + Math.floor(distance / 10)];
+    return true;
+  };
+}
+
+testStore("EtcdStore", (t) => clear().then(() => open(t)));
+testStore("EtcdStore whose connections break", (t) => clear().then(() => open(t, nowAndThen())));
+
+const increment = (store: Store) =>
+  store.transact((transaction) => {
+    const next = Number(transaction.get("count") ?? 0) + 1;
+    transaction.put("count", next);
+    return next;
+  });
+
+test("three hosts whose connections break give no number twice, and each host hears every commit once", async (t) => {
+  await clear();
+  const stores = await Promise.all([1, 2, 3].map(() => open(t, nowAndThen())));
+  const heard = stores.map((store) => {
+    const values: unknown[] = [];
+    store.watch("", ({ writes }) => values.push(writes[0]?.value));
+    return values;
+  });
+  const numbers = await Promise.all(
+    stores.flatMap((store) => Array.from({ length: 40 }, () => increment(store))),
+  );
+  for (const store of stores) await store.transact(() => {});
+  const expected = Array.from({ length: 120 }, (_, i) => i + 1);
+  for (const values of [numbers.sort((a, b) => a - b), ...heard]) assert.deepEqual(values, expected);
+});
+
+test("a host that was cut off refuses changes, and catches up although etcd has forgotten the commits", async (t) => {
+  await clear();
+  let isCut = false;
+  const other = await open(t);
+  await other.transact((transaction) => transaction.put("old", 1));
+  const away = await open(t, () => isCut, 300);
+  isCut = true;
+  await assert.rejects(increment(away), { code: "NO_QUORUM", message: /nothing has changed/ });
+  await other.transact((transaction) => transaction.delete("old"));
+  for (let i = 0; i < 2; i++) await increment(other);
+  const { revision } = (await direct.call("kv/range", everything)).header;
+  await direct.call("kv/compaction" as "kv/txn", { revision }); // weft itself never makes this call
+  isCut = false;
+  await until("the host has caught up", () => away.revision === other.revision);
+  assert.deepEqual([...away.range("")], [{ key: "count", value: 2 }]);
+});
