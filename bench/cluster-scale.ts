@@ -82,7 +82,7 @@ export function clusterScaleTable(figures: ClusterScaleFigures): readonly string
 }
 
 /** Returns the pids of the nodes' daemons. */
-function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
+export function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
   return nodes.map(({ name }) => {
     const pid = lockHolder(join(folder, "nodes", name, "weft/lock"));
     if (pid === undefined) throw new Error(`no daemon runs on ${name}`);
@@ -99,7 +99,7 @@ function busyOf(pid: number): number {
 }
 
 /** Returns the memory of a process in MB. Pages that it shares count in part: Pss of proc_pid_smaps_rollup(5). */
-function memoryOf(pid: number): number {
+export function memoryOf(pid: number): number {
   const text = readFileSync(`/proc/${pid}/smaps_rollup`, "utf8");
   return Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) / 1000;
 }

@@ -4,6 +4,7 @@
 // npm run bench -- --only networks,ports   only these parts
 // npm run bench -- --rounds 9              more rounds of what is measured in turn; 5 without
 // npm run bench -- --sandboxes 500         how many commands the daemon's part runs at once; 2000 without
+
 import { parseArgs } from "node:util";
 import { clusterGossip, clusterGossipPart, clusterGossipTable } from "./cluster-gossip.ts";
 import {
@@ -21,6 +22,7 @@ import { daemonTable } from "./daemon/figures.ts";
 import { dockerNetworks, dockerNetworksPart } from "./docker-networks.ts";
 import { gossipBench, gossipPart, gossipTable } from "./gossip.ts";
 import { gossipDb, gossipDbPart, gossipDbTable } from "./gossip-db.ts";
+import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { overlay, overlayPart } from "./overlay/overlay.ts";
 import { beside, besideParts } from "./peers/beside.ts";
@@ -46,6 +48,7 @@ const allParts = [
   clusterGossipPart,
   manyNodesPart,
   manyNetworksPart,
+  managersPart,
 ];
 
 // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start: 80 ms of each weft command.
@@ -117,6 +120,7 @@ if (spread !== undefined && !values.json) for (const line of clusterGossipTable(
 const large: ClusterScaleFigures = {
   ...(parts.has(manyNodesPart) && (await manyNodes())),
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
+  ...(parts.has(managersPart) && (await severalManagers())),
 };
 if (!values.json) for (const line of clusterScaleTable(large)) console.log(line);
 if (values.json) {

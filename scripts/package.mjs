@@ -190,6 +190,7 @@ function addControl(root, architecture) {
     "Installed-Size": Number.parseInt(stdout, 10),
     Depends: ["libc6 (>= 2.28)", "runc | crun", "conmon", ...(needsNode ? [node] : [])].join(", "),
     Recommends: "tini",
+    Suggests: "etcd-server",
     Section: "net",
     Priority: "optional",
     Description: description,

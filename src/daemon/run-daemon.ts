@@ -135,6 +135,11 @@ export async function purgeHost(folders: Folders): Promise<void> {
     purges: true,
   });
   try {
+    if (node.isOneOfManagers)
+      throw new WeftError(
+        "CLUSTER_IN_USE",
+        "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
+      );
     await node.sayGoodbye().catch((error: unknown) => {
       log.warn(
         { err: error },

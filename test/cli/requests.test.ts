@@ -296,7 +296,10 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   [
     "cluster join --token T --advertise-addr 192.0.2.2 --data-path-addr 198.51.100.2 east:2377",
     ["join", { Token: "T", Manager: "east:2377", AdvertiseAddr: "192.0.2.2", DataPathAddr: "198.51.100.2" }],
+    ["inspect"],
   ],
+  ["node promote east", ["updateNode", "east", { Role: "manager" }], ["inspect"]],
+  ["node demote east", ["updateNode", "east", { Role: "worker" }], ["inspect"]],
   ["cluster leave -f", ["leave", { force: true }]],
   ["cluster inspect", ["inspect"]],
   [

@@ -1,4 +1,4 @@
-// One cluster of five nodes goes through the life of its managers. Two services and their clients must not notice.
+// One cluster of five nodes goes through the life of its managers. A service and its clients must not notice.
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -201,6 +201,12 @@ unnoticed("two of three managers are lost, the cluster is restored, and they ret
 });
 
 unnoticed("one of two managers leaves the cluster", async () => {
+  assert.match(
+    (await lab.run("exec", "node2", "weft", "down", "--purge", "-f")).stderr,
+    /weft cluster leave first/,
+  );
+  await lab.ok("start", "node2");
+  await byLeadership(nodes(1, 2));
   await node(2).ok("cluster", "leave");
   assert.equal(etcdOf(lab, node(2)), undefined);
   assert.equal(await roles(node(1)), "node1");
@@ -208,4 +214,17 @@ unnoticed("one of two managers leaves the cluster", async () => {
   await lab.ok("kill", "node1"); // its etcd outlives it
   await lab.ok("start", "node1");
   await byLeadership(nodes(1));
+});
+
+unnoticed("the last manager is lost, and the cluster is restored on a worker", async () => {
+  await node(1).ok("cluster", "backup", backup);
+  killManager(lab, node(1));
+  assert.match(await node(3).refusal("cluster", "restore", backup), /this host was demoted/);
+  await node(4).ok("cluster", "restore", backup);
+  await lab.ok("start", "node1");
+  await until("all nodes follow node4", async () =>
+    (await node(4).client.nodes()).every(({ Status }) => Status === "ready"),
+  );
+  await allocateOnWorkers(10);
+  await node(4).ok("node", "promote", "node1");
 });

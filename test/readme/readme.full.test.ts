@@ -86,14 +86,19 @@ function sessionOn(node: string, host: Session, last: { token: string }): Sessio
   };
 }
 
-test("the lines of docs/cluster.md do what it shows, typed on the nodes of a lab", () =>
-  withHost(async ({ "": host }) => {
-    assert.equal((await host?.type("weft lab up --no-cluster"))?.status, 0);
-    assert.ok(host !== undefined);
-    const last = { token: "" };
-    const nodes = ["node1", "node2", "node3"].map((name) => [name, sessionOn(name, host, last)]);
-    await typeAll("docs/cluster.md", { "": host, ...Object.fromEntries(nodes) });
-  }));
+for (const [page, lab] of [
+  ["docs/cluster.md", "weft lab up --no-cluster"],
+  ["docs/services.md", "weft lab up"],
+  ["docs/managers.md", "weft lab up"],
+] as const)
+  test(`the lines of ${page} do what it shows, typed on the nodes of a lab`, () =>
+    withHost(async ({ "": host }) => {
+      assert.equal((await host?.type(lab))?.status, 0);
+      assert.ok(host !== undefined);
+      const last = { token: "" };
+      const nodes = ["node1", "node2", "node3"].map((name) => [name, sessionOn(name, host, last)]);
+      await typeAll(page, { "": host, ...Object.fromEntries(nodes) });
+    }));
 
 for (const name of ["docs/api.md", "docs/daemon.md"]) {
   test(`the lines of ${name} do what it shows, where a daemon runs`, () =>

@@ -70,7 +70,7 @@ export async function waitForService(
 }
 
 type CreateValues = ServiceValues &
-  DetachOption & { readonly name: string; readonly Mode?: "replicated" | "global" };
+  DetachOption & { readonly name?: string; readonly Mode?: "replicated" | "global" };
 
 function createCommand(command: Command, context: Context): void {
   const { environment } = context;
@@ -79,7 +79,7 @@ function createCommand(command: Command, context: Context): void {
     .usage("[options] --name NAME [--image IMAGE] [--] [COMMAND [ARG…]]")
     .argument("[command...]", "Program and its arguments")
     .passThroughOptions()
-    .requiredOption("--name <name>", "Name by which containers find the service");
+    .option("--name <name>", "Name by which containers find the service");
   addFieldOptions(command, environment, "Options:", {
     Mode: choice("--mode <mode>", "Kind of service", ["replicated", "global"]),
   });
@@ -87,6 +87,7 @@ function createCommand(command: Command, context: Context): void {
     .addHelpText("after", examples)
     .action(async (args: readonly string[], given: CreateValues) => {
       const { name: Name, Mode = "replicated" } = given;
+      if (Name === undefined) throw new UsageError("--name is missing: a service needs a name");
       if (Mode === "global" && given.Replicas !== undefined)
         throw new UsageError("conflicting options: --replicas has no effect with --mode global");
       await context.printCreated(

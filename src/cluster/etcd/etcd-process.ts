@@ -107,6 +107,7 @@ export class EtcdProcess {
   async #runOnce(config: EtcdConfig, signal: AbortSignal): Promise<void> {
     const program = findProgram("etcd");
     if (program === undefined) throw etcdMissing("this host");
+    rmSync(join(this.#folder, socketName), { force: true }); // a killed etcd leaves its socket
     const child = spawn(program, {
       cwd: this.#folder,
       env: settingsOf(config),

@@ -166,7 +166,7 @@ export class ClusterNode {
       if (!isNew && this.#controller !== undefined) this.start(this.#controller);
     }
     await this.#joined.update();
-    for (const { id } of this.#records.overlays) await this.overlay.reserve.recall(id);
+    for (const { id } of this.#records.overlays) await this.overlay.recall(id);
     return member;
   }
 
@@ -187,8 +187,7 @@ export class ClusterNode {
     const session = this.#joined;
     if (!force) this.#refuseToLeave();
     try {
-      if (this.#hasOtherManagers && this.#records.own?.role === "manager")
-        await this.setRole(this.#records.joined.node, "worker");
+      if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
       await session.managers.ask((manager) => manager.leave());
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
@@ -300,6 +299,11 @@ export class ClusterNode {
       }));
   }
 
+  /** Whether other managers count on this host's vote. */
+  get isOneOfManagers(): boolean {
+    return this.#records.own?.seat?.votes === true && this.#hasOtherManagers;
+  }
+
   /** Asks the managers whether they answer. Throws NOT_IN_CLUSTER. */
   quorum(): Promise<Quorum> {
     return quorumOf(this.#quorumParts);
@@ -365,8 +369,8 @@ export class ClusterNode {
         (error: unknown) => error,
       );
     if (problem === undefined) return member;
-    await session.managers.ask((manager) => manager.leave()).catch(() => {}); // the managers will see that the node is down
-    await this.#end(session);
+    // With a vote, this host has to leave in order, or the other managers may lose their quorum.
+    await this.leave({ force: this.#records.own?.seat?.votes !== true });
     throw problem;
   }
 

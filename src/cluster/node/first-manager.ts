@@ -56,9 +56,10 @@ export interface Restoration {
 export async function restoredManager(
   { facts, clock, random }: { readonly facts: HostFacts; readonly clock: Clock; readonly random: Random },
   backup: Uint8Array,
-  { member: former, own, fabric }: NodeRecords,
+  records: NodeRecords,
   addresses: HostAddresses,
 ): Promise<Restoration> {
+  const { member: former, own, fabric } = records;
   const store = await readBackup(backup);
   const manager = new Manager(store, clock, random);
   const { ca } = manager.cluster;
@@ -67,6 +68,8 @@ export async function restoredManager(
     [
       manager.isRemoved(former.node) &&
         "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
+      records.isRemoved(former.node) &&
+        "this host was demoted, so no node would trust it as a manager: restore on another node",
       fabric !== undefined &&
         !ca.includes(fabric.cas.members[0]) &&
         "the backup is older than the cluster's CA, so no node would trust it: use a newer backup",

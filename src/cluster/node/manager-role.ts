@@ -6,6 +6,7 @@ import { keepSeats, peerUrl } from "../etcd/seats.ts";
 import { createSigningRequest, isSignedBy, serverTls } from "../identity/index.ts";
 import { Manager } from "../manager/manager.ts";
 import type { NodeRecord } from "../manager/records.ts";
+import { votersAmong } from "../manager/records.ts";
 import { anyAddress } from "./first-manager.ts";
 import type { Managers } from "./managers.ts";
 import type { NodeNetwork } from "./node-network.ts";
@@ -34,6 +35,8 @@ const lookEveryMs = 1000;
 const retryMs = 200;
 /** How long the first etcd may take to start, in ms. */
 const firstStartMs = 15_000;
+/** How long the nodes may take to find the manager of a restored cluster, in ms. */
+const restoreGraceMs = 60_000;
 
 /**
  * Makes this host a manager while its record says so: it has the cluster's records, answers the nodes, and may lead. The only
@@ -127,10 +130,14 @@ export class ManagerRole {
   async #keepSeat(own: NodeRecord): Promise<void> {
     const { records, etcd } = this.#init;
     const { role, seat, address } = own;
-    const { etcd: held, manager } = records.joined;
-    if (held !== undefined && (seat === undefined ? role === "worker" : seat.member !== held.member)) {
+    const { etcd: held, manager, listen } = records.joined;
+    if (
+      listen !== undefined &&
+      (seat === undefined ? role === "worker" : held !== undefined && seat.member !== held.member)
+    ) {
       await this.#end();
       await etcd.erase();
+      await replaceEntries(this.#init.localStore, []);
       const host =
         records.nodes.find((node) => node.role === "manager" && node !== own)?.address ?? manager.host;
       await records.putMember({
@@ -144,8 +151,11 @@ export class ManagerRole {
     if (role !== "manager" || seat === undefined || member.listen !== undefined) return;
     const certified = await this.#newCertificate(own);
     await etcd.erase();
-    const listen = anyAddress(address, manager.port);
-    await records.putMember({ ...member, listen, etcd: { member: seat.member, ...certified } });
+    await records.putMember({
+      ...member,
+      listen: anyAddress(address, manager.port),
+      etcd: { member: seat.member, ...certified },
+    });
   }
 
   /** Starts an etcd cluster with this host alone, and moves the records there. A crash before putMember() leaves them where they were. */
@@ -235,7 +245,7 @@ export class ManagerRole {
     const { problems, records, etcd, isAlive } = this.#init;
     void problems.repeat("tasks", lookEveryMs, signal, () => {
       problems.delete("tasks"); // the loop runs until its next failure
-      return manager.services.run(isAlive, signal);
+      return manager.services.run((node) => isAlive(node) || this.#isDeaf, signal);
     });
     void problems.repeat("keys", lookEveryMs, signal, () => manager.turnKeys(isAlive));
     void problems.repeat("CA", lookEveryMs, signal, () => manager.turnCa());
@@ -247,6 +257,15 @@ export class ManagerRole {
       } = records.joined;
       if (held !== undefined) await keepSeats(store, etcd.client, node, port);
     });
+  }
+
+  /** Whether the silence of a node says nothing: gossip does not even hear the other managers, or the nodes still lack a restore's keys. */
+  get #isDeaf(): boolean {
+    const { records, clock, isAlive } = this.#init;
+    const voters = votersAmong(records.nodes);
+    const isRestoring =
+      Math.abs(clock.now() - (records.fabric?.restored ?? Number.NEGATIVE_INFINITY)) < restoreGraceMs;
+    return isRestoring || voters.filter(({ id }) => isAlive(id)).length <= voters.length / 2;
   }
 
   async #end(): Promise<void> {

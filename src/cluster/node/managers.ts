@@ -17,6 +17,7 @@ export interface ManagersInit {
 const patienceMs = 1500;
 /** How long a manager may take to say how it is, in ms. */
 const surveyMs = 3000;
+const workersAtOnce = 8;
 
 /** Whether an error says that a manager cannot answer now. Another manager may answer, or the same manager later. */
 export function isManagerAway(error: unknown): boolean {
@@ -32,7 +33,8 @@ export class Managers {
   /** The host of the manager that answered last. */
   #current: string | undefined;
   #stream = new AbortController();
-  #searches = 0;
+  /** Counts the choices of workers. */
+  #turns = 0;
 
   constructor(init: ManagersInit) {
     this.#init = init;
@@ -56,7 +58,7 @@ export class Managers {
 
   /** Yields all records and then each change, from one manager. Ends when the node has turned to another manager. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
-    await this.#search();
+    if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
     const stream = new AbortController();
     this.#stream = stream;
     const [host = ""] = this.#hosts();
@@ -76,39 +78,73 @@ export class Managers {
   /** Turns away from a manager that gossip no longer hears. The stream of records would take much longer to notice. */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) => this.#hostOf(node) === this.#current && !this.#isAlive(node);
-    if (this.#nodes("manager").some(isSilent)) await this.#search();
+    const managers = this.#nodes("manager");
+    if (managers.length > 1 && managers.some(isSilent)) await this.#search();
+  }
+
+  /** Returns the managers that answer. */
+  async survey(): Promise<readonly Id[]> {
+    return (await this.#statuses(this.#nodes("manager"))).map(({ node }) => node.id);
   }
 
   /**
-   * Returns the managers that answer. If a manager has restored the cluster from a backup, this node turns to it, and so a
-   * former manager learns that it was replaced.
+   * Turns to a manager that has restored the cluster from a backup. So a former manager learns that it was replaced. Gossip does not
+   * hear the new manager, because a restore brings new keys.
    */
-  async survey(): Promise<readonly Id[]> {
-    const { records, clock } = this.#init;
-    const answering: Id[] = [];
-    const asked = this.#nodes("manager").map(async (node) => {
-      const { Restored } = await this.at(node.id).status();
-      if (Restored > (records.fabric?.restored ?? 0)) this.#turnTo(this.#hostOf(node));
-      answering.push(node.id);
-    });
-    const done = new AbortController();
-    await Promise.race([Promise.allSettled(asked), clock.sleep(surveyMs, done.signal)]);
-    done.abort();
-    return [...answering];
+  async followRestore(): Promise<void> {
+    const known = this.#init.records.fabric?.restored ?? 0;
+    const newer = (await this.#statuses(this.#someSilent())).find(({ Restored }) => Restored > known);
+    if (newer !== undefined) this.#turnTo(this.#hostOf(newer.node));
   }
 
-  /** Looks for a manager with a quorum. Each search asks one worker too: all managers may have been replaced while this node was off. */
+  /** Looks for a manager with a quorum. If there is none, asks some workers: all managers may have been replaced meanwhile. */
   async #search(): Promise<void> {
-    const workers = this.#nodes("worker");
-    const worker = workers[this.#searches++ % workers.length];
-    const isOnly = this.#init.records.joined.listen !== undefined && this.#nodes("manager").length <= 1;
-    const hosts = [
-      ...new Set([...this.#hosts(), ...(worker === undefined || isOnly ? [] : [this.#hostOf(worker)])]),
-    ];
-    if (hosts.length === 1) return;
-    await this.ask(async (manager) => {
+    const found = this.ask(async (manager) => {
       if (!(await manager.status()).HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    }, hosts).catch(() => {}); // the next request reports the reason
+    }).then(
+      () => true,
+      () => false,
+    ); // the next request reports the reason
+    if (await this.#within(patienceMs * this.#hosts().length, found)) return;
+    const workers = this.#nodes("worker");
+    const asked = [...this.#someSilent(), workers[this.#turns % workers.length] ?? []].flat();
+    const promoted = (await this.#statuses(asked.filter(({ role }) => role === "worker"))).find(
+      ({ HasQuorum }) => HasQuorum,
+    );
+    if (promoted !== undefined) this.#turnTo(this.#hostOf(promoted.node));
+  }
+
+  /** Returns some nodes that gossip does not hear: all such managers, and other workers each time. */
+  #someSilent(): readonly NodeRecord[] {
+    const silent = (role: NodeRecord["role"]) => this.#nodes(role).filter((node) => !this.#isAlive(node));
+    const workers = silent("worker");
+    const first = (++this.#turns * workersAtOnce) % workers.length;
+    return [
+      ...silent("manager"),
+      ...[...workers.slice(first), ...workers.slice(0, first)].slice(0, workersAtOnce),
+    ];
+  }
+
+  /** Returns the status of each node that answers as a manager in time. */
+  async #statuses(nodes: readonly NodeRecord[]) {
+    const statuses = nodes.map(async (node) => ({ node, ...(await this.at(node.id).status()) }));
+    const timely = await Promise.all(
+      statuses.map((status) =>
+        this.#within(
+          surveyMs,
+          status.catch(() => undefined),
+        ),
+      ),
+    );
+    return timely.flatMap((status) => status ?? []);
+  }
+
+  /** Resolves with the result of `work`, or with undefined after `ms`. */
+  #within<T>(ms: number, work: Promise<T>): Promise<T | undefined> {
+    const done = new AbortController();
+    return Promise.race([work, this.#init.clock.sleep(ms, done.signal).then(() => undefined)]).finally(() =>
+      done.abort(),
+    );
   }
 
   /** Resolves with the first answer, which may be a refusal. Throws the most telling error if all managers are away. */
@@ -124,9 +160,10 @@ export class Managers {
       })
       .then(() => ({ at: host, answer }));
     if (next === undefined) return own;
-    const done = new AbortController();
-    const early = await Promise.race([own.catch(() => {}), this.#init.clock.sleep(patienceMs, done.signal)]);
-    done.abort();
+    const early = await this.#within(
+      patienceMs,
+      own.catch(() => undefined),
+    );
     if (early !== undefined) return early;
     return Promise.any([own, this.#firstAnswer(request, next, rest)]).catch(({ errors }: AggregateError) => {
       throw errors.find((error) => isWeftError(error, "NO_QUORUM")) ?? errors[0];

@@ -157,6 +157,11 @@ export class NodeOverlay implements OverlayFacts {
     if (records.encrypted.has(id)) onLeave();
   }
 
+  /** Gives a network's spare addresses back. The routing mesh needs the host's own address, even without endpoints. */
+  recall(network: Id): Promise<void> {
+    return this.reserve.recall(network, { keepsHost: this.#networksInUse().includes(network) });
+  }
+
   /** Hears of a network's endpoints on other nodes until `work` has returned. */
   async whileHearing<T>(network: Id, work: () => T): Promise<T> {
     const call = newId(this.#init.random);

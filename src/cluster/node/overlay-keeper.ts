@@ -56,7 +56,7 @@ export class OverlayKeeper {
     for (const { id, recalls } of records.overlays) {
       const isNew = recalls !== (this.#recalls.get(id) ?? recalls);
       this.#recalls.set(id, recalls);
-      if (isNew) await problems.attempt("spare addresses", () => this.#init.overlay.reserve.recall(id));
+      if (isNew) await problems.attempt("spare addresses", () => this.#init.overlay.recall(id));
     }
     const mtu = mtuBetween(records.nodes);
     for (const overlay of records.overlays)

@@ -126,10 +126,10 @@ export class Reserve implements IpamDriver {
   }
 
   /** Gives back all addresses of a network that no endpoint needs, because other nodes lack some. */
-  async recall(network: Id): Promise<void> {
+  async recall(network: Id, { keepsHost = false } = {}): Promise<void> {
     for (const [pool, { all }] of [...this.#pools]) {
       if (partsOf(pool).network !== network) continue;
-      const isIdle = !all.some((address) => this.#used.has(keyOf(pool, address)));
+      const isIdle = !keepsHost && !all.some((address) => this.#used.has(keyOf(pool, address)));
       await this.#giveBack(pool, isIdle ? all : this.#spare(pool)); // without endpoints, the host needs no address either
     }
   }

@@ -112,7 +112,7 @@ export class Session {
       "other managers",
       checkIntervalMs,
       signal,
-      async () => this.#init.records.joined.etcd && managers.survey(),
+      async () => this.#init.records.joined.listen && managers.followRestore(),
     );
     void this.#followRecords();
   }

@@ -1,4 +1,5 @@
-import { readFileSync } from "node:fs";
+import { createReadStream } from "node:fs";
+import { text } from "node:stream/consumers";
 import type { HealthCheck } from "../../api/index.ts";
 import { type Clock, messageOf } from "../../core/index.ts";
 import type { TaskContainer } from "./executor.ts";
@@ -62,15 +63,15 @@ export class Health {
 }
 
 /** Whether programs listen on all of these TCP ports in the network namespace of a process. False if the process has ended. */
-export function isListening(pid: number, ports: readonly number[]): boolean {
-  const open = (ports.length === 0 ? [] : ["tcp", "tcp6"]).flatMap((file) => {
-    try {
-      // Each line has the local address with its port, the remote address, and the state. 0A is TCP_LISTEN.
-      const lines = readFileSync(`/proc/${pid}/net/${file}`, "latin1").matchAll(/:([0-9A-F]{4}) \S+ 0A /g);
-      return Array.from(lines, ([, port = ""]) => Number.parseInt(port, 16));
-    } catch {
-      return [];
-    }
-  });
+export async function isListening(pid: number, ports: readonly number[]): Promise<boolean> {
+  if (ports.length === 0) return true;
+  // The kernel lists listening sockets first. The sandbox decides how long the rest is, so the rest is not read.
+  const beginningOf = (file: string) =>
+    text(createReadStream(`/proc/${pid}/net/${file}`, { end: 65_535 })).catch(() => "");
+  const sockets = (await beginningOf("tcp")) + (await beginningOf("tcp6"));
+  // Each line has the local address with its port, the remote address, and the state. 0A is TCP_LISTEN.
+  const open = Array.from(sockets.matchAll(/:([0-9A-F]{4}) \S+ 0A /g), ([, port = ""]) =>
+    Number.parseInt(port, 16),
+  );
   return ports.every((port) => open.includes(port));
 }

@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import {
   type ClusterNode,
   hasEnded,
+  isManagerAway,
   longestMessage,
   mostReports,
   type TaskReport,
@@ -22,6 +23,8 @@ export interface TaskAgentInit {
 
 /** How long to wait before something that failed is tried again, in ms. */
 const retryMs = 1000;
+/** After so many errors in quick succession, as when its engine is dead, a task has failed. Its container is removed later. */
+const mostFailures = 20;
 
 /** Runs this host's tasks of services; task-life.ts has the steps. It works without a manager too, and reports later. */
 export class TaskAgent {
@@ -79,7 +82,16 @@ export class TaskAgent {
         this.#report({ Task, State, Message: Message.slice(0, longestMessage) });
     };
     const context = { ...this.#init, executor, report, starts: this.#starts, signal: this.#closing.signal };
-    void this.#persist(`task ${Task}`, () => liveTask(context, Task)).then(() => this.#tasks.delete(Task));
+    let failures = 0;
+    const live = async () => {
+      const start = context.clock.monotonic();
+      await liveTask(context, Task).catch((error: unknown) => {
+        failures = isManagerAway(error) || context.clock.monotonic() - start > 60_000 ? 0 : failures + 1;
+        if (failures >= mostFailures) report({ State: "failed", Message: messageOf(error) });
+        throw error;
+      });
+    };
+    void this.#persist(`task ${Task}`, live).then(() => this.#tasks.delete(Task));
   }
 
   /** Tells the managers how a task is, unless they know. Reports that come during a request share the next request. */

@@ -32,7 +32,7 @@ export interface TaskContext {
 /** How long a task goes on after it has left its service, in ms. The other hosts hear of it meanwhile, and short requests end. */
 const drainMs = 2000;
 /** How often a starting task is looked at, and how long weft waits for its networks and ports, in ms. */
-const lookEveryMs = 50;
+const lookEveryMs = 100;
 const patienceMs = 30_000;
 
 /**
@@ -59,8 +59,8 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
     }
   }
 
-  // A task that an absent engine has rejected has no container to look for.
-  const container = end.State === "rejected" ? undefined : await executor.find(id);
+  if (end.State === "rejected") context.report(end); // now, because its engine may not answer the next question
+  const container = await executor.find(id);
   if (container?.pid !== undefined) {
     await drain(context, container);
     await container.stop(signal);
@@ -77,10 +77,11 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
   if (task.state === "assigned" || task.state === "preparing") {
     report({ State: "preparing", Message: "" });
     try {
-      await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
       await starts.run(async () => {
         signal.throwIfAborted();
-        if ((await executor.find(task.id)) === undefined) await executor.start(task, signal);
+        if ((await executor.find(task.id)) !== undefined) return;
+        await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
+        await executor.start(task, signal);
       });
     } catch (error) {
       if (isManagerAway(error) || signal.aborted) throw error;
@@ -178,8 +179,16 @@ function publishedTcpPorts({ node }: TaskContext, { service, ports }: TaskRecord
 }
 
 /** Waits for a condition that no event announces. Returns false after {@link patienceMs}. */
-async function soon({ clock }: TaskContext, condition: () => boolean, signal: AbortSignal): Promise<boolean> {
-  for (const end = clock.monotonic() + patienceMs; !condition(); await clock.sleep(lookEveryMs, signal))
+async function soon(
+  { clock }: TaskContext,
+  condition: () => boolean | Promise<boolean>,
+  signal: AbortSignal,
+): Promise<boolean> {
+  for (
+    const end = clock.monotonic() + patienceMs;
+    !(await condition());
+    await clock.sleep(lookEveryMs, signal)
+  )
     if (clock.monotonic() > end) return false;
   return true;
 }

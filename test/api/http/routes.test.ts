@@ -27,12 +27,22 @@ import {
   SandboxCreate,
   SandboxProcess,
   SandboxSummary,
+  Service,
   StackChange,
+  Task,
+  TaskOutput,
   Version,
   WaitResult,
 } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { type Call, everythingOf, fakeService, sampleEvent, sampleToken } from "../fake-service.ts";
+import {
+  type Call,
+  everythingOf,
+  fakeService,
+  sampleEvent,
+  sampleToken,
+  sampleWebService,
+} from "../fake-service.ts";
 import { ask, type LogLine, type TestServer, withServer } from "../http-fixture.ts";
 
 interface Case {
@@ -294,6 +304,52 @@ const cases: readonly Case[] = [
     operation: "metrics",
     ask: async (client) => assert.equal(await client.metrics(), "# TYPE up gauge\nup 1\n"),
     call: ["metrics"],
+  },
+  {
+    operation: "backupCluster",
+    ask: (client) => everythingOf(client.backupCluster()),
+    call: ["backupCluster"],
+  },
+  {
+    operation: "restoreCluster",
+    ask: (client) => client.restoreCluster({ Backup: "AA==" }),
+    call: ["restoreCluster", { Backup: "AA==" }],
+    answer: ClusterMembership,
+  },
+  {
+    operation: "createService",
+    ask: (client) => client.createService(sampleWebService.Spec),
+    call: ["createService", sampleWebService.Spec],
+    answer: Created,
+  },
+  {
+    operation: "services",
+    ask: (client) => client.services({ mode: ["global"] }),
+    call: ["services", { mode: ["global"] }],
+    answer: Service.array(),
+  },
+  { operation: "service", ask: (client) => client.service("web"), call: ["service", "web"], answer: Service },
+  { operation: "tasks", ask: (client) => client.tasks("web"), call: ["tasks", "web"], answer: Task.array() },
+  {
+    operation: "serviceLogs",
+    ask: (client) => everythingOf(client.serviceLogs("web", { tail: 3, since: "1m", follow: true })),
+    call: ["serviceLogs", "web", { tail: 3, since: "1m", follow: true }],
+    answer: TaskOutput.array(),
+  },
+  {
+    operation: "updateService",
+    ask: (client) => client.updateService("web", sampleWebService.Spec, 7),
+    call: ["updateService", "web", sampleWebService.Spec, 7],
+  },
+  {
+    operation: "rollBackService",
+    ask: (client) => client.rollBackService("web"),
+    call: ["rollBackService", "web"],
+  },
+  {
+    operation: "removeService",
+    ask: (client) => client.removeService("web"),
+    call: ["removeService", "web"],
   },
   {
     operation: "deployStack",

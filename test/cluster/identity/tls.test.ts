@@ -123,7 +123,7 @@ test("a node whose certificate expires is refused on a connection that is alread
 test("a node sends nothing to a server that is no manager of its cluster", async () => {
   const cases = [
     [worker, "NOT_A_MANAGER"],
-    [removed, "NODE_REMOVED"],
+    [removed, "NOT_A_MANAGER"],
     [await newNode(foreignCa, "manager"), "SELF_SIGNED_CERT_IN_CHAIN"],
     [await newNode(otherCa, "manager"), "SELF_SIGNED_CERT_IN_CHAIN"],
     [await newNode(ca, "manager", clockIn(-91)), "CERT_HAS_EXPIRED"],

@@ -129,7 +129,7 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
     const renewed = await newNode(ca, "manager");
     server.server.setTls(serverTls(renewed));
     const refusing = new ManagerClient(address, renewed, (id) => id === renewed.id);
-    await assert.rejects(refusing.update(facts(1)), { code: "NODE_REMOVED" });
+    await assert.rejects(refusing.update(facts(1)), { code: "NOT_A_MANAGER" });
     await manager.createOverlay(front);
     assert.equal((await next()).Complete, false);
   }));

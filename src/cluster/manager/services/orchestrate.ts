@@ -55,6 +55,7 @@ function moveFromDrained(tasks: ServiceTasks, nodes: readonly NodeRecord[]): voi
     const [task, successor] = slot;
     const node = task?.node === undefined ? undefined : known.get(task.node);
     if (task === undefined || node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) continue;
+    if (task.version !== tasks.service.taskVersion && node.availability !== "drain") continue; // new constraints come by an update
     if (task.onlyNode !== undefined) tasks.stop(task);
     else if (successor === undefined) tasks.replace(task, { startFirst: true });
     else if (successor.state === "pending" && successor.message !== "") tasks.stop(task); // no other node can take it

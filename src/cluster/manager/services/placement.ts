@@ -6,6 +6,9 @@ import { hasEnded, type ServiceRecord, type TaskRecord } from "./service-records
 import type { OrchestratorFacts } from "./service-tasks.ts";
 import type { TaskBoard } from "./task-board.ts";
 
+/** How long a node that has rejected a task comes last for the same service, in ms. */
+const avoidMs = 600_000;
+
 /** Gives each waiting task the node that has the fewest tasks of its service, and among equal ones the fewest at all. */
 export function place(
   board: TaskBoard,
@@ -31,6 +34,7 @@ export function place(
     const free = fitting.filter(({ id }) => load.hasPortsFor(id, task));
     const [best] = free.toSorted(
       (a, b) =>
+        load.rejectedAt(a.id, task) - load.rejectedAt(b.id, task) ||
         load.count(a.id, task.service) - load.count(b.id, task.service) ||
         load.count(a.id) - load.count(b.id) ||
         a.number - b.number,
@@ -54,9 +58,18 @@ export function place(
 class NodeLoad {
   readonly #counts = new Map<string, number>();
   readonly #ports = new Set<string>();
+  readonly #rejections = new Map<string, number>();
 
   constructor(board: TaskBoard) {
     for (const task of board.all) if (task.node !== undefined && !hasEnded(task)) this.add(task.node, task);
+    for (const { state, node, service, version, changed } of board.all)
+      if (state === "rejected" && board.now - changed < avoidMs)
+        this.#rejections.set(`${node} ${service} ${version}`, changed);
+  }
+
+  /** Returns when a node has lately rejected such a task, in ms since 1970, or 0. The node may lack the program or the port. */
+  rejectedAt(node: Id, { service, version }: TaskRecord): number {
+    return this.#rejections.get(`${node} ${service} ${version}`) ?? 0;
   }
 
   add(node: Id, { service, ports, wanted }: TaskRecord): void {

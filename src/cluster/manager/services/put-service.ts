@@ -82,7 +82,12 @@ export function rollBackService(
     throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
   const { spec, taskVersion } = service.former;
   const { former: _, ...restored } = putService(transaction, parts, spec, service);
-  const update = { state: "rolling-back", message, changed: parts.clock.now() } as const;
+  const update = {
+    state: "rolling-back",
+    message,
+    since: restored.version,
+    changed: parts.clock.now(),
+  } as const;
   transaction.put(serviceKey(service.id), { ...restored, taskVersion, update } satisfies ServiceRecord);
 }
 
@@ -94,12 +99,15 @@ export function deleteService(transaction: Transaction, service: ServiceRecord):
 
 function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
   const version = service.version + 1;
-  const update = { state: "updating", message: "", changed: now } as const;
+  const update = { state: "updating", message: "", since: version, changed: now } as const;
   const next = { ...service, version, updated: now, spec };
   if (deepEqual(spec, service.spec)) return { ...next, update }; // the same request again continues a paused update
-  const former = { spec: service.spec, taskVersion: service.taskVersion };
+  // A rollback must not lead to a configuration that has never reached all tasks.
+  const isUnfinished = service.update?.state === "updating" || service.update?.state === "paused";
+  const former = (isUnfinished && service.former) || { spec: service.spec, taskVersion: service.taskVersion };
   const keepsTasks =
     spec.ForceUpdate === service.spec.ForceUpdate &&
+    deepEqual(spec.Constraints, service.spec.Constraints) &&
     deepEqual(taskTemplate(spec), taskTemplate(service.spec));
   return keepsTasks ? { ...next, former } : { ...next, former, taskVersion: version, update };
 }

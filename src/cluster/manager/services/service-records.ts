@@ -31,6 +31,8 @@ export interface ServiceRecord {
 export interface UpdateProgress {
   readonly state: "updating" | "paused" | "completed" | "rolling-back" | "rolled-back";
   readonly message: string;
+  /** The service's version with which the update began. Times could not tell the update's tasks, because managers have different clocks. */
+  readonly since: number;
   /** Time at which this state began, in ms since 1970. */
   readonly changed: number;
 }
@@ -71,6 +73,8 @@ export interface TaskRecord extends TaskTemplate {
   readonly node?: Id;
   /** The {@link ServiceRecord.taskVersion} with which the task was created. */
   readonly version: number;
+  /** The {@link ServiceRecord.version} at the creation of the task. */
+  readonly serviceVersion: number;
   readonly wanted: "running" | "shutdown";
   readonly state: TaskState;
   readonly message: string;

@@ -4,7 +4,14 @@ import type { StoreReader } from "../../../store/index.ts";
 import type { ClosedPort } from "../../protocol.ts";
 import { closedPortsKey, nodesIn } from "../records.ts";
 import { takesTasks } from "./constraints.ts";
-import { hasEnded, hasFailed, type ServiceRecord, tasksIn, virtualsIn } from "./service-records.ts";
+import {
+  hasEnded,
+  hasFailed,
+  type ServiceRecord,
+  type TaskRecord,
+  tasksIn,
+  virtualsIn,
+} from "./service-records.ts";
 import { slotKey } from "./service-tasks.ts";
 
 /** A service with what its tasks and the nodes have reported. */
@@ -19,6 +26,23 @@ export interface ServiceStatus extends ServiceRecord {
   readonly problems: readonly string[];
   /** Why ports of the routing mesh are closed on some nodes. */
   readonly closedPorts: readonly string[];
+}
+
+/** Says for each slot why its newest task does not run, unless this task is simply on its way. `tasks` has the oldest task first. */
+function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly string[] {
+  const ended = new Map(tasks.filter(hasEnded).map((task) => [slotKey(task), task]));
+  const newest = new Map(
+    tasks.filter(({ wanted }) => wanted === "running").map((task) => [slotKey(task), task]),
+  );
+  const culpritOf = (task: TaskRecord) => {
+    if (task.state === "pending" && task.message !== "") return task;
+    if (isUpdating) return undefined; // the update decides what follows a failure
+    if (hasFailed(task)) return task;
+    return task.state === "pending" && task.notBefore > 0 ? ended.get(slotKey(task)) : undefined;
+  };
+  return [...newest.values()]
+    .flatMap((task) => culpritOf(task) ?? [])
+    .map(({ name, message }) => `task ${name} does not run: ${message}`);
 }
 
 /** Returns how services are. `isAlive` says which nodes answer. */
@@ -37,7 +61,7 @@ export function statusOf(
     }));
   });
   return services.map((service) => {
-    const { id, spec, update, updated } = service;
+    const { id, spec, update } = service;
     const virtuals = virtualsIn(reader, id);
     const tasks = all.filter((task) => task.service === id);
     const running = tasks.filter(({ state, wanted }) => state === "running" && wanted === "running");
@@ -52,17 +76,6 @@ export function statusOf(
         : spec.Replicas;
     const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
     const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task));
-    const stuck = tasks.filter((task) =>
-      task.state === "pending"
-        ? task.message !== ""
-        : !isUpdating &&
-          (hasFailed(task) || task.state === "complete") &&
-          (task.changed >= updated || task.wanted === "running") &&
-          !served.has(slotKey(task)),
-    );
-    const latest = new Map(
-      stuck.map((task) => [slotKey(task), `task ${task.name} does not run: ${task.message}`]),
-    );
     const ports = closed
       .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
       .map(({ text }) => text);
@@ -72,7 +85,7 @@ export function statusOf(
       running: running.length,
       wanted,
       isSettled: !isUpdating && !isMoving && served.size === wanted,
-      problems: [...latest.values()],
+      problems: problemsOf(tasks, isUpdating),
       closedPorts: ports,
     };
   });

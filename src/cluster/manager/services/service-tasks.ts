@@ -29,7 +29,10 @@ export class ServiceTasks {
   }
 
   /** Adds a task as the service now describes it. */
-  add(place: Pick<TaskRecord, "slot" | "onlyNode">, more: Partial<TaskRecord> = {}): void {
+  add(
+    place: Pick<TaskRecord, "slot" | "onlyNode"> & Partial<TaskRecord>,
+    more: Partial<TaskRecord> = {},
+  ): void {
     const { board, service } = this;
     const { Name } = service.spec;
     const { sandbox, ...template } = taskTemplate(service.spec);
@@ -42,12 +45,13 @@ export class ServiceTasks {
       slot: place.slot,
       ...(place.onlyNode && { onlyNode: place.onlyNode }),
       version: service.taskVersion,
+      serviceVersion: service.version,
       ...template,
       sandbox: { ...sandbox, Labels: { ...sandbox.Labels, ...label } },
       wanted: "running",
       state: "pending",
       message: "",
-      created: board.now,
+      created: Math.max(board.now, (place.created ?? 0) + 1), // after its predecessor, whatever clock that had
       changed: board.now,
       notBefore: 0,
       failures: 0,

@@ -104,7 +104,8 @@ export class Services {
   /** Records what a node says about its tasks and ports. An ended task stays ended. */
   report(node: Id, { Tasks, ClosedPorts }: TaskReports): Promise<void> {
     return this.#store.transact((transaction) => {
-      if (ClosedPorts !== undefined) transaction.put(closedPortsKey(node), ClosedPorts);
+      if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, transaction.get(closedPortsKey(node)) ?? []))
+        transaction.put(closedPortsKey(node), ClosedPorts);
       for (const { Task, State, Message } of Tasks) {
         const task = transaction.get(tasksOfNode(node) + Task) as TaskRecord | undefined; // only managers write this folder
         // A report that was under way for long must not take a task back to an earlier state.

@@ -60,7 +60,12 @@ export class TaskBoard {
 
   /** Ends a service's update. With the state `rolling-back`, the service gets its former configuration. */
   endUpdate(service: ServiceRecord, state: UpdateProgress["state"], message: string): void {
-    this.#updates.set(service, { state, message, changed: this.now });
+    this.#updates.set(service, {
+      state,
+      message,
+      since: service.version,
+      changed: Math.max(this.now, service.updated),
+    });
   }
 
   /** Asks for another decision at this time, in ms since 1970. */

@@ -11,7 +11,8 @@ export function continueUpdate(tasks: ServiceTasks): void {
   if (update?.state !== "updating" && update?.state !== "rolling-back") return;
   const { Parallelism, Delay, Order, FailureAction, Monitor } = spec.Update;
   const isGoingBack = update.state === "rolling-back";
-  const isNew = ({ version, created }: TaskRecord) => version === taskVersion && created >= update.changed;
+  const isNew = ({ version, serviceVersion }: TaskRecord) =>
+    version === taskVersion && serviceVersion >= update.since;
 
   const failed = board.of(service.id).find((task) => isNew(task) && hasFailed(task));
   if (failed !== undefined && (isGoingBack || FailureAction !== "continue")) {

@@ -157,6 +157,45 @@ test("a task that has done its work is replaced or not, as the service says", as
   }
 });
 
+test("an update goes step by step, although the manager that took it has a later time", async () => {
+  const world = await worldOf(2);
+  await world.put({ Replicas: 4 });
+  await world.run(2000);
+  world.now += 60_000;
+  await world.put({ ForceUpdate: 1 });
+  world.now -= 60_000;
+  await world.run(4000);
+  assert.equal(world.running.filter(({ version }) => version === 1).length, 3);
+});
+
+test("a mistyped constraint costs one task, and a rollback undoes it even after scaling", async () => {
+  const world = await worldOf(2);
+  await world.put({ Replicas: 3 });
+  await world.run(2000);
+  await world.put({ Constraints: ["node.labels.zone==typo"] });
+  await world.run(20_000);
+  const kept = world.running;
+  assert.equal(kept.length, 2);
+  assert.match(
+    world.services.status(world.services.all(), () => true)[0]?.problems.join() ?? "",
+    /fulfils its constraints/,
+  );
+  await world.put({ Replicas: 4 });
+  await world.services.rollBack("web");
+  await world.run(20_000);
+  assert.deepEqual(slots(world.running), [1, 2, 3]);
+  for (const task of kept) assert.ok(world.running.some(({ id }) => id === task.id));
+});
+
+test("a task that one node rejects goes to another node", async () => {
+  const world = await worldOf(2);
+  world.faultState = "rejected";
+  world.fault = ({ node }) => (node === world.nodes[0]?.id ? "no such program" : undefined);
+  await world.put({ Replicas: 2 });
+  await world.run(10_000);
+  assert.deepEqual(counts(world), [0, 2]);
+});
+
 test("whatever happens, each slot has exactly one running task in the end", () =>
   fc.assert(
     fc.asyncProperty(

@@ -23,6 +23,7 @@ export class ServiceWorld {
   readonly silent = new Set<Id>();
   /** Returns why a task fails as soon as it starts, or undefined if it runs. */
   fault: (task: TaskRecord) => string | undefined = () => undefined;
+  faultState: "failed" | "rejected" = "failed";
   /** Called after every step. */
   onStep = () => {};
   now = 1_800_000_000_000;
@@ -114,7 +115,9 @@ export class ServiceWorld {
     if (wanted === "shutdown") return this.#report(node, id, "shutdown");
     if (state !== "assigned") return;
     const fault = this.fault(task);
-    await (fault === undefined ? this.#report(node, id, "running") : this.#report(node, id, "failed", fault));
+    await (fault === undefined
+      ? this.#report(node, id, "running")
+      : this.#report(node, id, this.faultState, fault));
   }
 
   async #report(node: Id | undefined, Task: Id, State: TaskRecord["state"], Message = ""): Promise<void> {

@@ -1,0 +1,81 @@
+import { TestNode } from "../test/cluster/test-cluster.ts";
+import { byLeadership, etcdOf, killManager } from "../test/cluster/test-managers.ts";
+import { until } from "../test/e2e/until.ts";
+import { TestLab } from "../test/lab/test-lab.ts";
+import { type ClusterScaleFigures, daemonsOf, memoryOf } from "./cluster-scale.ts";
+import { timed, timingOf } from "./measure.ts";
+
+/** The name of this part of the bench. */
+export const managersPart = "managers";
+
+let lastAddress = 256;
+
+/** Returns an address that no node has spare, so that the node has to ask a manager. */
+function nextAddress(): string {
+  lastAddress++;
+  return `10.9.${lastAddress >> 8}.${lastAddress & 255}`;
+}
+
+/** Measures a lab with one manager beside a lab with three managers, and how soon the second lab answers after a manager's death. */
+export async function severalManagers(): Promise<ClusterScaleFigures> {
+  const [single, triple] = [new TestLab(), new TestLab()];
+  try {
+    const workers = [await workerOf(single, 1), await workerOf(triple, 3)] as const;
+    const times: [number[], number[]] = [[], []];
+    for (let round = 0; round < 60; round++)
+      for (const at of [0, 1] as const) {
+        const create = () =>
+          workers[at].client.createSandbox({ Networks: [{ Network: "app", IPv4Address: nextAddress() }] });
+        times[at].push((await timed(1, create, 0)).medianMs);
+      }
+    const [one, three] = times.map((all) => `${timingOf(all.slice(10)).medianMs.toFixed(1)} ms`);
+    const managers = triple.nodes.slice(0, 3).map((node) => new TestNode(triple, node));
+    const memory = (pid = 0) => `${memoryOf(pid).toFixed(0)} MB`;
+    return {
+      "a sandbox whose address a manager allocates, 1 manager | 3 managers": `${one} | ${three}`,
+      "memory of a manager's daemon, 1 manager | 3 managers": `${memory(daemonsOf(single)[0])} | ${memory(daemonsOf(triple)[0])}`,
+      "memory of each etcd": managers.map((node) => memory(etcdOf(triple, node))).join(", "),
+      "weft run after the leader was killed": await afterLosses(triple, managers, workers[1], "killed"),
+      "weft run after the leader was cut off": await afterLosses(triple, managers, workers[1], "cut off"),
+    };
+  } finally {
+    await Promise.all([single.remove(), triple.remove()]);
+  }
+}
+
+/** Creates a lab of five nodes with a network, and returns its last node. */
+async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
+  await lab.ok("up", "--nodes", "5", "--managers", String(managers));
+  const [manager, , , , worker] = lab.nodes.map((node) => new TestNode(lab, node));
+  if (manager === undefined || worker === undefined) throw new Error("the lab lacks nodes");
+  await manager.ok("network", "create", "-d", "overlay", "--subnet", "10.9.0.0/22", "app");
+  await until(
+    "the worker has the network",
+    async () => (await worker.client.networks({ name: ["app"] })).length > 0,
+  );
+  return worker;
+}
+
+/** Returns how long `weft run` with a chosen address takes right after the leader's loss: the median and the longest of five times. */
+async function afterLosses(
+  lab: TestLab,
+  managers: readonly TestNode[],
+  worker: TestNode,
+  loss: "killed" | "cut off",
+): Promise<string> {
+  const seconds: number[] = [];
+  for (let round = 0; round < 5; round++) {
+    const [leader, ...others] = await byLeadership(managers);
+    if (loss === "killed") killManager(lab, leader);
+    else
+      await leader.exec(
+        "nft",
+        "add table inet cut; add chain inet cut in { type filter hook input priority 0; policy drop; }; add chain inet cut out { type filter hook output priority 0; policy drop; }",
+      );
+    const run = () => worker.ok("run", "--rm", "--network", "app", "--ip", nextAddress(), "-w", "/", "true");
+    seconds.push((await timed(1, run, 0)).medianMs / 1000);
+    await byLeadership(others);
+    await (loss === "killed" ? lab.ok("start", leader.name) : leader.exec("nft", "delete table inet cut"));
+  }
+  return `${timingOf(seconds).medianMs.toFixed(1)} s, at most ${Math.max(...seconds).toFixed(1)} s`;
+}
