@@ -19,6 +19,7 @@ import {
 import { addressesOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import type { TestHost } from "./test-host.ts";
 import { until } from "./until.ts";
+import { hasLinkLocal } from "./uplink.ts";
 
 const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 
@@ -121,6 +122,7 @@ suite("a bridge with a port to the LAN", () => {
   test("its host takes no address that somebody on the LAN has", () =>
     withLan(async ({ hosts, router }) => {
       const [{ controller, netns }] = hosts;
+      await until("the kernel has checked the link's own address", () => hasLinkLocal(netns, uplink));
       const before = netns.exec("ip", "-d", "address");
       const make = (over: Options, gateways: readonly (string | undefined)[]) => {
         const subnets = ["192.168.57.0/24", "fd57::/64"].map((subnet, i) => {
