@@ -53,6 +53,9 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
     await typed(client.host, ["ip", "neigh", "show", "dev", bridge], web.address, 1),
     await typed(client.host, ["bridge", "fdb", "show", "dev", tunnel], web.macAddress, 2),
   ];
+  // The datagram is sent only once, so the way of its answer has to be ready too.
+  await typed(web.host, ["ip", "neigh", "show", "dev", bridge], client.address, 1);
+  await typed(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
   const parts = {
     "sender's paths": `\`\`\`\n${paths.join("\n")}\n\`\`\``,
     "way between hosts": await trace(client, web),
@@ -91,6 +94,9 @@ function clientOf({ process }: LabNode): WeftClient {
 
 async function addSandbox(node: LabNode, name: string): Promise<LabHost> {
   const client = clientOf(node);
+  await until(`${node.name} knows the network`, async () =>
+    (await client.networks()).some(({ Name }) => Name === "app"),
+  );
   await client.createSandbox({ Name: name, Networks: [{ Network: "app" }] });
   const { SandboxKey, Networks } = await client.sandbox(name);
   const { EndpointID = "", IPAddress = "", MacAddress = "" } = Networks.app ?? {};
