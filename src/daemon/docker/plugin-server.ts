@@ -36,7 +36,13 @@ export async function servePlugin(
   socketPath: string,
   methods: Readonly<Record<string, PluginMethod>>,
 ): Promise<() => Promise<void>> {
-  const server = createServer((request, response) => void answer(methods, request, response));
+  const answers = new Map<IncomingMessage, Promise<void>>();
+  const server = createServer((request, response) => {
+    answers.set(
+      request,
+      answer(methods, request, response).finally(() => answers.delete(request)),
+    );
+  });
   const inherited = inheritedSocket(socketName);
   let removeFile = () => {};
   if (inherited === undefined) {
@@ -44,7 +50,10 @@ export async function servePlugin(
     await claimSocketPath(socketPath);
     removeFile = await listenOnPath(server, socketPath, access, backlog);
   } else await listening(server, () => server.listen({ fd: inherited }));
-  return () => closed(server, removeFile);
+  return () => {
+    removeFile();
+    return closed(server, answers);
+  };
 }
 
 /**
@@ -58,12 +67,12 @@ function inheritedSocket(name: string): number | undefined {
   return index >= 0 && index < Number(LISTEN_FDS) ? firstInherited + index : undefined;
 }
 
-function closed(server: Server, removeFile: () => void): Promise<void> {
-  removeFile();
-  return new Promise((resolve) => {
-    server.close(() => resolve());
-    server.closeIdleConnections();
-  });
+/** Answers the messages that have arrived whole. A client that stalls in the middle of one must not keep the daemon alive. */
+async function closed(server: Server, answers: ReadonlyMap<IncomingMessage, Promise<void>>): Promise<void> {
+  const ended = new Promise((resolve) => server.close(resolve));
+  for (const [request, answered] of answers) if (request.complete) await answered;
+  server.closeAllConnections();
+  await ended;
 }
 
 /** Docker shows users the text of an error. The field has another name for addresses than for networks. */
@@ -92,7 +101,7 @@ async function read(request: IncomingMessage, schema: ZodType): Promise<unknown>
   for await (const chunk of request) {
     size += (chunk as Buffer).length; // a request without an encoding yields buffers
     if (size > largestMessage) throw new Error(`the message is larger than ${largestMessage} bytes`);
-    chunks.push(chunk as Buffer);
+    chunks.push(chunk as Buffer); // as above
   }
   return schema.parse(size === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString()));
 }

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { z } from "zod";
 import { JoinRequest, portText } from "../../../src/daemon/docker/messages.ts";
 import { method, servePlugin } from "../../../src/daemon/docker/plugin-server.ts";
 import { call } from "./plugin-call.ts";
@@ -52,4 +54,31 @@ test("a plugin answers its methods, and survives everything else", async () => {
   }
   assert.ok(!existsSync(socketPath));
   rmSync(folder, { recursive: true });
+});
+
+test("a plugin that ends answers whole messages, and waits for no client that stalls", {
+  timeout: 60_000,
+}, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const socketPath = join(folder, "weft.sock");
+  const work = new EventEmitter();
+  const Slow = method(z.unknown(), async () => {
+    work.emit("began");
+    await once(work, "ends");
+    return { done: true };
+  });
+  const close = await servePlugin(socketPath, { Slow });
+  const head = "POST /Slow HTTP/1.1\r\nhost: x\r\n";
+  for (const part of ["", head, `${head}content-length: 100\r\n\r\n{`]) {
+    const client = connect(socketPath).on("error", () => {}); // the plugin may reset the connection
+    t.after(() => client.destroy());
+    await new Promise((resolve) => client.write(part, resolve));
+  }
+  const answer = call(socketPath, "Slow", "{}");
+  await once(work, "began");
+  const closed = close();
+  work.emit("ends");
+  assert.deepEqual(await answer, { done: true });
+  await closed;
 });
