@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { call } from "../daemon/docker/plugin-call.ts";
 import { until } from "../e2e/until.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { dockerCompose } from "../peers/conda.ts";
-import { addDocker, addPodman, removeDocker, shell, startDocker } from "./engines.ts";
+import { addDocker, addPodman, killDocker, removeDocker, shell, startDocker } from "./engines.ts";
 import { clusterTests, type TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -34,7 +35,7 @@ clusterTest(
     assert.match(await three.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:8080/passwd`), /^root:/);
 
     // The Engine starts its containers again, without having said that they had ended.
-    await shell(lab, one, "kill -9 $(pidof dockerd)");
+    await shell(lab, one, killDocker);
     await shell(lab, one, startDocker);
     await fetched(lab, two, "client");
     // Docker stops a container while weft is away.
@@ -82,6 +83,87 @@ clusterTest("networks of Docker are networks of weft", async ({ lab, nodes: [one
   await one.ok("network", "rm", "own");
   assert.deepEqual((await one.client.networks()).map(({ Name }) => Name).sort(), ["bridge", "host", "none"]);
 });
+
+/** Creates a bridge network of weft, and waits until Docker knows it. Returns weft's id. */
+async function createNetwork(lab: TestLab, node: TestNode, name: string, subnet: string): Promise<string> {
+  const id = await node.ok("network", "create", "--subnet", subnet, name);
+  await until(`Docker knows ${name}`, async () =>
+    (await shell(lab, node, "docker network ls")).includes(` ${name} `),
+  );
+  return id;
+}
+
+clusterTest(
+  "containers keep their aliases and addresses, although Docker refuses one network and prunes another",
+  async ({ lab, nodes: [one] }) => {
+    await addDocker(lab, one);
+    await shell(lab, one, "docker network create --label kept alike");
+    await one.ok("network", "create", "alike");
+    await lab.ok("kill", one.name);
+    await lab.ok("start", one.name);
+    await createNetwork(lab, one, "front", "10.67.0.0/24");
+    await createNetwork(lab, one, "back", "10.68.0.0/24");
+    const isFound = (network: string, alias: string, address: string) =>
+      until(`${alias} is ${address}`, async () =>
+        (
+          await shell(lab, one, `weft run --rm --network ${network} busybox nslookup ${alias}. || true`)
+        ).includes(address),
+      );
+    await shell(
+      lab,
+      one,
+      "docker run --detach --name web --network front --network-alias www --ip 10.67.0.9 box sleep 100000",
+    );
+    await isFound("front", "www", "10.67.0.9");
+    await shell(lab, one, "docker network connect --alias shop --ip 10.68.0.9 back web");
+    await isFound("back", "shop", "10.68.0.9");
+    await shell(lab, one, "docker network disconnect back web");
+    assert.deepEqual(Object.keys((await one.client.sandbox("web")).Networks), ["front"]);
+
+    const networkId = () =>
+      shell(
+        lab,
+        one,
+        "docker inspect --format '{{range .NetworkSettings.Networks}}id {{.NetworkID}}{{end}}' web",
+      );
+    const pruned = await networkId();
+    await shell(lab, one, "docker stop --time 0 web && docker network prune --force --filter 'label!=kept'");
+    await until(
+      "weft has connected the container again",
+      async () => !["", pruned].includes(await networkId()),
+    );
+    await shell(lab, one, "docker start web");
+    await isFound("front", "www", "10.67.0.9");
+    await one.ok("network", "rm", "alike");
+    await shell(lab, one, "docker network rm alike");
+    await removeDocker(lab, one);
+    await one.ok("network", "rm", "front", "back");
+  },
+);
+
+clusterTest(
+  "an address becomes free if Docker dies after it has asked for it",
+  async ({ lab, nodes: [one] }) => {
+    await addDocker(lab, one);
+    const id = await createNetwork(lab, one, "front", "10.67.0.0/24");
+    const request = JSON.stringify({ PoolID: `${id} 10.67.0.0/24 `, Address: "10.67.0.9", Options: {} });
+    const answer = await call(
+      `/proc/${one.pid}/root/run/docker/plugins/weft.sock`,
+      "IpamDriver.RequestAddress",
+      request,
+    );
+    assert.deepEqual(answer, { Address: "10.67.0.9/24", Data: {} });
+    await shell(lab, one, killDocker);
+    await shell(lab, one, startDocker);
+    await until(
+      "the network is empty",
+      async () => Object.keys((await one.client.network("front")).Containers).length === 0,
+    );
+    await shell(lab, one, "docker run --detach --network front --ip 10.67.0.9 box sleep 100000");
+    await removeDocker(lab, one);
+    await one.ok("network", "rm", "front");
+  },
+);
 
 clusterTest("Docker, Podman and weft share a network on three hosts", async ({ lab, nodes }) => {
   const [one, two, three] = nodes;
@@ -141,8 +223,11 @@ clusterTest("Compose runs a stack on weft's networks", async ({ lab, nodes: [one
   const exec = (service: string, command: string) =>
     shell(lab, one, `docker exec stack-${service}-1 ${command} 2>&1 || true`);
   const get = (service: string, host: string) => exec(service, `wget -qO- http://${host}/passwd`);
-  assert.match(await get("shop", "www"), /^root:/);
-  for (const name of ["db", "database", "10.77.0.10"]) assert.match(await get("worker", name), /^root:/);
+  // Docker tells a container's aliases only after its start.
+  const reached = (service: string, host: string) =>
+    until(`${service} reaches ${host}`, async () => /^root:/.test(await get(service, host)));
+  await reached("shop", "www");
+  for (const name of ["db", "database", "10.77.0.10"]) await reached("worker", name);
   assert.match(await get("cache", "web"), /bad address/); // they share no network
   assert.match(await exec("cache", "ping -c 1 198.18.0.254"), /unreachable/); // `back` has no way out
   assert.match(await two.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:8080/passwd`), /^root:/);
@@ -159,9 +244,10 @@ clusterTest("Compose runs a stack on weft's networks", async ({ lab, nodes: [one
   await removeDocker(lab, one);
 });
 
-/** Starts and removes containers of Docker, one after the other, also while Docker or weft does not answer. */
+/** Starts and removes containers of Docker, one after the other, also while weft does not answer. */
 const comeAndGo = `
 for i in $(seq 50); do
+  timeout 180 sh -c 'until docker version; do sleep 0.1; done' || break
   docker run --detach --name c$i --network app --restart always --publish 80 box sleep 100000
   [ $((i % 2)) = 0 ] || docker rm --force c$i
 done > /dev/null 2>&1; true`;
@@ -186,7 +272,7 @@ clusterTest(
         .sort();
     const faults: Readonly<Record<string, () => Promise<unknown>>> = {
       "Docker died": async () => {
-        await shell(lab, one, "kill -9 $(pidof dockerd)");
+        await shell(lab, one, killDocker);
         await shell(lab, one, startDocker);
       },
       "weft died": async () => {
@@ -195,7 +281,7 @@ clusterTest(
       },
       "both died": async () => {
         await lab.ok("kill", one.name);
-        await shell(lab, one, "kill -9 $(pidof dockerd)");
+        await shell(lab, one, killDocker);
         await lab.ok("start", one.name);
         await shell(lab, one, startDocker);
       },
@@ -204,8 +290,19 @@ clusterTest(
         await shell(lab, one, startDocker);
       },
     };
+    // weft reserves each published port by a socket.
+    const traces = async () =>
+      [await one.exec("ip", "-brief", "link", "show", "type", "veth"), await one.exec("ss", "-Hltn")]
+        .map((lines) => lines.split("\n").length)
+        .join(" links, ");
+    const before = await traces();
     let views = "";
     for (const [fault, happens] of Object.entries(faults)) {
+      await shell(
+        lab,
+        one,
+        "docker run --detach --name web --network app --restart always box httpd -f -h /etc",
+      );
       const loop = shell(lab, one, comeAndGo).catch(() => {}); // a reboot ends the loop
       await until("some containers run", async () => (await connected()).length > 2);
       await happens();
@@ -219,8 +316,10 @@ clusterTest(
         },
         () => views,
       );
+      await fetched(lab, one, "web");
       await shell(lab, one, "docker ps --all --quiet | xargs -r docker rm --force");
       await until("weft has no container", async () => (await connected()).length === 0);
+      await until("no link and no port is left", async () => (await traces()) === before);
     }
     assert.deepEqual(await one.client.drift(), []);
     await removeDocker(lab, one);

@@ -8,7 +8,10 @@ import type { TestNode } from "./test-cluster.ts";
 /** Starts a Docker Engine on a node, or starts it again, and waits until it answers. */
 export const startDocker = `dockerd --data-root /var/lib/docker-test --exec-root /run/docker-test --storage-driver vfs \\
   > /run/dockerd.log 2>&1 &
-until docker version > /dev/null 2>&1; do sleep 0.1; done`;
+timeout 180 sh -c 'until docker version; do sleep 0.1; done' > /dev/null 2>&1 || { tail /run/dockerd.log >&2; false; }`;
+/** Kills a node's Docker Engine, and waits for its end: another one refuses to start before. */
+export const killDocker = `pid=$(cat /run/docker.pid); kill -9 $pid
+timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
 /** Makes an image `box` with busybox. */
 const importImage = "tar -C /var/lib/rootfs -c . | docker import - box";
 

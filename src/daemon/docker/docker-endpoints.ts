@@ -1,7 +1,7 @@
 import { statfsSync } from "node:fs";
 import { z } from "zod";
 import { type EndpointConfig, type HostService, SandboxCreate } from "../../api/index.ts";
-import type { Endpoint, Network, OwnRecords } from "../../cnm/index.ts";
+import type { Controller, Endpoint, Network, OwnRecords } from "../../cnm/index.ts";
 import {
   addressPart,
   addToAddress,
@@ -55,6 +55,7 @@ function isJoined(record: EndpointRecord): record is JoinedRecord {
 
 /** The parts of the daemon that {@link DockerEndpoints} uses. */
 export interface DockerEndpointsInit {
+  readonly controller: Pick<Controller, "networks">;
   readonly networks: DockerNetworks;
   readonly service: Pick<HostService, "networks" | "containers" | "host">;
   readonly manager: Pick<ContainerManager, "setAliases">;
@@ -74,6 +75,8 @@ const macOption = "com.docker.network.endpoint.macaddress";
 /** How often to look whether Docker has created a container's namespace, in ms, and for how long. */
 const lookEveryMs = 5;
 const lookForMs = 120_000;
+/** How long Docker may take to go on with a start after weft is back, in ms. Docker repeats a message for 15 s. */
+const resumeMs = 30_000;
 
 /**
  * Connects Docker's containers to weft's networks. Docker gets no interface from weft: weft creates it in the container's
@@ -148,18 +151,13 @@ export class DockerEndpoints {
     const record = { ...this.#require(EndpointID), netns: SandboxKey, ports: Options.map(portText) };
     await this.#put(record);
     if (isNamespace(SandboxKey)) await this.#connect(record);
-    else
-      void this.#connectLater(record).catch((error: unknown) =>
-        this.#init.log.error(
-          { component: "docker", endpoint: EndpointID, err: error },
-          "cannot connect a container",
-        ),
-      );
+    else void this.#connectLater(record);
     return { DisableGatewayService: true };
   }
 
+  /** Connects a container when its namespace is there. Logs errors, because nobody waits for it. */
   async #connectLater(record: JoinedRecord): Promise<void> {
-    const { clock } = this.#init;
+    const { clock, log } = this.#init;
     const waiting = new AbortController();
     this.#waiting.set(record.id, waiting);
     try {
@@ -170,7 +168,8 @@ export class DockerEndpoints {
       }
       await this.#connect(record);
     } catch (error) {
-      if (!waiting.signal.aborted) throw error;
+      if (!waiting.signal.aborted)
+        log.error({ component: "docker", endpoint: record.id, err: error }, "cannot connect a container");
     } finally {
       this.#waiting.delete(record.id);
     }
@@ -181,6 +180,7 @@ export class DockerEndpoints {
     const { service, networks } = this.#init;
     const { engineNetwork, network, address, address6, mac, netns, ports } = record;
     return this.#lock.run(netns, async () => {
+      if (this.#record(record.id) === undefined) return; // Docker has deleted the endpoint meanwhile
       const existing = this.#sandboxIn(netns);
       const others = existing === undefined ? {} : (await service.host.sandbox(existing)).Networks;
       if (others[network] !== undefined) return;
@@ -240,9 +240,12 @@ export class DockerEndpoints {
   }
 
   /** Disconnects the endpoint's container. After its last network, removes its sandbox. */
-  async leave({ EndpointID }: EndpointMessage): Promise<void> {
+  leave({ EndpointID }: EndpointMessage): Promise<void> {
     this.#waiting.get(EndpointID)?.abort();
-    const record = this.#init.records.get(`endpoint/${EndpointID}`) as EndpointRecord | undefined; // #put() wrote it
+    return this.#disconnect(this.#record(EndpointID));
+  }
+
+  async #disconnect(record: EndpointRecord | undefined): Promise<void> {
     const { netns, network } = record ?? {};
     if (netns === undefined || network === undefined) return;
     const { service } = this.#init;
@@ -250,19 +253,19 @@ export class DockerEndpoints {
       const sandbox = this.#sandboxIn(netns);
       if (sandbox === undefined) return;
       const { Networks } = await service.host.sandbox(sandbox);
+      if (Networks[network] === undefined && Object.keys(Networks).length > 0) return; // it has left already
       if (Object.keys(Networks).some((name) => name !== network))
         await service.networks.disconnect(network, { Sandbox: sandbox, Force: true });
       else await service.containers.removeSandbox(sandbox, { force: true });
     });
   }
 
-  async delete(message: EndpointMessage): Promise<void> {
-    await this.leave(message);
-    await this.#forget(message.EndpointID);
-  }
-
-  async #forget(endpoint: string): Promise<void> {
-    await this.#init.records.transact((transaction) => transaction.delete(`endpoint/${endpoint}`));
+  /** Forgets the endpoint before it disconnects the container, so that {@link catchUp} cannot connect it again. */
+  async delete({ EndpointID }: Pick<EndpointMessage, "EndpointID">): Promise<void> {
+    this.#waiting.get(EndpointID)?.abort();
+    const record = this.#record(EndpointID);
+    await this.#init.records.transact((transaction) => transaction.delete(`endpoint/${EndpointID}`));
+    await this.#disconnect(record);
   }
 
   /**
@@ -284,22 +287,49 @@ export class DockerEndpoints {
 
   /**
    * Makes up for what happened while weft or Docker was not there, because Docker says nothing twice: removes the sandboxes of
-   * containers that have ended, connects containers that have started, and learns their names.
+   * containers that have ended, connects containers that have started, and learns their names. Throws ENGINE.
    */
   async catchUp(): Promise<void> {
     const { service, api } = this.#init;
+    // Docker lists an endpoint before it sends Join. So a later list has each of these, unless Docker has deleted it.
+    const joined = this.#records().filter(isJoined);
+    const listed = await this.#listedEndpoints(joined);
+    for (const { id } of joined) if (!listed.has(id)) await this.delete({ EndpointID: id });
     for (const { Id } of service.host.sandboxes({ label: [netnsLabel] }, { all: true })) {
       const { Netns } = (await service.host.sandbox(Id)).Config;
       if (!isNamespace(Netns)) await service.containers.removeSandbox(Id, { force: true });
     }
-    for (const { value } of [...this.#init.records.range("endpoint/")]) {
-      const record = value as EndpointRecord; // #put() wrote it
-      if (!isJoined(record)) continue;
+    for (const record of joined.filter(({ id }) => listed.has(id)))
       if (isNamespace(record.netns)) await this.#connect(record);
-      else if (!this.#waiting.has(record.id)) await this.#forget(record.id);
+      else if (!this.#waiting.has(record.id)) void this.#connectLater(record);
+    for (const { Id } of await api.get("/containers/json", Ids)) await this.learnNames(Id);
+  }
+
+  /** Returns the ids of the endpoints that Docker has on the networks of these records. */
+  async #listedEndpoints(records: readonly EndpointRecord[]): Promise<ReadonlySet<string>> {
+    const { api } = this.#init;
+    const listed = new Set<string>();
+    for (const { Id } of await api.get("/networks", Ids)) {
+      if (!records.some(({ engineNetwork }) => engineNetwork === Id)) continue;
+      const { Containers } = await api.get(`/networks/${Id}`, Members);
+      for (const { EndpointID } of Object.values(Containers)) listed.add(EndpointID);
     }
-    for (const { Id } of await api.get("/containers/json", z.array(z.object({ Id: z.string() }))))
-      await this.learnNames(Id);
+    return listed;
+  }
+
+  /**
+   * Frees the addresses of starts that a crash of Docker or weft has cut short, because Docker never gives them back. Nothing
+   * tells such a start from one that goes on, so this waits {@link resumeMs} first. Throws if `signal` ends the wait.
+   */
+  async freeAbandoned(signal: AbortSignal): Promise<void> {
+    const { controller, clock } = this.#init;
+    const records = () => this.#records().filter((one) => !isJoined(one) || !isNamespace(one.netns));
+    const holders = () => controller.networks().flatMap((network) => network.endpoints().filter(isHolder));
+    const unfinished = new Set([...records(), ...holders()].map(({ id }) => id));
+    if (unfinished.size === 0) return;
+    await clock.sleep(resumeMs, signal);
+    for (const { id } of records()) if (unfinished.has(id)) await this.delete({ EndpointID: id });
+    for (const holder of holders()) if (unfinished.has(holder.id)) await holder.delete();
   }
 
   /** Returns the container's name. Docker does not send the name, but its API tells it during the start. */
@@ -321,11 +351,19 @@ export class DockerEndpoints {
     return found?.Id;
   }
 
+  #record(endpoint: string): EndpointRecord | undefined {
+    return this.#init.records.get(`endpoint/${endpoint}`) as EndpointRecord | undefined; // #put() wrote it
+  }
+
+  #records(): readonly EndpointRecord[] {
+    return Array.from(this.#init.records.range("endpoint/"), ({ value }) => value as EndpointRecord); // #put() wrote it
+  }
+
   #require(endpoint: string): EndpointRecord {
-    const record = this.#init.records.get(`endpoint/${endpoint}`);
+    const record = this.#record(endpoint);
     if (record === undefined)
       throw new WeftError("ENDPOINT_NOT_FOUND", `weft does not know the endpoint ${endpoint}`);
-    return record as EndpointRecord; // #put() wrote it
+    return record;
   }
 
   async #put(record: EndpointRecord): Promise<void> {
@@ -333,6 +371,7 @@ export class DockerEndpoints {
   }
 }
 
+const Ids = z.array(z.object({ Id: z.string() }));
 const Members = z.object({
   Containers: z.record(z.string(), z.object({ Name: z.string(), EndpointID: z.string() })),
 });
@@ -365,9 +404,14 @@ function addressesOf(endpoint: Endpoint): { readonly address?: string; readonly 
   });
 }
 
+/** Whether an endpoint only keeps addresses that Docker has asked for; see {@link DockerEndpoints.requestAddress}. */
+function isHolder(endpoint: Endpoint): boolean {
+  return endpoint.record().join === undefined && /^docker-[0-9a-f]{12}$/.test(endpoint.name);
+}
+
 /** Returns the endpoint without a sandbox that keeps an address. */
 function heldEndpoint(network: Network, address: string): Endpoint | undefined {
   return network
     .endpoints()
-    .find((one) => one.record().join === undefined && Object.values(addressesOf(one)).includes(address));
+    .find((one) => isHolder(one) && Object.values(addressesOf(one)).includes(address));
 }

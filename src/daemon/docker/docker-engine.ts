@@ -1,4 +1,4 @@
-import { KeyedLock } from "../../core/index.ts";
+import { KeyedLock, messageOf } from "../../core/index.ts";
 import { DockerEndpoints, type DockerEndpointsInit } from "./docker-endpoints.ts";
 import { DockerNetworks, type DockerNetworksInit, driverName } from "./docker-networks.ts";
 import { EngineApi, type EngineEvent } from "./engine-api.ts";
@@ -32,6 +32,8 @@ export class DockerEngine {
   readonly #endpoints: DockerEndpoints;
   readonly #lock = new KeyedLock();
   readonly #stop = new AbortController();
+  /** The ids of weft's networks when the Engine last had all of them. */
+  #told = "";
   #closePlugin = async () => {};
 
   constructor(init: DockerEngineInit, socketPath: string) {
@@ -50,12 +52,17 @@ export class DockerEngine {
 
   /** Makes the Engine's networks match weft's. Throws ENGINE if the Engine does not answer. */
   sync(): Promise<void> {
-    return this.#lock.run("sync", () => this.#networks.sync());
+    return this.#lock.run("sync", async () => {
+      if (!this.#stop.signal.aborted) await this.#networks.sync();
+    });
   }
 
-  /** Removes weft's networks from the Engine. Throws ENGINE while containers use them. */
+  /** Removes weft's networks from the Engine, and stops following it. Throws ENGINE while containers use them. */
   removeNetworks(): Promise<void> {
-    return this.#lock.run("sync", () => this.#networks.removeAll());
+    return this.#lock.run("sync", async () => {
+      await this.#networks.removeAll();
+      this.#stop.abort(); // the Engine's events of the removal would bring the networks back
+    });
   }
 
   async close(): Promise<void> {
@@ -97,30 +104,44 @@ export class DockerEngine {
     const { signal } = this.#stop;
     let isSilent = false;
     while (!signal.aborted) {
+      const turn = new AbortController();
+      const endTurn = () => turn.abort();
+      signal.addEventListener("abort", endTurn);
       try {
-        const events = this.#api.events(signal)[Symbol.asyncIterator]();
+        const events = this.#api.events(turn.signal)[Symbol.asyncIterator]();
         const first = events.next(); // the stream begins before the lists are read, so that nothing is missed
         first.catch(() => {}); // it is awaited below
-        await this.#catchUp();
+        await this.#catchUp(turn.signal);
         isSilent = false;
         for (let one = await first; one.done !== true; one = await events.next()) void this.#heed(one.value);
       } catch (error) {
         if (!isSilent && !signal.aborted) this.#report(error);
         isSilent = true;
+      } finally {
+        signal.removeEventListener("abort", endTurn);
+        endTurn(); // otherwise each failure would leave a stream open
       }
       await this.#init.clock.sleep(retryMs, signal).catch(() => {}); // close() ends the wait
     }
   }
 
-  async #catchUp(): Promise<void> {
-    await this.sync();
+  async #catchUp(signal: AbortSignal): Promise<void> {
+    // A network that Docker refuses must not stop the work for the others. #followNetworks() reports it and tries again.
+    await this.sync().catch(() => {
+      this.#told = "";
+    });
     await this.#endpoints.catchUp();
+    this.#endpoints.freeAbandoned(signal).catch((error: unknown) => {
+      if (!signal.aborted) this.#report(error);
+    });
   }
 
   async #heed({ Type, Action, Actor }: EngineEvent): Promise<void> {
     try {
       if (Type === "container" && (Action === "start" || Action === "rename"))
         await this.#endpoints.learnNames(Actor.ID);
+      if (Type === "network" && Action === "connect" && Actor.Attributes.type === driverName)
+        await this.#endpoints.learnNames(Actor.Attributes.container ?? "");
       if (Type === "network" && Action === "create" && Actor.Attributes.type === driverName)
         await this.#networks.network(Actor.ID);
       if (Type === "network" && Action === "destroy" && Actor.Attributes.type === driverName)
@@ -134,18 +155,22 @@ export class DockerEngine {
   async #followNetworks(): Promise<void> {
     const { clock, controller } = this.#init;
     const { signal } = this.#stop;
-    let told = "";
+    let reported = "";
     while (!signal.aborted) {
       const now = controller
         .networks()
         .map(({ id }) => id)
         .join(" ");
-      if (now !== told)
+      if (now !== this.#told)
         await this.sync().then(
           () => {
-            told = now;
+            this.#told = now;
+            reported = "";
           },
-          () => {}, // #follow() reports it
+          (error: unknown) => {
+            if (messageOf(error) !== reported && !signal.aborted) this.#report(error);
+            reported = messageOf(error);
+          },
         );
       await clock.sleep(retryMs, signal).catch(() => {}); // close() ends the wait
     }

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { type HostService, NetworkCreate } from "../../api/index.ts";
 import type { Controller, Network, OwnRecords } from "../../cnm/index.ts";
-import { addressPart, KeyedLock, type Prefix, parsePrefix, WeftError } from "../../core/index.ts";
+import { addressPart, KeyedLock, messageOf, type Prefix, parsePrefix, WeftError } from "../../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 import type { NetworkRequest, PoolRequest } from "./messages.ts";
 
@@ -33,6 +33,22 @@ const Containers = z.array(
     }),
   }),
 );
+/** What the user has chosen for a container on each of its networks. weft only hands it back to Docker. */
+const Choices = z.object({
+  NetworkSettings: z.object({
+    Networks: z.record(
+      z.string(),
+      z
+        .object({
+          Aliases: z.unknown(),
+          IPAMConfig: z.unknown(),
+          Links: z.unknown(),
+          DriverOpts: z.unknown(),
+        })
+        .partial(),
+    ),
+  }),
+});
 
 /** The parts of the daemon that {@link DockerNetworks} uses. */
 export interface DockerNetworksInit {
@@ -166,7 +182,13 @@ export class DockerNetworks {
         await api.delete(`/networks/${Id}`).catch(() => {}); // a container uses it, and cannot start any more
     }
     const missing = networks.filter(({ id }) => !known.some(({ Labels }) => Labels?.[networkOption] === id));
-    for (const network of missing) await this.#createInDocker(network);
+    // Docker refuses some networks, such as one whose name it has already. It still gets the others.
+    const refusals: string[] = [];
+    for (const network of missing)
+      await this.#createInDocker(network).catch((error: unknown) =>
+        refusals.push(`network ${network.name}: ${messageOf(error)}`),
+      );
+    if (refusals.length > 0) throw new WeftError("ENGINE", refusals.join("; "));
   }
 
   /** Removes all networks of this driver from the Engine. Throws ENGINE. */
@@ -210,9 +232,11 @@ export class DockerNetworks {
     const now = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
     for (const { Id, State, NetworkSettings } of containers) {
       const former = NetworkSettings.Networks?.[name];
-      if (State === "running" || former === undefined || former.NetworkID === now.Id) continue;
+      if (State === "running" || former === undefined) continue;
+      if (["", now.Id].includes(former.NetworkID)) continue; // a container that never ran knows the network by its name
+      const { Networks } = (await api.get(`/containers/${Id}/json`, Choices)).NetworkSettings;
       await api.post(`/networks/${now.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // it is gone
-      await api.post(`/networks/${now.Id}/connect`, { Container: Id });
+      await api.post(`/networks/${now.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
     }
   }
 
