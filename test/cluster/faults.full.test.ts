@@ -156,10 +156,11 @@ faultTest("the daemons are killed one after the other", async ({ lab, nodes }, b
   await bustle.goesOn();
 });
 
-faultTest("30 % of the packets between two nodes are lost", async ({ lab, nodes }, bustle) => {
-  await lab.ok("loss", nodes[0].name, nodes[2].name, "30%");
-  await bustle.goesOn();
-});
+for (const percent of [10, 30])
+  faultTest(`${percent} % of the packets between two nodes are lost`, async ({ lab, nodes }, bustle) => {
+    await lab.ok("loss", nodes[0].name, nodes[2].name, `${percent}%`);
+    await bustle.goesOn();
+  });
 
 faultTest("a node is cut off from the two others", async ({ lab, nodes: [one, two, three] }, bustle) => {
   for (const { name } of [one, two]) await lab.ok("cut", name, three.name);

@@ -1,4 +1,4 @@
-// Single situations of a cluster in memory. cluster-properties.test.ts has random ones.
+// Single situations of a cluster in memory. schedules.test.ts has random ones.
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { isSignedBy } from "../../../src/cluster/identity/index.ts";
@@ -66,6 +66,26 @@ test("a node keeps its spare addresses when it restarts without its manager, wha
     await cluster.time.run(10_000);
     await run(cluster, two, "b3");
     await run(cluster, two, "b4");
+  }));
+
+test("containers start, stop and are known to other hosts while the manager is away for an hour", () =>
+  withCluster(async (cluster, [one, two, three]) => {
+    await run(cluster, two, "b");
+    await run(cluster, three, "c");
+    const { id } = three.controller.network("front");
+    const isKnown = (name: string) =>
+      three.controller.remotes(id).some(({ names, silent }) => names.includes(name) && silent !== true);
+    await one.kill();
+    for (let turn = 0; turn < 6; turn++) {
+      const name = `young${turn}`;
+      await run(cluster, two, name);
+      await cluster.time.run(300_000);
+      assert.ok(isKnown(name));
+      await cluster.during(two.controller.sandbox(name).delete());
+      await cluster.time.run(300_000);
+      assert.deepEqual([isKnown(name), isKnown("b")], [false, true]);
+    }
+    await cluster.during(one.start());
   }));
 
 test("a removed node is forgotten, and stops to look for a manager", () =>

@@ -309,3 +309,15 @@ test("a kernel without VXLAN is refused", () =>
     ).createNetwork(asked(), []),
     /^WeftError: this kernel lacks vxlan, which an overlay network needs: load the module/,
   ));
+
+test("a kernel without ESP is refused only for an encrypted network", async () => {
+  const driver = new OverlayDriver(
+    { ...plainHost, parents: parentFacts({ missing: ["ESP"] }) },
+    overlayFacts(),
+  );
+  await driver.createNetwork(asked(), []);
+  await assert.rejects(
+    driver.createNetwork(asked({ options: { [overlayOption.encrypted]: "" } }), []),
+    /^WeftError: this kernel lacks ESP, which an encrypted network needs: load the module/,
+  );
+});
