@@ -102,9 +102,9 @@ async function runRest(minutes) {
   const rest = files.filter((file) => !done.has(file));
   const missing = missingFeatures(files);
   // Podman 5 and Kubernetes are a download of more than a gigabyte. On the guest's emulated processors, the daemons of a cluster miss
-  // their time limits when other tests run beside them.
+  // their time limits when other tests run beside them. The upgrade needs git's history, which a clone for CI may lack.
   const isHeavy = (file) =>
-    /podman|kubernetes/.test(file.source) ||
+    /podman|kubernetes|cluster\/upgrade/.test(file.source) ||
     (file.source.startsWith("test/cluster/") && divide([file], missing).guest.length > 0);
   const { host, guest } = divide(
     rest.filter((file) => !isHeavy(file)),

@@ -4,7 +4,8 @@ import { text } from "node:stream/consumers";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { RawLink } from "../packets/index.ts";
-import { clusterTests, type TestContainer, type TestNode } from "./test-cluster.ts";
+import { rotateKeys } from "./cluster-steps.ts";
+import { clusterTests, type TestContainer } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge", "ESP");
 
@@ -28,16 +29,11 @@ async function losingNothing(
   const [, sent, received] = /(\d+) packets transmitted, (\d+) packets received/.exec(await printed) ?? [];
   assert.ok(Number(sent) > 5, `${sent} pings`);
   assert.ok(Number(sent) - Number(received) <= 1, `${sent} sent, ${received} received`); // the last may be on its way
-}
-
-/** Replaces the cluster's key, and waits until all nodes have followed. */
-async function rotate({ client }: TestNode): Promise<void> {
-  const [old] = (await client.clusterKeys()).Keys;
-  await client.rotateClusterKeys();
-  await until("all nodes have only the new key", async () => {
-    const { Keys, Lagging } = await client.clusterKeys();
-    return Keys.length === 1 && Lagging.length === 0 && Keys[0]?.Id !== old?.Id;
-  });
+  const answered = new Set(
+    Array.from((await printed).matchAll(/seq=(\d+)/g), ([, number]) => Number(number)),
+  );
+  for (let number = 0; number < Number(sent) - 1; number++)
+    assert.ok(answered.has(number), `ping ${number} of ${sent} was lost`);
 }
 
 /** Waits until one container reaches another one. The first packets may come before the other host knows the sender. */
@@ -62,11 +58,11 @@ clusterTest(
     try {
       await reached(near, far);
       await losingNothing(near, far, async () => {
-        for (let i = 0; i < 9; i++) await rotate(one);
+        for (let i = 0; i < 9; i++) await rotateKeys(one);
         await two.client.repair();
         await scene.lab.ok("kill", two.name);
         await scene.lab.ok("start", two.name);
-        await rotate(one);
+        await rotateKeys(one);
       });
       assert.ok(!wire.heard().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
     } finally {

@@ -1,23 +1,12 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { clusterTests, joinWorker, type TestContainer, type TestNode } from "./test-cluster.ts";
+import { allReached } from "./cluster-steps.ts";
+import { clusterTests, joinWorker, type TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
-
-/** Waits until each container reaches all others by their names. */
-async function allReached(containers: readonly TestContainer[]): Promise<void> {
-  for (const { agent } of containers) await agent; // their servers listen
-  for (const from of containers)
-    for (const to of containers)
-      await until(`${from.name} reaches ${to.name}`, async () => {
-        const agent = await from.agent;
-        const [address] = (await agent.name(to.name)).data;
-        return address === to.address("ipv4") && (await agent.unreached(address)) === undefined;
-      });
-}
 
 /** Waits until the manager notices that a node does not answer. */
 function isDown(manager: TestNode, { name }: TestNode): Promise<void> {

@@ -1,0 +1,24 @@
+import { until } from "../e2e/until.ts";
+import type { TestContainer, TestNode } from "./test-cluster.ts";
+
+/** Waits until each container reaches all others by their names. */
+export async function allReached(containers: readonly TestContainer[]): Promise<void> {
+  for (const { agent } of containers) await agent; // their servers listen
+  for (const from of containers)
+    for (const to of containers)
+      await until(`${from.name} reaches ${to.name}`, async () => {
+        const agent = await from.agent;
+        const [address] = (await agent.name(to.name)).data;
+        return address === to.address("ipv4") && (await agent.unreached(address)) === undefined;
+      });
+}
+
+/** Replaces the cluster's key, and waits until all nodes have followed. */
+export async function rotateKeys({ client }: TestNode): Promise<void> {
+  const [old] = (await client.clusterKeys()).Keys;
+  await client.rotateClusterKeys();
+  await until("all nodes have only the new key", async () => {
+    const { Keys, Lagging } = await client.clusterKeys();
+    return Keys.length === 1 && Lagging.length === 0 && Keys[0]?.Id !== old?.Id;
+  });
+}

@@ -1,0 +1,33 @@
+import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { z } from "zod";
+import { repositoryFolder } from "../fixture-file.ts";
+import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
+
+/** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
+const commit = "1c127722d363a23174a81ea69b5d76a9014d0c5d";
+
+const Package = z.object({ bin: z.object({ weft: z.string() }) });
+
+/**
+ * Returns the path of the program `weft` of the version before this one. It is built once, into the cache, with its own
+ * dependencies. Throws if git's history lacks that version, or if the build fails.
+ */
+export function versionBefore(): string {
+  const folder = keptFolder(join(cacheFolder(), `weft-${commit}`), (empty) => {
+    const archive = join(empty, "source.tar");
+    const args = ["-C", repositoryFolder(), "archive", "--output", archive, commit];
+    const { status, stderr, error } = spawnSync("git", args, { encoding: "utf8" });
+    if (status !== 0)
+      throw new Error(
+        `git cannot read commit ${commit}, the version before: use a clone with the whole history (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
+      );
+    const options = { cwd: empty, stdio: "pipe" } as const;
+    execFileSync("tar", ["-xf", archive], options);
+    execFileSync("npm", ["ci", "--include=dev", "--prefer-offline", "--no-audit"], options);
+    execFileSync(process.execPath, ["scripts/bundle.mjs"], options);
+  });
+  const { bin } = Package.parse(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
+  return join(folder, bin.weft);
+}
