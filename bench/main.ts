@@ -27,6 +27,7 @@ import type { Timing } from "./measure.ts";
 import { overlay, overlayPart } from "./overlay/overlay.ts";
 import { beside, besideParts } from "./peers/beside.ts";
 import { besideTable } from "./peers/table.ts";
+import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
 import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
 import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./remote-endpoints.ts";
 
@@ -40,6 +41,7 @@ const allParts = [
   ...besideParts,
   overlayPart,
   dockerNetworksPart,
+  podmanNetworksPart,
   remoteEndpointsPart,
   portScalePart,
   daemonPart,
@@ -104,6 +106,8 @@ const hosts = parts.has(overlayPart) ? await overlay(rounds) : undefined;
 if (hosts !== undefined && !values.json) for (const line of besideTable(hosts)) console.log(line);
 const engines = parts.has(dockerNetworksPart) ? await dockerNetworks(rounds) : undefined;
 if (engines !== undefined && !values.json) for (const line of besideTable(engines)) console.log(line);
+const podman = parts.has(podmanNetworksPart) ? await podmanNetworks(rounds) : undefined;
+if (podman !== undefined && !values.json) for (const line of besideTable(podman)) console.log(line);
 const remotes = parts.has(remoteEndpointsPart) ? await remoteEndpoints() : undefined;
 if (remotes !== undefined && !values.json)
   for (const line of remoteEndpointsTable(remotes)) console.log(line);
@@ -130,6 +134,7 @@ if (values.json) {
     ...(figures && { beside: figures }),
     ...(hosts && { overlay: hosts }),
     ...(engines && { dockerNetworks: engines }),
+    ...(podman && { podmanNetworks: podman }),
     ...(remotes && { remoteEndpoints: remotes }),
     ...(scale && { portScale: scale }),
     ...(daemon && { daemon }),

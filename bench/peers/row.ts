@@ -1,7 +1,7 @@
 import { quantile } from "../measure.ts";
 
 /** Who can be measured, in the order of columns: weft, its peers, and the kernel's own share. */
-export const contestants = ["weft", "dockerd", "kernel"] as const;
+export const contestants = ["weft", "dockerd", "podman", "kernel"] as const;
 
 /** One of them. */
 export type Contestant = (typeof contestants)[number];

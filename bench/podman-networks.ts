@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { addPodman, shell } from "../test/cluster/engines.ts";
+import { TestNode } from "../test/cluster/test-cluster.ts";
+import { TestLab } from "../test/lab/test-lab.ts";
+import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
+import type { BesideFigures } from "./peers/beside.ts";
+import { Samples } from "./peers/row.ts";
+
+/** The name of this part of the bench. */
+export const podmanNetworksPart = "podman-networks";
+
+/** The networks that take turns, by the columns of the table: weft's, and Podman's own bridge network. */
+const networks = [
+  ["weft", "app"],
+  ["podman", "own"],
+] as const;
+
+/** Measures what containers of Debian's Podman wait for weft's networks, and for Podman's own. */
+export async function podmanNetworks(rounds: number): Promise<BesideFigures> {
+  const lab = new TestLab();
+  try {
+    await lab.ok("up", "--nodes", "1", "--no-cluster");
+    const [found] = lab.nodes;
+    assert.ok(found !== undefined);
+    const node = new TestNode(lab, found);
+    makeBusyboxRoot(join(lab.folder, "nodes", node.name));
+    await addPodman(lab, node);
+    await node.ok("network", "create", "app");
+    const run = (line: string) => shell(lab, node, line);
+    await run("podman network create own && podman network create base");
+    const rows = await measure(run, rounds * 4);
+    const weft = await node.ok("version", "--format", "{{.Client.Version}}");
+    return { versions: { weft, podman: await run("podman version --format '{{.Client.Version}}'") }, rows };
+  } finally {
+    await lab.remove();
+  }
+}
+
+async function measure(run: (line: string) => Promise<string>, rounds: number) {
+  const connected = new Samples("connect a running container to one more network", "ms");
+  const disconnected = new Samples("disconnect it", "ms");
+  await run("podman run --detach --name box --network base box sleep 100000");
+  for (let round = 0; round <= rounds; round++)
+    for (const [who, network] of round % 2 === 0 ? networks : networks.toReversed())
+      for (const [samples, verb] of [
+        [connected, "connect"],
+        [disconnected, "disconnect"],
+      ] as const) {
+        // The node takes the time, because entering the node takes about as long as the command.
+        const ns = await run(
+          `start=$(date +%s%N); podman network ${verb} ${network} box && echo $(($(date +%s%N) - start))`,
+        );
+        if (round > 0) samples.add(who, Number(ns) / 1e6);
+      }
+  await run("podman rm --force --time 0 box");
+  return [connected.row(), disconnected.row()];
+}
