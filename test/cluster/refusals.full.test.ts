@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { netnsSysctls } from "../e2e/netns-sysctls.ts";
 import { readStore } from "../e2e/store-contents.ts";
+import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { placeAt } from "../place.ts";
 import { type ClusterScene, clusterTests, joinWorker } from "./test-cluster.ts";
@@ -36,6 +37,12 @@ function traces({ lab, nodes }: ClusterScene): Promise<readonly unknown[]> {
 clusterTest("a cluster leaves nothing on its hosts", async (scene) => {
   const { nodes } = scene;
   const [one, ...workers] = nodes;
+  for (const node of nodes)
+    await until(`the kernel of ${node.name} has checked its link's own address`, async () =>
+      (await node.exec("ip", "-6", "address", "show", "dev", "eth0", "scope", "link", "-tentative")).includes(
+        "inet6",
+      ),
+    );
   const before = await traces(scene);
   await one.ok("cluster", "init");
   for (const worker of workers) await joinWorker(one, worker);
