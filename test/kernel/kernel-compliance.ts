@@ -133,6 +133,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     const down = bridge("down0");
     await host.kernel.apply([...everything(host), down].map(create));
     const unmade = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
+    const absent = element(hostNetns, "ifs", { key: ["absent"] });
     const rows: readonly (readonly [string, Operation])[] = [
       ["ENODEV", create(address(hostNetns, "none0", "10.8.0.1/24"))],
       ["ENODEV", create(up(box, "none0"))],
@@ -182,6 +183,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ],
       ["ENOENT", create({ ...element(box, "ifs", { key: ["x"] }), table: "other" })],
       ["ENOENT", create(unmade)],
+      ["ENOENT", { op: "change", object: absent, former: absent }],
       [
         "ENOENT",
         {

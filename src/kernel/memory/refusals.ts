@@ -66,6 +66,7 @@ function whyNotChange(inventory: Inventory, object: KernelObject): ErrnoName | u
     case "link":
       return inventory.get(identityOf(object)) === undefined ? "ENODEV" : undefined;
     case "nft-table":
+    case "nft-element":
       return inventory.get(identityOf(object)) === undefined ? "ENOENT" : undefined;
     case "ipsec-policy":
       return undefined;
