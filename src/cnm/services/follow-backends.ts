@@ -1,7 +1,7 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { familyOf, type IpAddress } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
-import { type Context, serviceOwner, takeDown } from "../context.ts";
+import { type Context, takeDown } from "../context.ts";
 import { protocolNumbers } from "./mesh.ts";
 import {
   backendsOn,
@@ -31,10 +31,12 @@ export async function followBackends(context: Context, changed: readonly Serving
     const dead = [...changed, ...now]
       .filter(({ backend }) => backend?.service === service.id)
       .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
-    const effects = [...new Set(dead)].flatMap((address) => flowsTo(context, service, address));
-    // The kernel searches the flows of each sandbox for some ms, so nobody waits for the search.
-    if (effects.length > 0)
-      context.background.start(serviceOwner(service.id), () => context.reconciler.runEffects(effects));
+    // The kernel searches the flows of each sandbox for some ms, so nobody waits for the search. Each address has its own key,
+    // so that tasks that end during one search share the next search.
+    for (const address of new Set(dead))
+      context.background.start(`flows to ${address}`, () =>
+        context.reconciler.runEffects(flowsTo(context, service, address)),
+      );
   }
 }
 

@@ -77,9 +77,9 @@ export class LinuxKernel implements Kernel {
   /** Number of deletions in progress. They hold the kernel's rtnl lock, for which every other request has to wait. */
   #deletions = 0;
   #closed = false;
-  readonly #flowDeletions = new FlowDeletionQueue((effects) =>
-    this.#withSession((session) => runEffects(session, effects)),
-  );
+  readonly #hostFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
+  /** A search in hundreds of sandboxes takes seconds. Changes wait for the host's queue, so sandboxes have their own. */
+  readonly #sandboxFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
 
   /** Opens the host's namespace at `path`. Throws KernelError. */
   constructor(path: string) {
@@ -106,13 +106,17 @@ export class LinuxKernel implements Kernel {
   async run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
     const flows = effects.filter((effect) => effect.effect === "delete-flows");
     const announcements = effects.filter((effect) => effect.effect === "announce");
-    const [announced, deleted] = await Promise.all([
-      announcements.length === 0 ? [] : this.#withSession((session) => runEffects(session, announcements)),
-      this.#flowDeletions.add(flows),
+    const onHost = flows.filter(({ netns }) => netns === hostNetns);
+    const inSandboxes = flows.filter(({ netns }) => netns !== hostNetns);
+    const groups = await Promise.all([
+      announcements.length === 0 ? [] : this.#runEffects(announcements),
+      this.#hostFlows.add(onHost),
+      this.#sandboxFlows.add(inSandboxes),
     ]);
-    const outcomes = new Map<Effect, EffectOutcome>();
-    for (const [i, effect] of announcements.entries()) outcomes.set(effect, announced[i]);
-    for (const [i, effect] of flows.entries()) outcomes.set(effect, deleted[i]);
+    const results = groups.flat();
+    const outcomes = new Map(
+      [...announcements, ...onHost, ...inSandboxes].map((effect, i) => [effect, results[i]]),
+    );
     return effects.map((effect) => outcomes.get(effect));
   }
 
@@ -121,6 +125,10 @@ export class LinuxKernel implements Kernel {
     this.#closed = true;
     for (const sockets of this.#idle.splice(0)) closeSockets(sockets);
     sys.close(this.#hostFd);
+  }
+
+  #runEffects(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
+    return this.#withSession((session) => runEffects(session, effects));
   }
 
   async #withSession<T>(work: (session: Session) => T | Promise<T>): Promise<T> {
