@@ -14,7 +14,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { featureNames, probeFeatures } from "../dist/src/facts/index.js";
+import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
 /** Two files at a time: the tests measure nothing, and most wait for the kernel. */
@@ -139,8 +139,8 @@ function guestFiles(files) {
 /** What this machine's kernel lacks of what the files need. */
 function missingFeatures(files) {
   const needed = new Set(files.flatMap(({ needs }) => needs));
-  const features = needed.size === 0 ? [] : probeFeatures(featureNames.filter((name) => needed.has(name)));
-  return new Set(features.filter(({ available }) => !available).map(({ name }) => name));
+  const features = needed.size === 0 ? [] : unmetNeeds(needNames.filter((name) => needed.has(name)));
+  return new Set(features.map(({ name }) => name));
 }
 
 function runHere(files) {

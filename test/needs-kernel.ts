@@ -1,4 +1,4 @@
-import { type FeatureName, probeFeatures } from "../src/facts/index.ts";
+import { type Need, unmetNeeds } from "./kernel-needs.ts";
 
 /**
  * Declares which features of the kernel the tests of a file need. Throws, and so fails the file, on a kernel that lacks one.
@@ -9,8 +9,8 @@ import { type FeatureName, probeFeatures } from "../src/facts/index.ts";
  * scripts/test.mjs reads the call without running the file. If the machine's kernel lacks a feature, the file runs in a
  * guest with Debian's kernel (CONTRIBUTING.md, "Tests that need kernel features").
  */
-export function needsKernel(...names: readonly FeatureName[]): void {
-  const missing = probeFeatures(names).filter(({ available }) => !available);
+export function needsKernel(...names: readonly Need[]): void {
+  const missing = unmetNeeds(names);
   if (missing.length === 0) return;
   const words = missing.map(({ name, module }) => `${name} (module ${module})`).join(", ");
   throw new Error(`this kernel lacks ${words}; npm run test:vm runs these tests on one that has it`);

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { type FeatureName, featureNames } from "../../src/facts/index.ts";
+import { type Need, needNames } from "../kernel-needs.ts";
 
 /** A file of tests. */
 export interface TestFile {
@@ -9,7 +9,7 @@ export interface TestFile {
   /** What is run, `dist/test/e2e/nat.test.js`. */
   readonly compiled: string;
   /** What it says that it needs of the kernel. */
-  readonly needs: readonly FeatureName[];
+  readonly needs: readonly Need[];
 }
 
 /**
@@ -35,7 +35,7 @@ export function findTestFiles(root: string, words: readonly string[]): readonly 
 }
 
 /** What the text of a file gives to needsKernel(). Throws when it is there in a form that cannot be read so. */
-export function neededFeatures(file: string, text: string): readonly FeatureName[] {
+export function neededFeatures(file: string, text: string): readonly Need[] {
   const calls = [...text.matchAll(/^needsKernel\(([^)]*)\);$/gm)];
   const mentions = text.match(/^[ \t]*needsKernel\(/gm)?.length ?? 0;
   if (calls.length !== mentions)
@@ -46,8 +46,8 @@ export function neededFeatures(file: string, text: string): readonly FeatureName
   });
 }
 
-function featureNamed(file: string, quoted: string): FeatureName {
-  const name = featureNames.find((one) => `"${one}"` === quoted);
+function featureNamed(file: string, quoted: string): Need {
+  const name = needNames.find((one) => `"${one}"` === quoted);
   if (name !== undefined) return name;
   throw new Error(`${file} needs ${quoted} of the kernel, which src/facts does not know`);
 }
@@ -55,7 +55,7 @@ function featureNamed(file: string, quoted: string): FeatureName {
 /** Files for this machine's own kernel, and for a guest's: those that need what this one lacks. */
 export function divide(
   files: readonly TestFile[],
-  missing: ReadonlySet<FeatureName>,
+  missing: ReadonlySet<Need>,
 ): { readonly host: readonly TestFile[]; readonly guest: readonly TestFile[] } {
   const lacking = ({ needs }: TestFile) => needs.some((name) => missing.has(name));
   return { host: files.filter((file) => !lacking(file)), guest: files.filter(lacking) };

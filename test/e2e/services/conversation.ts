@@ -1,0 +1,71 @@
+import { setTimeout as delay } from "node:timers/promises";
+import { parseAddress } from "../../../src/core/index.ts";
+import { isKernelError, socketAddress } from "../../../src/kernel/index.ts";
+import * as sys from "../../../src/kernel/syscalls.ts";
+import type { PortProtocol } from "../../../src/ports/index.ts";
+import { IPPROTO_SCTP } from "../../kernel-needs.ts";
+import type { Place } from "../../place.ts";
+
+/** The port at which tasks answer. */
+export const taskPort = 80;
+
+/** Whom a client calls, and how. */
+export interface Call {
+  readonly address: string;
+  readonly port?: number;
+  readonly protocol?: PortProtocol;
+  /** The client's own address and port. Several calls may have the same. */
+  readonly from?: readonly [address: string, port: number];
+  readonly patienceMs?: number;
+}
+
+/** Opens a socket of the family of `address` that does not block. Node itself has no SCTP. */
+export function openSocket(place: Place, address: string, protocol: PortProtocol): number {
+  const family = address.includes(":") ? sys.AF_INET6 : sys.AF_INET;
+  const type = (protocol === "udp" ? sys.SOCK_DGRAM : sys.SOCK_STREAM) | sys.SOCK_NONBLOCK;
+  const fd = place.run(() => sys.socket(family, type, protocol === "sctp" ? IPPROTO_SCTP : 0));
+  sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_REUSEADDR, 1);
+  return fd;
+}
+
+/** Sends a line on an open flow and returns the answer. Throws KernelError after a refusal or a reset. */
+export type Ask = () => Promise<string>;
+
+/** Runs `work` with one flow from a namespace, and closes the flow afterwards. */
+export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => Promise<T>): Promise<T> {
+  const { address, port = taskPort, protocol = "tcp", from, patienceMs = 30_000 } = call;
+  const what = `${protocol} from ${place.name} to ${address} port ${port}`;
+  const fd = openSocket(place, address, protocol);
+  try {
+    if (from !== undefined) sys.bind(fd, socketAddress(parseAddress(from[0]), from[1]), what);
+    sys.connectNow(fd, socketAddress(parseAddress(address), port), what);
+    return await work(async () => {
+      const answer = Buffer.alloc(256);
+      let sent: number | undefined;
+      for (const deadline = Date.now() + patienceMs; Date.now() < deadline; await delay(1)) {
+        if (sent === undefined) sent = sendLine(fd, protocol);
+        const length = sys.recvNow(fd, answer, what);
+        if (length === 0) break;
+        if (length !== undefined) return answer.toString("utf8", 0, length);
+      }
+      throw new Error(`no answer: ${what}`);
+    });
+  } finally {
+    sys.close(fd);
+  }
+}
+
+/** Asks once on a new flow, and returns the answer. */
+export function ask(place: Place, call: Call): Promise<string> {
+  return converse(place, call, (once) => once());
+}
+
+/** Returns undefined while the handshake goes on. */
+function sendLine(fd: number, protocol: PortProtocol): number | undefined {
+  try {
+    return sys.sendNow(fd, Buffer.from("\n"), 1);
+  } catch (error) {
+    if (protocol === "sctp" && isKernelError(error, "EPIPE")) return undefined; // TCP says EAGAIN instead
+    throw error;
+  }
+}

@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import type { PortProtocol } from "../../../src/ports/index.ts";
+import { runProgram } from "../../peers/programs.ts";
+import { placeAt } from "../../place.ts";
+import { families } from "../attack.ts";
+import {
+  neighbourAddresses,
+  type OverlayScene,
+  sandboxOf,
+  underlayOf,
+  withOverlay,
+} from "../overlay-scene.ts";
+import { ask, converse, taskPort } from "./conversation.ts";
+import { withTaskServers } from "./task-servers.ts";
+import { vips, webOn, weigh } from "./vip-scene.ts";
+
+const hostPort = 9090;
+
+/** Tests a service whose only task is on the third of three hosts. */
+export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
+  const ways = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
+  return withOverlay("ipv4", (scene) =>
+    withTaskServers(protocols, async (serve) => {
+      const { hosts, neighbour } = scene;
+      const [one, , three] = hosts;
+      await serve(placeAt("task", three.sandbox.key), sandboxOf(3));
+      await publish(scene, protocols);
+      const assertAnswers = async () => {
+        for (const { family, protocol } of ways)
+          for (const entry of [1, 2, 3]) {
+            const call = { protocol, address: underlayOf(entry)[family], port: hostPort };
+            assert.equal(await ask(neighbour, call), `task ${neighbourAddresses[family]}`);
+          }
+        for (const { host } of hosts) assert.deepEqual(await host.controller.drift(), []);
+      };
+
+      await t.test("the VIP leads to another host", async () => {
+        const client = placeAt("client", one.sandbox.key);
+        for (const { family, protocol } of ways)
+          assert.equal(
+            await ask(client, { protocol, address: vips[family] }),
+            `task ${sandboxOf(1)[family]}`,
+          );
+      });
+      await t.test("each host leads to the task, which sees the client's address", assertAnswers);
+      for (const { family, protocol } of ways)
+        await t.test(`one source port of ${protocol} and ${family} works through two hosts`, () => {
+          const from = [neighbourAddresses[family], 20_000] as const;
+          const through = (entry: number) => ({
+            protocol,
+            from,
+            address: underlayOf(entry)[family],
+            port: hostPort,
+          });
+          return converse(neighbour, through(1), (first) =>
+            converse(neighbour, through(2), async (second) => {
+              for (const flow of [first, second, first, second])
+                assert.equal(await flow(), `task ${from[0]}`);
+            }),
+          );
+        });
+      await t.test("a deleted link of the task comes back with its table", async () => {
+        await runProgram(three.sandbox.key, "ip", ["link", "delete", "eth0"]);
+        assert.deepEqual(await three.host.controller.repair(), []);
+        await assertAnswers();
+      });
+      await t.test("the port works after a restart", async () => {
+        for (const { host } of [one, three]) await host.controller.close().then(() => host.open());
+        await assertAnswers();
+      });
+    }),
+  );
+}
+
+async function publish({ hosts }: OverlayScene, protocols: readonly PortProtocol[]): Promise<void> {
+  const ports = protocols.map((protocol) => ({ protocol, hostPort, port: taskPort }));
+  for (const { host, network } of hosts) {
+    const service = { ...webOn(network), ports };
+    assert.deepEqual(await host.controller.setServices([service]), []);
+    const remote = host.controller.remotes(network.id).find(({ names }) => names.includes("box3"));
+    const backend = { service: service.id, weight: 1 };
+    if (remote === undefined) await weigh(host, "box", 1);
+    else await host.controller.hear([{ news: "endpoint", endpoint: { ...remote, backend } }]);
+  }
+}

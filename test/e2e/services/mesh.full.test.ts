@@ -1,0 +1,7 @@
+import { test } from "node:test";
+import { needsKernel } from "../../needs-kernel.ts";
+import { testMesh } from "./mesh-scene.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+test("a service answers TCP and UDP through all hosts", (t) => testMesh(t, ["tcp", "udp"]));

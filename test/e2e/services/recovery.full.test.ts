@@ -1,0 +1,82 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runProgram } from "../../peers/programs.ts";
+import type { Place } from "../../place.ts";
+import { converse } from "./conversation.ts";
+import { shares, vips, webOn, weigh, withVip } from "./vip-scene.ts";
+
+/** A table that was written again has other handles. */
+const rulesOf = ({ path }: Place) => runProgram(path, "nft", ["--handle", "--stateless", "list", "ruleset"]);
+
+test("a restart and a dry run change nothing of a service", () =>
+  withVip(async ({ host, network, client }) => {
+    await weigh(host, "a", 1);
+    const before = await rulesOf(client);
+    await converse(client, { address: vips.ipv4 }, async (ask) => {
+      const answer = await ask();
+      await host.controller.close();
+      assert.deepEqual(await shares(client, 2), { a: 2 });
+      await host.open();
+      assert.equal(await ask(), answer);
+    });
+
+    const twin = await host.controller.twin();
+    try {
+      await twin.controller.setServices([webOn(network)]);
+      assert.deepEqual(twin.steps(), []);
+      await weigh(twin, "b", 1);
+      assert.match(JSON.stringify(twin.steps()), /one-of-2/);
+    } finally {
+      await twin.close();
+    }
+    assert.equal(await rulesOf(client), before);
+    assert.deepEqual(await host.controller.drift(), []);
+  }));
+
+const table = "ip weft-services";
+const replaced = (body: string) => `delete table ${table}\ntable ${table} {\n${body}\n}`;
+
+/** What root in a sandbox gives to nft. */
+const attacks = {
+  "deletes the table": `delete table ${table}`,
+  "empties the maps": `flush map ${table} slots\nflush map ${table} services`,
+  "puts the table to sleep": `add table ${table} { flags dormant; }`,
+  "adds a slot": `add element ${table} slots { ${vips.ipv4} . 1 : 10.88.0.99 }`,
+  "gives the maps other types": replaced(`
+    map services { type ether_addr : mark; elements = { 02:00:00:00:00:01 : 1 }; }
+    set slots { type ifname . inet_service; elements = { "x" . 1 }; }`),
+  "uses ranges, wildcards and timeouts": replaced(`
+    set services { type ipv4_addr; flags interval; elements = { 10.0.0.0/8, 200.0.0.0-255.255.255.255 }; }
+    map slots { type ipv4_addr . inet_service : verdict; flags interval; elements = { 10.0.0.0/8 . 1-9 : drop }; }
+    map rest { type ipv4_addr : verdict; elements = { * : drop }; }
+    set brief { type ipv4_addr; flags timeout; elements = { 10.0.0.1 timeout 1h }; }`),
+  "uses types that weft does not know": replaced(`
+    counter seen {}
+    map services { type ipv4_addr : counter; elements = { ${vips.ipv4} : "seen" }; }
+    set slots { typeof ip dscp . tcp flags; elements = { cs1 . syn }; }
+    map ranges { type ipv4_addr : interval ipv4_addr; elements = { 10.0.0.1 : 10.0.0.0/24 }; }`),
+} as const;
+
+for (const [attack, input] of Object.entries(attacks))
+  test(`root in a sandbox ${attack}: the other sandboxes follow, and weft mends the table`, () =>
+    withVip(
+      async ({ host, a: attacker, client }) => {
+        const repair = async () => assert.deepEqual(await host.controller.repair(), []);
+        const restart = () => host.controller.close().then(() => host.open());
+        await weigh(host, "a", 1);
+        for (const [former, next, mend] of [
+          ["a", "b", repair],
+          ["b", "a", restart],
+        ] as const) {
+          await runProgram(attacker.path, "nft", ["-f", "-"], { input });
+          assert.notDeepEqual(await host.controller.drift(), []);
+          await weigh(host, next, 1);
+          await weigh(host, former, 0);
+          assert.deepEqual(await shares(client, 3), { [next]: 3 });
+          await mend();
+          assert.deepEqual(await host.controller.drift(), []);
+          assert.deepEqual(await shares(attacker, 3), { [next]: 3 });
+        }
+      },
+      ["follow-failed", "removal-failed"],
+    ));

@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import type { VirtualService } from "../../../src/balancer/index.ts";
+import { type Id, parseAddress } from "../../../src/core/index.ts";
+import type { ControllerEvent, Network } from "../../../src/index.ts";
+import { type Place, placeAt } from "../../place.ts";
+import type { PlainAddresses } from "../sandbox-addresses.ts";
+import { type TestHost, withHost } from "../test-host.ts";
+import { ask, type Call } from "./conversation.ts";
+import { taskOf, withTaskServers } from "./task-servers.ts";
+
+/** The VIPs of the service in both scenes. */
+export const vips: PlainAddresses = { ipv4: "10.88.0.200", ipv6: "fd88::200" };
+
+const serviceId = "5".repeat(64) as Id; // 64 hexadecimal digits
+
+/** Returns the service web on a network. */
+export function webOn({ id }: Network): VirtualService {
+  const addresses = [vips.ipv4, vips.ipv6].map(parseAddress);
+  return {
+    id: serviceId,
+    network: id,
+    name: "web",
+    aliases: [],
+    vips: addresses,
+    balance: "round-robin",
+    ports: [],
+  };
+}
+
+/** Makes a sandbox a task of the service web, or changes its weight. */
+export function weigh(
+  { controller }: Pick<TestHost, "controller">,
+  name: string,
+  weight: number,
+): Promise<void> {
+  const [endpoint] = controller.sandbox(name).endpoints();
+  assert.ok(endpoint !== undefined);
+  return endpoint.setBackend({ service: serviceId, weight });
+}
+
+/** One host with the service web. The sandboxes a and b have servers, but are no tasks before {@link weigh}. */
+export interface VipScene {
+  readonly host: TestHost;
+  readonly network: Network;
+  readonly client: Place & PlainAddresses;
+  readonly a: Place & PlainAddresses;
+  readonly b: Place & PlainAddresses;
+}
+
+/** Runs `work` with a scene. Other events than the `tolerated` ones fail the test. */
+export function withVip(
+  work: (scene: VipScene) => Promise<void>,
+  tolerated: readonly ControllerEvent["event"][] = [],
+): Promise<void> {
+  const play = (host: TestHost) =>
+    withTaskServers(["tcp", "udp"], async (serve) => {
+      const ipam = { subnets: [{ subnet: "10.88.0.0/24" }, { subnet: "fd88::/64" }] };
+      const network = await host.controller.createNetwork("bridge", "app", { ipv6: true, ipam });
+      const add = async (name: string, number: number) => {
+        const [ipv4, ipv6] = [`10.88.0.${number}`, `fd88::${number}`];
+        const endpoints = [{ network, ipv4Address: ipv4, ipv6Address: ipv6 }];
+        const { key } = await host.controller.createSandbox(name, { endpoints });
+        return { ...placeAt(name, key), ipv4, ipv6 };
+      };
+      // Two sandboxes are older than the service, and one is younger.
+      const [a, b] = [await add("a", 11), await add("b", 12)];
+      await host.controller.setServices([webOn(network)]);
+      for (const task of [a, b]) await serve(task, task);
+      await work({ host, network, a, b, client: await add("client", 13) });
+    });
+  return withHost(play, { tolerated });
+}
+
+/** Opens `count` flows, and returns how many of them each task has answered. */
+export async function shares(
+  client: Place,
+  count: number,
+  call: Call = { address: vips.ipv4 },
+): Promise<Readonly<Record<string, number>>> {
+  const answered: Record<string, number> = {};
+  for (let flow = 0; flow < count; flow++) {
+    const task = taskOf(await ask(client, call));
+    answered[task] = (answered[task] ?? 0) + 1;
+  }
+  return answered;
+}

@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runProgram } from "../../peers/programs.ts";
+import { families } from "../attack.ts";
+import { ask, converse } from "./conversation.ts";
+import { taskOf } from "./task-servers.ts";
+import { shares, vips, webOn, weigh, withVip } from "./vip-scene.ts";
+
+const calls = families.flatMap((family) =>
+  (["tcp", "udp"] as const).map((protocol) => ({ family, protocol, address: vips[family] })),
+);
+
+test("a VIP spreads flows over its tasks", (t) =>
+  withVip(async ({ host, network, client, a }) => {
+    await t.test("without a task, it refuses", async () => {
+      // The sender of a datagram learns from its own call that a rule has refused it.
+      for (const call of calls)
+        await assert.rejects(ask(client, call), {
+          errnoName: call.protocol === "tcp" ? "ECONNREFUSED" : "EPERM",
+        });
+    });
+    await t.test("TCP, UDP and ping reach a task, which sees the client's address", async () => {
+      await weigh(host, "a", 1);
+      for (const from of [client, a])
+        for (const call of calls) assert.equal(await ask(from, call), `a ${from[call.family]}`);
+      for (const family of families)
+        await runProgram(client.path, "busybox", ["ping", "-c", "1", "-W", "30", vips[family]]);
+    });
+    await t.test("weights decide the shares", async () => {
+      await weigh(host, "b", 3);
+      for (const family of families) {
+        // 16 of 17 flows take the slots in turn, and one takes a random slot.
+        const found = await shares(client, 17, { address: vips[family] });
+        assert.ok(found.a === 4 || found.a === 5, JSON.stringify(found));
+      }
+    });
+    await t.test("by client, all flows of a client reach one task", async () => {
+      await host.controller.setServices([{ ...webOn(network), balance: "client" }]);
+      assert.deepEqual(Object.values(await shares(client, 10)), [10]);
+    });
+    await t.test("a sandbox has only the services of its own networks", async () => {
+      const other = await host.controller.createNetwork("bridge", "other");
+      const stranger = await host.controller.createSandbox("stranger", { endpoints: [{ network: other }] });
+      const hasVip = async () =>
+        (await runProgram(stranger.key, "nft", ["list", "ruleset"])).includes(vips.ipv4);
+      assert.equal(await hasVip(), false);
+      const endpoint = await network.createEndpoint("visit");
+      await endpoint.join(stranger);
+      assert.equal(await hasVip(), true);
+      await endpoint.leave();
+      await host.controller.idle();
+      assert.equal(await hasVip(), false);
+    });
+    assert.deepEqual(await host.controller.drift(), []);
+  }));
+
+for (const family of families)
+  test(`flows of ${family} stay with a draining task, and leave a dead task`, () =>
+    withVip(async ({ host, client }) => {
+      const address = vips[family];
+      await weigh(host, "a", 1);
+      await converse(client, { address }, (tcp) =>
+        converse(client, { address, protocol: "udp" }, async (udp) => {
+          for (const flow of [tcp, udp]) assert.equal(taskOf(await flow()), "a");
+          await weigh(host, "b", 1);
+          await weigh(host, "a", 0);
+          await host.controller.idle();
+          assert.deepEqual(await shares(client, 4, { address }), { b: 4 });
+          for (const flow of [tcp, udp]) assert.equal(taskOf(await flow()), "a");
+
+          await host.controller.sandbox("a").delete();
+          await host.controller.idle();
+          assert.equal(taskOf(await udp()), "b");
+          await assert.rejects(tcp(), { errnoName: "ECONNRESET" });
+        }),
+      );
+    }));
