@@ -1,0 +1,86 @@
+import { nodeMac } from "../../src/drivers/index.ts";
+import { outsideAddresses } from "../cluster/test-cluster.ts";
+import { converse } from "../e2e/services/conversation.ts";
+import { TestLab } from "../lab/test-lab.ts";
+import { runProgram } from "../peers/programs.ts";
+import type { Place } from "../place.ts";
+import { type MeshLab, meshCommands, printed, startMeshLab } from "./mesh-lab.ts";
+import { listed } from "./rule-set.ts";
+import { filledTemplate } from "./template.ts";
+
+const clientPort = 20_000;
+
+type Parts = Readonly<Record<string, string>>;
+
+/** Returns docs/routing-mesh.md, with the tables of a lab. Throws if a request gets no answer. */
+export async function routingMeshPage(): Promise<string> {
+  const lab = new TestLab();
+  try {
+    const mesh = await startMeshLab(lab);
+    const live = Object.entries({ ...(await fromOutside(mesh)), ...(await throughVip(mesh)) });
+    const parts = new Map(live.map(([name, text]) => [name, mesh.stable(text)]));
+    const commands = meshCommands.map((command) => `weft lab exec node1 weft ${command}`);
+    parts.set("commands", block("weft lab up --nodes 2", ...commands));
+    return filledTemplate("mesh-template.md", parts);
+  } finally {
+    await lab.remove();
+  }
+}
+
+async function fromOutside({ outside, node1, node2, task }: MeshLab): Promise<Parts> {
+  const paths = {
+    "way there": block(
+      await line(node1, "ip -4 neigh", `${task.mac} PERMANENT`),
+      await line(node1, "bridge fdb", `${task.mac}.*dst`),
+    ),
+    "way back": block(await line(node2, "bridge fdb", `${nodeMac(1)}.*dst`)),
+  };
+  const call = { address: node1.address, port: 8080, from: [outsideAddresses.ipv4, clientPort] } as const;
+  return converse(outside, call, async (ask) => {
+    await ask();
+    return {
+      ...paths,
+      "entry's rules": await serviceRules(node1, "prerouting"),
+      "entry's flow": await flow(node1),
+      "task's rules": await listed(task.path, "inet", "weft-mesh"),
+      "task's flow": await flow(task),
+      "task's egress": await listed(task.path, "netdev", "weft-mesh"),
+    };
+  });
+}
+
+function throughVip({ client, vip }: MeshLab): Promise<Parts> {
+  return converse(client, { address: vip, from: ["0.0.0.0", clientPort] }, async (ask) => {
+    await ask();
+    return { "client's rules": await serviceRules(client, "output"), "client's flow": await flow(client) };
+  });
+}
+
+function block(...lines: readonly string[]): string {
+  return ["```", ...lines, "```"].join("\n");
+}
+
+/** Waits for the line of a command's output that matches `pattern`. Returns the line below the command. */
+async function line({ name, path }: Place, command: string, pattern: string): Promise<string> {
+  const [found = ""] = await printed(path, command, new RegExp(`^.*${pattern}.*$`, "m"));
+  return `${name}$ ${command} | grep '${pattern}'\n${found.trimEnd()}`;
+}
+
+/** Returns the two directions of the open connection, without its timer and counters. */
+async function flow({ name, path }: Place): Promise<string> {
+  const command = `conntrack -L -p tcp --sport ${clientPort}`;
+  const [entry = ""] = await printed(path, command, /ESTABLISHED.*/);
+  const fields = entry.match(/\b(src|dst|sport|dport|zone-orig)=\S+/g) ?? [];
+  return block(`${name}$ ${command}`, fields.join(" ").replace(" src=", "\nsrc="));
+}
+
+/** Lists the chains and maps that the request meets, in this order. The kernel lists elements in a random order. */
+async function serviceRules({ path }: Place, hook: string): Promise<string> {
+  const table = await runProgram(path, "nft", ["--stateless", "list", "table", "ip", "weft-services"]);
+  const blocks = [`chain ${hook}`, "map services", "chain one-of-2", "map slots"].map((name) => {
+    const [found] = new RegExp(`^\t${name} \\{$.*?^\t\\}`, "ms").exec(table) ?? [];
+    if (found === undefined) throw new Error(`there is no ${name}: ${table}`);
+    return found.replace(/(?<=elements = \{ )[^}]*(?= \})/, (list) => list.split(/,\s+/).sort().join(", "));
+  });
+  return block("table ip weft-services {", blocks.join("\n\n").replaceAll("\t", "    "), "}");
+}
