@@ -30,6 +30,8 @@ import { besideTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
 import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
 import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./remote-endpoints.ts";
+import { servicesTable } from "./services/figure.ts";
+import { serviceFigures, serviceParts } from "./services/services.ts";
 
 /**
  * What can be measured: weft beside the kernel's own share, beside others, with many published ports, the daemon,
@@ -43,6 +45,7 @@ const allParts = [
   dockerNetworksPart,
   podmanNetworksPart,
   remoteEndpointsPart,
+  ...serviceParts,
   portScalePart,
   daemonPart,
   gossipDbPart,
@@ -111,6 +114,8 @@ if (podman !== undefined && !values.json) for (const line of besideTable(podman)
 const remotes = parts.has(remoteEndpointsPart) ? await remoteEndpoints() : undefined;
 if (remotes !== undefined && !values.json)
   for (const line of remoteEndpointsTable(remotes)) console.log(line);
+const services = await serviceFigures(parts, rounds);
+if (!values.json) for (const line of servicesTable(services)) console.log(line);
 const scale = parts.has(portScalePart) ? await portScale(rounds) : undefined;
 if (scale !== undefined && !values.json) for (const line of portScaleTable(scale)) console.log(line);
 const daemon = parts.has(daemonPart) ? await daemonFigures(rounds, Number(values.sandboxes)) : undefined;
@@ -136,6 +141,7 @@ if (values.json) {
     ...(engines && { dockerNetworks: engines }),
     ...(podman && { podmanNetworks: podman }),
     ...(remotes && { remoteEndpoints: remotes }),
+    ...(services.length > 0 && { services }),
     ...(scale && { portScale: scale }),
     ...(daemon && { daemon }),
     ...(database && { gossipDb: database }),

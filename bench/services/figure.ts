@@ -1,0 +1,51 @@
+import { quantile } from "../measure.ts";
+
+/** A median, perhaps beside the median of a peer that took turns with it. */
+export interface ServiceFigure {
+  readonly work: string;
+  readonly unit: "s" | "ms" | "µs" | "a second";
+  readonly median: number;
+  readonly beside?: number;
+  /** The median of each turn's ratio. The machine's speed changes less within a turn than between turns. */
+  readonly ratio?: number;
+}
+
+/** Returns the figure of samples, and of the peer's samples from the same turns. */
+export function figureOf(
+  work: string,
+  unit: ServiceFigure["unit"],
+  samples: readonly number[],
+  peer?: readonly number[],
+): ServiceFigure {
+  const figure = { work, unit, median: quantile(samples, 0.5) };
+  if (peer === undefined) return figure;
+  const ratios = samples.map((sample, turn) => sample / (peer[turn] ?? Number.NaN));
+  return { ...figure, beside: quantile(peer, 0.5), ratio: quantile(ratios, 0.5) };
+}
+
+/** Measures two peers in turn, and returns the samples of each. Each peer begins every second turn. */
+export async function inTurns<Peer, Sample>(
+  turns: number,
+  peers: readonly [Peer, Peer],
+  measure: (peer: Peer) => Sample | Promise<Sample>,
+): Promise<readonly [readonly Sample[], readonly Sample[]]> {
+  const samples: [Sample[], Sample[]] = [[], []];
+  for (let turn = 0; turn < turns; turn++)
+    for (const who of turn % 2 === 0 ? ([0, 1] as const) : ([1, 0] as const))
+      samples[who].push(await measure(peers[who]));
+  return samples;
+}
+
+/** Returns the figures as lines. */
+export function servicesTable(figures: readonly ServiceFigure[]): readonly string[] {
+  if (figures.length === 0) return [];
+  const line = (work: string, ...cells: readonly string[]) =>
+    work.padEnd(66) + cells.map((cell) => cell.padStart(10)).join("");
+  const text = (value: number | undefined) => value?.toFixed(value < 100 ? 2 : 0) ?? "";
+  return [
+    line("services", "", "median", "beside", "ratio"),
+    ...figures.map(({ work, unit, median, beside, ratio }) =>
+      line(work, unit, ...[median, beside, ratio].map(text)),
+    ),
+  ];
+}

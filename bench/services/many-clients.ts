@@ -1,0 +1,42 @@
+import { placeAt } from "../../test/place.ts";
+import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
+import { figureOf, type ServiceFigure } from "./figure.ts";
+import { addMember, type Member, measured, setServices, withServiceHost } from "./service-host.ts";
+
+/** Measures how long the change of one of three tasks takes to reach 200 sandboxes. */
+export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  return withServiceHost(async (host) => {
+    const weigh = ({ endpoint }: Member, weight: number) =>
+      endpoint.setBackend({ service: measured.service, weight });
+    await setServices(host, 1);
+    for (const name of ["first", "second"]) await weigh(await addMember(host, name), 1);
+    const clients: Member[] = [];
+    while (clients.length < 200) clients.push(await addMember(host, `client${clients.length}`));
+    const [added, drained, forgotten]: [number[], number[], number[]] = [[], [], []];
+    for (let round = 0; round < 2 * rounds; round++) {
+      const task = await addMember(host, "third");
+      added.push(await msOf(() => weigh(task, 1)));
+      for (const client of clients) await beginFlow(client);
+      drained.push(await msOf(() => weigh(task, 0)));
+      forgotten.push(await msOf(() => task.sandbox.delete().then(() => host.controller.idle())));
+    }
+    return [
+      figureOf("a new task reaches 200 sandboxes", "ms", added),
+      figureOf("a draining task leaves 200 sandboxes", "ms", drained),
+      figureOf("200 sandboxes forget their flows to a dead task", "ms", forgotten),
+    ];
+  });
+}
+
+async function msOf(work: () => Promise<void>): Promise<number> {
+  const start = performance.now();
+  await work();
+  return performance.now() - start;
+}
+
+/** weft does not search a sandbox that has no flows, so idle clients would make it look too fast. */
+async function beginFlow({ netns, address }: Member): Promise<void> {
+  const socket = await bindUdp(placeAt("client", netns), address);
+  await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));
+  await closed(socket);
+}

@@ -1,0 +1,98 @@
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { TestNode } from "../../test/cluster/test-cluster.ts";
+import { ask } from "../../test/e2e/services/conversation.ts";
+import { until } from "../../test/e2e/until.ts";
+import { TestLab } from "../../test/lab/test-lab.ts";
+import { placeAt } from "../../test/place.ts";
+import { makeBusyboxRoot } from "../../test/runtime/busybox-root.ts";
+import { figureOf, type ServiceFigure } from "./figure.ts";
+
+/** The pause between two requests, and the time after which a request has failed, in ms. */
+const [pauseMs, patienceMs] = [25, 900];
+/** Failures have stopped when no request has failed for this many ms. */
+const quietMs = 3000;
+const limitMs = 60_000;
+
+/** Seconds since the cut. */
+interface Recovery {
+  readonly lastFailure: number;
+  readonly replaced: number;
+}
+
+/** Cuts a node with one of three tasks from the other nodes, while a client asks their published port. Each death has a new lab. */
+export async function nodeDeathFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  const deaths: Recovery[] = [];
+  while (deaths.length < Math.ceil(rounds / 2)) {
+    const lab = new TestLab();
+    try {
+      await lab.ok("up");
+      deaths.push(await cutNode(lab));
+    } finally {
+      await lab.remove();
+    }
+  }
+  return [
+    figureOf(
+      "a node dies: the last request fails after",
+      "s",
+      deaths.map(({ lastFailure }) => lastFailure),
+    ),
+    figureOf(
+      "a node dies: its task runs elsewhere after",
+      "s",
+      deaths.map(({ replaced }) => replaced),
+    ),
+  ];
+}
+
+async function cutNode(lab: TestLab): Promise<Recovery> {
+  const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
+  if (one === undefined || two === undefined) throw new Error("the lab has too few nodes");
+  for (const { name } of lab.nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+  const command = [
+    "--rootfs",
+    "/var/lib/rootfs",
+    "nc",
+    "-ll",
+    "-p",
+    "80",
+    "-e",
+    "sh",
+    "-c",
+    "read x; hostname",
+  ];
+  await one.ok("service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", ...command);
+  const outside = placeAt("outside", join(lab.folder, "run/netns/switch"));
+  const request = ({ ipv4 }: TestNode) =>
+    ask(outside, { address: ipv4, port: 8080, patienceMs }).catch(() => undefined);
+  const tasks = new Set<string>();
+  for (const node of [one, two]) {
+    tasks.clear();
+    await until(`three tasks answer through ${node.name}`, async () => {
+      const task = await request(node);
+      return task !== undefined && tasks.add(task).size === 3;
+    });
+  }
+
+  // The clock starts before the commands, so the figures include their time.
+  const start = performance.now();
+  const now = () => performance.now() - start;
+  for (const { name } of [one, two]) await lab.ok("cut", name, "node3");
+  const requests: Promise<void>[] = [];
+  let lastFailure = 0;
+  let replaced: number | undefined;
+  while (replaced === undefined || now() < lastFailure + quietMs) {
+    const sent = now();
+    if (sent > limitMs) throw new Error(`the service has not recovered after ${limitMs} ms`);
+    requests.push(
+      request(requests.length % 2 === 0 ? one : two).then((task) => {
+        if (task === undefined) lastFailure = Math.max(lastFailure, sent);
+        else if (!tasks.has(task)) replaced ??= now();
+      }),
+    );
+    await delay(pauseMs);
+  }
+  await Promise.all(requests);
+  return { lastFailure: lastFailure / 1000, replaced: replaced / 1000 };
+}

@@ -1,0 +1,53 @@
+import { runProgram } from "../../test/peers/programs.ts";
+import { startWebServer, webPort } from "../peers/traffic.ts";
+import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
+import { addMember, measured, setServices, withServiceHost } from "./service-host.ts";
+
+/** Measures HTTP requests through a VIP, beside requests straight to the service's only task. */
+export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  return withServiceHost(async (host) => {
+    await setServices(host, 1);
+    const task = await addMember(host, "task");
+    await task.endpoint.setBackend({ service: measured.service, weight: 1 });
+    // Each way has its own client, so that it does not meet the other way's closed connections.
+    const ways = [
+      { client: (await addMember(host, "by-vip")).netns, address: measured.vip },
+      { client: (await addMember(host, "direct")).netns, address: task.address },
+    ] as const;
+    const server = await startWebServer(task.netns, webPort);
+    try {
+      const kept = await inTurns<Way, Load>(2 * rounds, ways, (way) => load(way, "keep-alive"));
+      const closed = await inTurns<Way, Load>(2 * rounds, ways, (way) => load(way, "close"));
+      const column = ([vip, direct]: typeof kept, key: keyof Load) =>
+        [vip.map((one) => one[key]), direct.map((one) => one[key])] as const;
+      return [
+        figureOf("requests through a VIP, beside direct ones", "a second", ...column(kept, "rate")),
+        figureOf("their 99th percentile", "ms", ...column(kept, "p99Ms")),
+        figureOf("new connections through a VIP, beside direct ones", "a second", ...column(closed, "rate")),
+      ];
+    } finally {
+      await server.stop();
+    }
+  });
+}
+
+interface Way {
+  readonly client: string;
+  readonly address: string;
+}
+
+interface Load {
+  readonly rate: number;
+  readonly p99Ms: number;
+}
+
+async function load({ client, address }: Way, connection: "keep-alive" | "close"): Promise<Load> {
+  const options = ["--threads", "1", "--connections", "32", "--duration", "1s", "--latency"];
+  const request = ["--header", `Connection: ${connection}`, `http://${address}:${webPort}/`];
+  const report = await runProgram(client, "wrk", [...options, ...request]);
+  const [, rate] = /^Requests\/sec:\s+([\d.]+)$/m.exec(report) ?? [];
+  const [, p99, unit] = /^\s+99%\s+([\d.]+)(us|ms)/m.exec(report) ?? [];
+  if (rate === undefined || p99 === undefined || /Socket errors|Non-2xx/.test(report))
+    throw new Error(`wrk at ${address}: ${report}`);
+  return { rate: Number(rate), p99Ms: Number(p99) / (unit === "us" ? 1000 : 1) };
+}

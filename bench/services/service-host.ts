@@ -1,0 +1,83 @@
+import type { VirtualService } from "../../src/balancer/index.ts";
+import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../src/core/index.ts";
+import type { Controller, Endpoint, Network, Sandbox } from "../../src/index.ts";
+import { withNetns } from "../../test/netns-fixture.ts";
+import { BenchController } from "../port-scale/bench-controller.ts";
+
+/** A host with one bridge network. No tunnel adds its cost, so the cost of a VIP shows most clearly. */
+export interface ServiceHost {
+  readonly controller: Controller;
+  readonly network: Network;
+}
+
+/** A sandbox on the host's network. */
+export interface Member {
+  readonly sandbox: Sandbox;
+  readonly endpoint: Endpoint;
+  readonly netns: string;
+  readonly address: string;
+}
+
+/** Runs `work` with a host in a namespace of its own. */
+export function withServiceHost<T>(work: (host: ServiceHost) => Promise<T>): Promise<T> {
+  return withNetns(1, async ([netns]) => {
+    const bench = new BenchController(netns.path);
+    try {
+      const controller = await bench.open();
+      const ipam = { subnets: [{ subnet: "10.5.0.0/16" }] };
+      return await work({ controller, network: await controller.createNetwork("bridge", "app", { ipam }) });
+    } finally {
+      await bench.end();
+    }
+  });
+}
+
+/** Creates a sandbox on the host's network. */
+export async function addMember({ controller, network }: ServiceHost, name: string): Promise<Member> {
+  const sandbox = await controller.createSandbox(name, { endpoints: [{ network }] });
+  const [endpoint] = sandbox.endpoints();
+  const address = endpoint?.record().addresses[0]?.address.split("/")[0];
+  if (endpoint === undefined || address === undefined) throw new Error(`${name} has no address`);
+  return { sandbox, endpoint, netns: sandbox.key, address };
+}
+
+const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
+const addressOf = (number: number) => parseAddress(`10.5.${100 + (number >> 8)}.${number & 255}`);
+/** The number of tasks that each other service has. */
+const replicas = 3;
+
+/** The service that is measured. The bench gives it its tasks. */
+export const measured = { service: idOf(0), vip: addressOf(0) } as const;
+
+/** Gives the network `count` services: the measured service, and others whose tasks the host has only heard of. */
+export async function setServices({ controller, network }: ServiceHost, count: number): Promise<void> {
+  const services = Array.from(
+    { length: count },
+    (_, number): VirtualService => ({
+      id: idOf(number),
+      network: network.id,
+      name: `service${number}`,
+      aliases: [],
+      vips: [addressOf(number)],
+      balance: "round-robin",
+      ports: [],
+    }),
+  );
+  const tasks = services.slice(1).flatMap(({ id }) => Array.from({ length: replicas }, () => id));
+  await controller.hear(
+    tasks.map((service, number) => ({
+      news: "endpoint",
+      endpoint: {
+        id: idOf(count + number),
+        network: network.id,
+        node: idOf(1),
+        names: [],
+        addresses: [addressOf(count + number)],
+        macAddress: macFromIpv4(parseIpv4(addressOf(count + number))),
+        vtep: parseAddress("192.0.2.2"),
+        backend: { service, weight: 1 },
+      },
+    })),
+  );
+  await controller.setServices(services);
+}

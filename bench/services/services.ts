@@ -1,0 +1,26 @@
+import type { ServiceFigure } from "./figure.ts";
+import { manyClientsFigures } from "./many-clients.ts";
+import { manyServicesFigures } from "./many-services.ts";
+import { nodeDeathFigures } from "./node-death.ts";
+import { requestFigures } from "./requests.ts";
+
+const benches = {
+  services: requestFigures,
+  "many-services": manyServicesFigures,
+  "many-clients": manyClientsFigures,
+  "node-death": nodeDeathFigures,
+} as const;
+
+/** The names by which `--only` chooses the benches of services. */
+export const serviceParts: readonly string[] = Object.keys(benches);
+
+/** Runs the chosen benches of services. */
+export async function serviceFigures(
+  parts: ReadonlySet<string>,
+  rounds: number,
+): Promise<readonly ServiceFigure[]> {
+  const figures: ServiceFigure[] = [];
+  for (const [part, measure] of Object.entries(benches))
+    if (parts.has(part)) figures.push(...(await measure(rounds)));
+  return figures;
+}
