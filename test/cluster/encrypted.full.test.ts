@@ -6,6 +6,7 @@ import { needsKernel } from "../needs-kernel.ts";
 import { RawLink } from "../packets/index.ts";
 import { rotateKeys } from "./cluster-steps.ts";
 import { clusterTests, type TestContainer } from "./test-cluster.ts";
+import { runningTasks, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge", "ESP");
 
@@ -111,4 +112,11 @@ clusterTest("deleted IPsec states are replaced by others", async ({ nodes }) => 
   await one.exec("ip", "xfrm", "state", "flush");
   await reached(near, far);
   await reached(far, near);
+});
+
+clusterTest("the routing mesh leads into an encrypted network", async ({ nodes: [one, two], outside }) => {
+  await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
+  const options = ["--network", "secret", "-p", "8080:80", "--constraint", "node.role==manager"];
+  await one.ok("service", "create", "--name", "web", ...options, ...webServer);
+  await untilReached(outside, [`http://${two.ipv4}:8080/`], await runningTasks(one, "web"));
 });

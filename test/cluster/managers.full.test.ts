@@ -1,8 +1,14 @@
 // One cluster of five nodes goes through the life of its managers. A service and its clients must not notice.
+
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { after, before, test } from "node:test";
+import { createSigningRequest } from "../../src/cluster/identity/index.ts";
+import { readBackup } from "../../src/cluster/manager/backup.ts";
+import { Manager } from "../../src/cluster/manager/manager.ts";
+import { systemClock, systemRandom } from "../../src/core/index.ts";
 import { until } from "../e2e/until.ts";
 import { TestLab } from "../lab/test-lab.ts";
 import { needsKernel } from "../needs-kernel.ts";
@@ -110,6 +116,33 @@ unnoticed("a second manager moves the records to etcd, and every manager answers
   assert.match(await two.refusal("network", "create", "-d", "overlay", "other"), /already exists/);
   assert.match((await three.weft("service", "logs", "-n", "1", "steady")).stderr, /@node4 \| .*response:200/);
   assert.match(await one.refusal("node", "rm", "-f", "node3"), /demote node3 first/);
+});
+
+test("etcd answers another manager's etcd, but no worker", async () => {
+  const signer = new Manager(
+    await readBackup(await buffer(node(1).client.backupCluster())),
+    systemClock,
+    systemRandom,
+  );
+  const idOf = (role: string) => signer.nodes().find((one) => one.role === role)?.id ?? assert.fail();
+  const { key, request } = await createSigningRequest();
+  const members = ({ Certificate: cert }: { readonly Certificate: string }) => {
+    const options = JSON.stringify({
+      host: node(1).ipv4,
+      port: 2378,
+      path: "/members",
+      key,
+      cert,
+      ca: signer.cluster.ca,
+    });
+    return node(5).exec(
+      process.execPath,
+      "-e",
+      `https.get(${options}, (answer) => answer.pipe(process.stdout))`,
+    );
+  };
+  assert.match(await members(await signer.certifyEtcd(idOf("manager"), request)), /peerURLs/);
+  await assert.rejects(members(await signer.renew({ id: idOf("worker") }, request)));
 });
 
 unnoticed("the leader dies in the middle of 100 allocations and a rolling update", async () => {

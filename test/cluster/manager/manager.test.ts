@@ -134,6 +134,15 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
     assert.equal((await next()).Complete, false);
   }));
 
+test("a worker gets no certificate for etcd, and the refusal is logged", () =>
+  withManager(async (server) => {
+    const { client } = await join(server, 1);
+    await assert.rejects(client.certifyEtcd((await createSigningRequest()).request), {
+      code: "NOT_A_MANAGER",
+    });
+    assert.equal(server.log.length, 1);
+  }));
+
 test("settings change what comes later: the subnets of new networks and the lifetime of new certificates", () =>
   withManager(async (server) => {
     const { manager } = server;
