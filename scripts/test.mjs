@@ -20,7 +20,7 @@ import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "..
 /** Two files at a time: the tests measure nothing, and most wait for the kernel. */
 const testOptions = ["--test", "--test-concurrency=2", "--enable-source-maps", "--test-reporter=spec"];
 /** The guest's processors are emulated: what takes a minute here takes many there. */
-const limitMinutes = { chosen: 30, all: 360 };
+const limitMinutes = { chosen: 45, all: 360 };
 
 const { values: options, positionals: words } = asked();
 
