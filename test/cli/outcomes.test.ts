@@ -130,7 +130,10 @@ test("prune asks for confirmation", async () => {
 test("cluster join reads the token from standard input, where other users cannot see it", async () => {
   const argv = ["cluster", "join", "--token", "-", "192.0.2.1"];
   const { status, stdout, calls } = await weft(argv, { input: `${sampleToken}\n` });
-  assert.deepEqual([status, calls], [0, [["join", { Token: sampleToken, Manager: "192.0.2.1" }]]]);
+  assert.deepEqual(
+    [status, calls],
+    [0, [["join", { Token: sampleToken, Manager: "192.0.2.1" }], ["inspect"]]],
+  );
   assert.ok(!stdout.includes(sampleToken));
 });
 

@@ -112,7 +112,13 @@ export const ServiceSpec = z
       .enum(["replicated", "global"])
       .default("replicated")
       .meta({ description: "global: one task on each node." }),
-    Replicas: z.number().int().min(0).max(10_000).default(1).meta({ description: "Only for replicated." }),
+    Replicas: z
+      .number()
+      .int()
+      .min(0)
+      .max(10_000, "a service can have at most 10000 replicas")
+      .default(1)
+      .meta({ description: "Only for replicated." }),
     Sandbox: TaskSandbox.prefault({}),
     Image: TaskImage.optional(),
     Health: HealthCheck.optional(),

@@ -192,10 +192,11 @@ function scaleCommand(command: Command, context: Context): void {
     .description("Change the number of tasks of services")
     .argument("<service=count...>", "Such as web=5")
     .action(async (texts: readonly string[], options: DetachOption) => {
+      const wrong = texts.find((text) => !/^[^=]+=\d+$/.test(text));
+      if (wrong !== undefined)
+        throw new UsageError(`invalid ${wrong}: it should be SERVICE=COUNT, with a count of 0 or more`);
       await context.forEach(texts, async (text) => {
         const [name, number] = splitAtEquals(text);
-        if (!/^\d+$/.test(number ?? ""))
-          throw new UsageError(`invalid ${text}: it should be SERVICE=COUNT, with a count of 0 or more`);
         const { Spec, Version } = await context.client.service(name);
         if (Spec.Mode === "global")
           throw new UsageError(`service ${name} has mode global: it has one task on each node`);

@@ -177,7 +177,7 @@ function seconds(value: string): number {
   return ms / 1000;
 }
 
-/** An option that takes one of some words, of which the first is the default. */
+/** An option that takes a word from `options`. The first word is the default. */
 export function choice<const Word extends string>(
   flags: string,
   help: string,

@@ -182,7 +182,7 @@ export class DockerNetworks {
         await api.delete(`/networks/${Id}`).catch(() => {}); // a container uses it, and cannot start any more
     }
     const missing = networks.filter(({ id }) => !known.some(({ Labels }) => Labels?.[networkOption] === id));
-    // Docker refuses some networks, such as one whose name it has already. It still gets the others.
+    // Docker refuses some networks, for example when the name is taken. It still gets the others.
     const refusals: string[] = [];
     for (const network of missing)
       await this.#createInDocker(network).catch((error: unknown) =>

@@ -93,7 +93,10 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
   const exited = container.wait(signal).then(
     (status): Status => ({
       State: status === 0 ? "complete" : "failed",
-      Message: `its command exited with status ${status ?? "unknown"}`,
+      Message:
+        status === null
+          ? "its command has ended without a status, as at a reboot"
+          : `its command exited with status ${status}`,
     }),
   );
   if (container.pid === undefined) return exited;

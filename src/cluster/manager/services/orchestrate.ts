@@ -2,7 +2,7 @@ import type { StoreReader } from "../../../store/index.ts";
 import { type NodeRecord, nodesIn } from "../records.ts";
 import { mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
-import { hasEnded, type ServiceRecord, servicesIn } from "./service-records.ts";
+import { hasEnded, type ServiceRecord, servicesIn, type TaskRecord } from "./service-records.ts";
 import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
 import { TaskBoard } from "./task-board.ts";
 import { continueUpdate } from "./update.ts";
@@ -14,8 +14,8 @@ const shortestDelay = 100;
 const longestDelay = 300_000;
 
 /**
- * Decides what has to change so that every service has the tasks that it should have: which tasks are new, which ones stop, and
- * which node runs each. It knows only the records, so that it can go on at any time after a crash.
+ * Adds, stops and places tasks, so that every service has the tasks that it should have. The decision needs only the records and
+ * `facts`, so the manager can go on at any time after a crash.
  */
 export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): TaskBoard {
   const board = new TaskBoard(reader, facts.now);
@@ -32,7 +32,7 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
   }
   endRemoved(board, services);
   place(board, nodes, services, facts);
-  forgetOld(board);
+  forgetOld(board, nodes, services);
   return board;
 }
 
@@ -123,8 +123,11 @@ function endRemoved(board: TaskBoard, services: readonly ServiceRecord[]): void 
     }
 }
 
-/** Forgets ended tasks, except for the last ones of each slot. */
-function forgetOld(board: TaskBoard): void {
+/** Forgets ended tasks, except for the last tasks of each slot that still exists. */
+function forgetOld(board: TaskBoard, nodes: readonly NodeRecord[], services: readonly ServiceRecord[]): void {
+  const replicas = new Map(services.map(({ id, spec }) => [id, spec.Replicas]));
+  const hasSlot = ({ service, slot, onlyNode }: TaskRecord) =>
+    onlyNode === undefined ? slot <= (replicas.get(service) ?? 0) : nodes.some(({ id }) => id === onlyNode);
   const kept = new Map<string, number>();
   for (const task of board.all.toSorted((a, b) => b.created - a.created)) {
     if (task.wanted === "running") continue;
@@ -133,6 +136,6 @@ function forgetOld(board: TaskBoard): void {
     const key = `${task.service} ${slotKey(task)}`;
     const count = (kept.get(key) ?? 0) + 1;
     kept.set(key, count);
-    if (count > keptTasks) board.remove(task);
+    if (count > keptTasks || !hasSlot(task)) board.remove(task);
   }
 }

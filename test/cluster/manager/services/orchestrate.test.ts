@@ -25,6 +25,7 @@ test("replicas spread over the nodes, and follow the number that is wanted", asy
   await world.put({ Replicas: 2 });
   await world.run(2000);
   assert.deepEqual(slots(world.running), [1, 2]);
+  assert.equal(world.services.tasks().length, 2);
   await world.services.remove("web");
   await world.run(2000);
   assert.deepEqual(world.services.tasks(), []);
