@@ -189,7 +189,9 @@ clusterTest(
     LD_PRELOAD=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1) exec weft up`;
     await lab.ok("exec", three.name, "sh", "-c", start);
     const problems = async () =>
-      (await three.client.doctor()).filter(({ Check }) => Check.startsWith("cluster:"));
+      (await three.client.doctor()).filter(
+        ({ Check, Level }) => Check.startsWith("cluster:") && Level !== "ok",
+      );
     await until("the node names the clocks", async () =>
       (await problems()).some(({ Found }) =>
         Found.endsWith("not yet valid: set the clocks of both machines"),

@@ -41,8 +41,8 @@ export class Managers {
   }
 
   /** Sends a request to one manager after the other until one answers. The request must do no harm if it arrives twice. */
-  async ask<T>(request: (manager: ManagerConnection) => Promise<T>, hosts = this.#hosts()): Promise<T> {
-    const [host = "", ...others] = hosts;
+  async ask<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
+    const [host = "", ...others] = this.#hosts();
     if (others.length === 0) return request(this.#connect(host));
     const { at, answer } = await this.#firstAnswer(request, host, others);
     if (at !== host) this.#turnTo(at);

@@ -7,6 +7,7 @@ import {
   backendsOn,
   connectedSandbox,
   endpointsOn,
+  flowSearchKey,
   type ServingEndpoint,
   servicePlans,
   targetsOf,
@@ -31,13 +32,24 @@ export async function followBackends(context: Context, changed: readonly Serving
     const dead = [...changed, ...now]
       .filter(({ backend }) => backend?.service === service.id)
       .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
-    // The kernel searches the flows of each sandbox for some ms, so nobody waits for the search. Each address has its own key,
-    // so that tasks that end during one search share the next search.
-    for (const address of new Set(dead))
-      context.background.start(`flows to ${address}`, () =>
-        context.reconciler.runEffects(flowsTo(context, service, address)),
-      );
+    for (const address of new Set(dead)) forgetFlows(context, service, address);
   }
+}
+
+/**
+ * Forgets the flows to a dead task in the background, because the kernel searches the flows of each sandbox for some ms. A successor
+ * with the same address gets its connections afterwards.
+ */
+function forgetFlows(context: Context, service: VirtualService, address: IpAddress): void {
+  const { background, reconciler } = context;
+  const key = flowSearchKey(service.id, address);
+  background.start(key, () => reconciler.runEffects(flowsTo(context, service, address)));
+  background.start(`after ${key}`, async () => {
+    await background.settled(key);
+    const backends = backendsOn(context, service.network).get(service.id);
+    if (backends?.some(({ addresses }) => addresses.includes(address)))
+      await applyServices(context, [service]);
+  });
 }
 
 /**

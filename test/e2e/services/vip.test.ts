@@ -75,3 +75,23 @@ for (const family of families)
         }),
       );
     }));
+
+test("a task with a dead task's address loses no flow to the search for the dead task's flows", () =>
+  withVip(async ({ host, client, network }) => {
+    const call = { address: vips.ipv4 };
+    const leave = () =>
+      host.controller.sandbox("b").endpoints()[0]?.setBackend({ service: network.id, weight: 1 });
+    await weigh(host, "a", 1);
+    await shares(client, 1);
+    // The second search waits for the pause after the first search.
+    for (let round = 0; round < 2; round++) {
+      await weigh(host, "b", 1);
+      await leave();
+    }
+    await weigh(host, "b", 1);
+    await shares(client, 4, { ...call, protocol: "udp" });
+    await host.controller.idle();
+    const flows = await runProgram(client.path, "conntrack", ["-L", "-p", "udp"]);
+    assert.equal(flows.trim().split("\n").length, 4);
+    assert.deepEqual(Object.keys(await shares(client, 4)).sort(), ["a", "b"]);
+  }));
