@@ -210,6 +210,6 @@ clusterTest(
     await until("the node follows the manager", async () =>
       (await three.client.networks()).some(({ Name }) => Name === "next"),
     );
-    assert.deepEqual(await problems(), []);
+    await until("the node has no problem", async () => (await problems()).length === 0);
   },
 );

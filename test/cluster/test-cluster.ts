@@ -192,6 +192,12 @@ export function clusterTests({
     const nodes = [one, two, three] as const;
     scene = { lab, nodes, outside: new TestPlace(join(lab.folder, "run/netns/switch")) };
     for (const { name } of nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+    // The kernel takes up to a second to say that a new bridge has no carrier. Tests compare the links before and after their work.
+    for (const node of nodes)
+      await until(
+        `the links of ${node.name} have settled`,
+        async () => !/UNKNOWN .*,UP>/.test(await node.exec("ip", "-brief", "link")),
+      );
   });
   after(async () => {
     for (const place of scene === undefined ? [] : [...scene.nodes, scene.outside]) await place.end();
