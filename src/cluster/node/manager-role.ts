@@ -37,6 +37,8 @@ const retryMs = 200;
 const firstStartMs = 15_000;
 /** How long the nodes may take to find the manager of a restored cluster, in ms. */
 const restoreGraceMs = 60_000;
+/** How long new keys wait for a silent node, in ms. */
+const keysPatienceMs = 45_000;
 
 /**
  * Makes this host a manager while its record says so: it has the cluster's records, answers the nodes, and may lead. The only
@@ -242,12 +244,18 @@ export class ManagerRole {
   }
 
   #lead(manager: Manager, store: Store, signal: AbortSignal): void {
-    const { problems, records, etcd, isAlive } = this.#init;
+    const { problems, records, etcd, clock, isAlive } = this.#init;
     void problems.repeat("tasks", lookEveryMs, signal, () => {
       problems.delete("tasks"); // the loop runs until its next failure
       return manager.services.run((node) => isAlive(node) || this.#isDeaf, signal);
     });
-    void problems.repeat("keys", lookEveryMs, signal, () => manager.turnKeys(isAlive));
+    // A node that is busy or restarts is silent for a while. If the keys went on without it, its containers would lose packets.
+    const heard = new Map<Id, number>();
+    void problems.repeat("keys", lookEveryMs, signal, () => {
+      const now = clock.monotonic();
+      for (const { id } of records.nodes) if (isAlive(id) || !heard.has(id)) heard.set(id, now);
+      return manager.turnKeys((node) => now - (heard.get(node) ?? now) < keysPatienceMs);
+    });
     void problems.repeat("CA", lookEveryMs, signal, () => manager.turnCa());
     void problems.repeat("members of etcd", lookEveryMs / 2, signal, async () => {
       const {
