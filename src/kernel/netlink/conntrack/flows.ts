@@ -70,8 +70,11 @@ export function countFlows(socket: NetlinkSocket): number | undefined {
 /**
  * Builds the request that deletes exactly this flow. Fails with ENOENT when the flow has ended, even if a new flow with
  * another id has the same addresses and ports.
+ *
+ * The id is a hash of the original tuple and of the entry's place in memory (nf_ct_get_id in net/netfilter/nf_conntrack_core.c). A
+ * client that uses a port again often gets the same id, although NAT leads it elsewhere. So the request names the reply tuple.
  */
-export function deleteFlow({ id, original, zone }: Flow): NetlinkRequest {
+export function deleteFlow({ id, original, reply, zone }: Flow): NetlinkRequest {
   const { source, destination, protocol } = original;
   return {
     type: messageType(IPCTNL_MSG_CT_DELETE),
@@ -79,7 +82,7 @@ export function deleteFlow({ id, original, zone }: Flow): NetlinkRequest {
     call: "IPCTNL_MSG_CT_DELETE",
     object: `flow ${source} ${destination} protocol ${protocol}`,
     body: withNfgenmsg(familyNumber(familyOf(source)), 0, flowAttributes, {
-      original: tupleToWire(original),
+      reply: tupleToWire(reply),
       id,
       zone,
     }),

@@ -86,7 +86,7 @@ for (const [family, names] of [
   });
 }
 
-test("a deletion contains the same tuple as that of conntrack(8), and the id", () => {
+test("a deletion contains the same reply tuple as that of conntrack(8), and the id", () => {
   for (const [command, name] of [
     ["conntrack -D -p tcp --orig-dst 192.0.2.1 --orig-port-dst 80", "tcp"],
     ["conntrack -D -f ipv6 -p udp --orig-dst 2001:db8::1", "udp"],
@@ -102,9 +102,10 @@ test("a deletion contains the same tuple as that of conntrack(8), and the id", (
     const type = (bytes: Buffer) => [bytes.readUInt16LE(4), bytes.readUInt8(16)];
     const bytes = Buffer.from(theirs, "hex");
     assert.deepEqual(type(ours), type(bytes));
-    // nfgenmsg is followed by CTA_TUPLE_ORIG in both.
+    // After nfgenmsg, conntrack(8) sends CTA_TUPLE_ORIG and CTA_TUPLE_REPLY. weft sends only the second.
+    const at = 20 + bytes.readUInt16LE(20);
     const tuple = ours.subarray(20, 20 + ours.readUInt16LE(20));
-    assert.equal(tuple.toString("hex"), bytes.subarray(20, 20 + tuple.length).toString("hex"), name);
+    assert.equal(tuple.toString("hex"), bytes.subarray(at, at + tuple.length).toString("hex"), name);
     assert.match(ours.toString("hex"), /08000c00feedbeef/);
   }
 });
