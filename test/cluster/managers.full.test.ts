@@ -255,6 +255,9 @@ unnoticed("the last manager is lost, and the cluster is restored on a worker", a
   assert.match(await node(3).refusal("cluster", "restore", backup), /this host was demoted/);
   await node(4).ok("cluster", "restore", backup);
   await lab.ok("start", "node1");
+  await until("node1 knows that it was replaced", async () =>
+    /is a worker/.test((await node(1).weft("node", "ls")).stderr),
+  );
   await until("all nodes follow node4", async () =>
     (await node(4).client.nodes()).every(({ Status }) => Status === "ready"),
   );

@@ -28,6 +28,8 @@ export interface QuorumParts {
 /** How long a new role may take, and how often it is looked at, in ms. */
 const roleTimeoutMs = 60_000;
 const lookEveryMs = 200;
+/** How long gossip may suspect a node that has just returned, in ms. */
+const suspicionMs = 15_000;
 
 const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
@@ -59,7 +61,7 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
   const silent = others.filter((one) => !answering.includes(one.id)).map(({ hostname }) => hostname);
   const refuse = (why: string) =>
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
-  if (role === "manager" && session.gossip?.isAlive(id) !== true)
+  if (role === "manager" && !(await isHeardSoon(parts, id)))
     throw refuse("it does not answer: start weft there");
   // etcd takes a new member only while all members answer.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
@@ -71,6 +73,16 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
     if (role === "manager") await manager.updateNode(id, { role: "worker" });
     throw error;
   }
+}
+
+async function isHeardSoon({ session, clock }: QuorumParts, id: Id): Promise<boolean> {
+  for (
+    const end = clock.monotonic() + suspicionMs;
+    session.gossip?.isAlive(id) !== true;
+    await clock.sleep(lookEveryMs)
+  )
+    if (clock.monotonic() > end) return false;
+  return true;
 }
 
 /** Waits until a new manager votes and answers, or until a former manager has no seat any more. Throws NO_QUORUM after a minute. */
