@@ -22,7 +22,7 @@ export interface EtcdMember {
 }
 
 /** The calls that weft makes, each with the part of its answer that weft reads. */
-interface EtcdAnswers {
+export interface EtcdAnswers {
   "kv/range": { readonly header: { readonly revision: string }; readonly kvs?: readonly EtcdEntry[] };
   "kv/txn": { readonly succeeded?: boolean };
   "lease/grant": { readonly ID: string };

@@ -3,7 +3,7 @@ import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../c
 import { type Clock, type Id, isWeftError, messageOf, type Random, WeftError } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
-import { EtcdProcess } from "../etcd/etcd-process.ts";
+import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { overlayKey, votersAmong } from "../manager/records.ts";
@@ -80,7 +80,7 @@ export class ClusterNode {
     this.#init = init;
     this.#records = new NodeRecords(new FolderStore(store, "node/"));
     this.#managerStore = new FolderStore(store, "manager/");
-    this.#etcd = new EtcdProcess(join(init.root, "etcd"), clock);
+    this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock);
     this.overlay = new NodeOverlay({
       store,
       clock,
@@ -133,7 +133,7 @@ export class ClusterNode {
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
       await manager.create(options);
-      return await this.#become(await firstManager(this.#init.facts, manager, options, "manager"));
+      return await this.#become(await firstManager(this.#init, manager, options, "manager"));
     } catch (error) {
       await this.#forgetCluster();
       throw error;
@@ -173,7 +173,7 @@ export class ClusterNode {
   /** Lets this host join a cluster. Throws IN_CLUSTER, and the errors of joinCluster(). */
   async join({ token, manager, advertise, dataPath }: JoinOptions): Promise<MemberRecord> {
     this.#refuseSecondCluster();
-    const facts = await nodeFacts(this.#init.facts, { advertise, dataPath, manager });
+    const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
     const membership = await this.#network.join(manager, token, facts);
     return this.#become({ ...membership, manager, advertise, dataPath });
   }

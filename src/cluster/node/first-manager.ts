@@ -1,5 +1,4 @@
 import { type Clock, type Id, isIpv4, parseAddress, type Random, WeftError } from "../../core/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
 import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, takeOver } from "../manager/backup.ts";
@@ -7,7 +6,7 @@ import { Manager } from "../manager/manager.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { localAddressFor } from "./managers.ts";
-import { nodeFacts } from "./node-facts.ts";
+import { type FactSources, nodeFacts } from "./node-facts.ts";
 import type { MemberRecord, NodeRecords } from "./node-records.ts";
 
 /** The TCP port of managers, as in Docker's swarm. */
@@ -23,7 +22,7 @@ export interface HostAddresses {
 
 /** Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION and the errors of Manager.join(). */
 export async function firstManager(
-  host: HostFacts,
+  host: FactSources,
   manager: Manager,
   { listen, advertise, dataPath }: HostAddresses,
   role: Role,
@@ -54,7 +53,7 @@ export interface Restoration {
  * {@link firstManager}.
  */
 export async function restoredManager(
-  { facts, clock, random }: { readonly facts: HostFacts; readonly clock: Clock; readonly random: Random },
+  { clock, random, ...host }: FactSources & { readonly clock: Clock; readonly random: Random },
   backup: Uint8Array,
   records: NodeRecords,
   addresses: HostAddresses,
@@ -78,7 +77,7 @@ export async function restoredManager(
     ].find((one) => one !== false);
   if (refusal !== undefined) throw new WeftError("INVALID_REQUEST", refusal);
 
-  const node = former ?? (await firstManager(facts, manager, addresses, "worker"));
+  const node = former ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random);
   const { key, request } = await createSigningRequest();
   const { Certificate: certificate } = await manager.renew({ id: node.node }, request);

@@ -1,7 +1,6 @@
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import { hostname } from "node:os";
 import {
   addressPart,
   type IpAddress,
@@ -13,17 +12,24 @@ import {
   weftVersion,
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { hasEtcd } from "../etcd/etcd-process.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import type { NodeFacts } from "../protocol.ts";
+import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { MemberRecord } from "./node-records.ts";
+
+/** The parts of a host that {@link nodeFacts} asks. */
+export interface FactSources {
+  readonly facts: HostFacts;
+  /** Default: the machine's own. */
+  readonly network?: NodeNetwork;
+}
 
 /**
  * Returns what this host tells the managers about itself. `known` is what they know: the host's addresses stay as long as
  * the host has them. Throws INVALID_OPTION.
  */
 export async function nodeFacts(
-  facts: HostFacts,
+  { facts, network = socketNetwork }: FactSources,
   { advertise, dataPath, manager, listen }: Partial<MemberRecord>,
   known?: NodeRecord,
 ): Promise<NodeFacts> {
@@ -35,7 +41,7 @@ export async function nodeFacts(
   const DataAddress = vtep ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
   const Subnets = [...new Set(facts.hostSubnets().map(({ subnet }) => subnet))].sort();
   return {
-    Hostname: hostname(),
+    Hostname: network.hostname(),
     Version: weftVersion,
     Address,
     DataAddress,
@@ -43,7 +49,7 @@ export async function nodeFacts(
     Mtu: linkMtuOf(facts, DataAddress),
     KeysRevision: 0,
     CasRevision: 0,
-    HasEtcd: hasEtcd(),
+    HasEtcd: network.hasEtcd(),
   };
 }
 

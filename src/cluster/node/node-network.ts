@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
-import { type Id, systemClock, systemRandom } from "../../core/index.ts";
+import { hostname } from "node:os";
+import { type Clock, type Id, systemClock, systemRandom } from "../../core/index.ts";
 import {
   openSocketTransport,
   processSockets,
@@ -10,6 +11,7 @@ import {
   type Transport,
 } from "../../gossip/index.ts";
 import { findPathMtu, type Path } from "../../kernel/index.ts";
+import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/routes.ts";
 import { type NodeFacts, silenceMs } from "../protocol.ts";
@@ -31,6 +33,12 @@ export interface NodeNetwork {
   connect(member: MemberRecord, isRemoved: (id: Id) => boolean): ManagerConnection;
   /** See {@link serveManager}. */
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
+  /** Returns the name by which the other nodes know this host. */
+  hostname(): string;
+  /** See {@link hasEtcd}. */
+  hasEtcd(): boolean;
+  /** Returns this host's etcd, which does not run yet. It keeps its data in `folder`. */
+  etcd(folder: string, clock: Clock): EtcdProcess;
 }
 
 /** The network of this machine. */
@@ -42,6 +50,9 @@ export const socketNetwork: NodeNetwork = {
   join: joinCluster,
   connect: ({ manager, credentials }, isRemoved) => new ManagerClient(manager, credentials, isRemoved),
   serve: serveManager,
+  hostname,
+  hasEtcd,
+  etcd: (folder, clock) => new EtcdProcess(folder, clock),
 };
 
 async function listenForGossip({ address, port }: SocketAddress): Promise<Server> {

@@ -258,7 +258,7 @@ export class Session {
   async #factsNow(own: NodeRecord): Promise<NodeFacts> {
     const time = this.#init.clock.monotonic();
     if (this.#facts === undefined || time - this.#facts.time > factsLifetimeMs)
-      this.#facts = { time, found: await nodeFacts(this.#init.facts, this.#init.records.joined, own) };
+      this.#facts = { time, found: await nodeFacts(this.#init, this.#init.records.joined, own) };
     return this.#facts.found;
   }
 
