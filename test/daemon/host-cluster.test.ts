@@ -19,6 +19,6 @@ test("of two clients that create a cluster, one succeeds, also after a crash whi
   );
   assert.equal(one.status, "fulfilled");
   assert.equal(other.status === "rejected" && other.reason.code, "IN_CLUSTER");
-  assert.equal((await operations.inspect()).Nodes, 1);
+  assert.equal((await cluster.during(operations.inspect())).Nodes, 1);
   await host.kill();
 });

@@ -1,0 +1,74 @@
+import type { Clock } from "../../../src/core/index.ts";
+import type { Timers } from "../../../src/gossip/index.ts";
+import type { Kernel } from "../../../src/kernel/index.ts";
+
+/** The wall-clock time at which the virtual time begins, in ms since 1970. */
+const firstMoment = 1_800_000_000_000;
+
+/**
+ * One run of a daemon in memory. After its end, no timer of the daemon fires and no call to the outside returns. So the daemon
+ * stops wherever it is and cleans nothing up, as after SIGKILL.
+ */
+export class DaemonLife {
+  readonly timers: Timers;
+  readonly clock: Clock;
+  readonly #endings: (() => unknown)[] = [];
+  #isOver = false;
+
+  constructor(time: Timers) {
+    this.timers = {
+      monotonic: () => time.monotonic(),
+      after: (ms, task) => time.after(ms, () => this.#isOver || task()),
+    };
+    this.clock = {
+      now: () => firstMoment + Math.floor(time.monotonic()),
+      monotonic: () => time.monotonic(),
+      sleep: (ms, signal) => this.ifAlive(() => this.#sleep(ms, signal)),
+    };
+  }
+
+  get isOver(): boolean {
+    return this.#isOver;
+  }
+
+  /** Does `work`, unless the daemon is dead. Then the promise never settles. */
+  ifAlive<T>(work: () => Promise<T>): Promise<T> {
+    return this.#isOver ? new Promise(() => {}) : work();
+  }
+
+  /** Returns the daemon's access to a kernel. */
+  fence(kernel: Kernel): Kernel {
+    return {
+      read: (query) => this.ifAlive(() => kernel.read(query)),
+      apply: (operations) => this.ifAlive(() => kernel.apply(operations)),
+      run: (effects) => this.ifAlive(() => kernel.run(effects)),
+      close: () => kernel.close(),
+    };
+  }
+
+  /** Calls `release` at the daemon's end, for what the kernel takes from a dead process. */
+  atEnd(release: () => unknown): void {
+    this.#endings.push(release);
+  }
+
+  /** Kills the daemon. */
+  async end(): Promise<void> {
+    this.#isOver = true;
+    await Promise.all(this.#endings.splice(0).map((release) => release()));
+  }
+
+  #sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const abort = () => {
+        cancel();
+        if (!this.#isOver) reject(signal?.reason);
+      };
+      const cancel = this.timers.after(ms, () => {
+        signal?.removeEventListener("abort", abort);
+        resolve();
+      });
+      signal?.addEventListener("abort", abort, { once: true });
+    });
+  }
+}

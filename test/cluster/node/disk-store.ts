@@ -1,0 +1,29 @@
+import { type Unsubscribe, WeftError } from "../../../src/core/index.ts";
+import { FolderStore, type Store, type StoreChange, type Transaction } from "../../../src/store/index.ts";
+import type { DaemonLife } from "./daemon-life.ts";
+
+/** The folder of a host's store that its daemons use. */
+export const diskFolder = "disk/";
+
+/** A daemon's store on a disk that can be full. A dead daemon writes nothing and hears of no change. */
+export class DiskStore extends FolderStore {
+  readonly #life: DaemonLife;
+  readonly #isFull: () => boolean;
+
+  constructor(store: Store, life: DaemonLife, isFull: () => boolean) {
+    super(store, diskFolder);
+    this.#life = life;
+    this.#isFull = isFull;
+  }
+
+  override transact<T>(work: (transaction: Transaction) => T): Promise<T> {
+    return this.#life.ifAlive(async () => {
+      if (this.#isFull()) throw new WeftError("DISK_FULL", "the disk is full");
+      return super.transact(work);
+    });
+  }
+
+  override watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
+    return super.watch(prefix, (change) => this.#life.isOver || listener(change));
+  }
+}

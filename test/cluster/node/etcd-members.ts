@@ -1,0 +1,82 @@
+import type { EtcdMember } from "../../../src/store/etcd-client.ts";
+
+/** Says whether the member with an id runs, and exchanges packets with the member that was asked. */
+export type IsReached = (id: string) => boolean;
+
+/** The members of an etcd cluster in memory. It refuses the changes that etcd refuses, by throwing etcd's words. */
+export class EtcdMembers {
+  readonly #members = new Map<string, EtcdMember>();
+  /** The members that have had data. One that has lost its data cannot start again. */
+  readonly #started = new Set<string>();
+  #lastId = 0;
+
+  /** The cluster begins with one voter at `url`. */
+  constructor(url: string) {
+    this.#put([url], false);
+  }
+
+  all(): readonly EtcdMember[] {
+    return [...this.#members.values()];
+  }
+
+  get(id: string): EtcdMember | undefined {
+    return this.#members.get(id);
+  }
+
+  /** Returns the id for an etcd without data at `url`. Undefined if no new member has this URL. */
+  claim(url: string): string | undefined {
+    const id = this.all().find(({ ID, peerURLs }) => peerURLs.includes(url) && !this.#started.has(ID))?.ID;
+    if (id !== undefined) this.#started.add(id);
+    return id;
+  }
+
+  hasQuorum(isReached: IsReached): boolean {
+    return isMajority(this.#voters(), isReached);
+  }
+
+  add(peerURLs: readonly string[], isLearner: boolean, isReached: IsReached): EtcdMember {
+    if (!this.#voters().every(isReached)) throw new Error("unhealthy cluster");
+    if (this.all().some((member) => member.peerURLs.some((url) => peerURLs.includes(url))))
+      throw new Error("Peer URLs already exists");
+    if (isLearner && this.all().some((member) => member.isLearner))
+      throw new Error("too many learner members in cluster");
+    return this.#put(peerURLs, isLearner);
+  }
+
+  promote(id: string, isReached: IsReached): void {
+    const { isLearner, ...voter } = this.#find(id);
+    if (!isLearner || !isReached(id))
+      throw new Error("can only promote a learner member which is in sync with leader");
+    this.#members.set(id, voter);
+  }
+
+  update(id: string, peerURLs: readonly string[]): void {
+    this.#members.set(id, { ...this.#find(id), peerURLs });
+  }
+
+  remove(id: string, isReached: IsReached): void {
+    const others = this.#voters().filter((one) => one !== id);
+    if (!this.#find(id).isLearner && !isMajority(others, isReached)) throw new Error("unhealthy cluster");
+    this.#members.delete(id);
+  }
+
+  #put(peerURLs: readonly string[], isLearner: boolean): EtcdMember {
+    const member = { ID: String(++this.#lastId), peerURLs, ...(isLearner && { isLearner }) };
+    this.#members.set(member.ID, member);
+    return member;
+  }
+
+  #find(id: string): EtcdMember {
+    const member = this.#members.get(id);
+    if (member === undefined) throw new Error("member not found");
+    return member;
+  }
+
+  #voters(): readonly string[] {
+    return this.all().flatMap(({ ID, isLearner }) => (isLearner ? [] : [ID]));
+  }
+}
+
+function isMajority(voters: readonly string[], isReached: IsReached): boolean {
+  return voters.filter(isReached).length > voters.length / 2;
+}

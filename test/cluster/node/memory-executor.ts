@@ -1,0 +1,113 @@
+import type { TaskRecord } from "../../../src/cluster/index.ts";
+import type { Controller, Sandbox } from "../../../src/cnm/index.ts";
+import { endpointOptions } from "../../../src/daemon/containers/open-sandboxes.ts";
+import type { Executor, TaskContainer } from "../../../src/daemon/services/executor.ts";
+import { sandboxRequest } from "../../../src/daemon/services/runtime-executor.ts";
+import type { DaemonLife } from "./daemon-life.ts";
+import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
+
+/** The parts of a host that {@link MemoryExecutor} uses. */
+export interface MemoryExecutorInit {
+  readonly containers: MemoryContainers;
+  readonly controller: Controller;
+  readonly life: DaemonLife;
+  /** Takes the errors for which nobody waits. */
+  readonly onError: (error: unknown) => void;
+}
+
+/** How long a command takes to start, and to end after a signal, in ms. */
+const commandMs = 10;
+/** The exit statuses after SIGTERM and SIGKILL. */
+const terminated = 143;
+const killed = 137;
+/** No process has this id: PID_MAX_LIMIT in include/linux/threads.h. */
+const noProcess = 4_194_304;
+
+/**
+ * Runs tasks on a host in memory. A container has a real sandbox of the host's controller while it runs. It passes every health
+ * check, writes nothing, and opens no port. So a service with published TCP ports needs a health check to start quickly.
+ */
+export class MemoryExecutor implements Executor {
+  readonly #init: MemoryExecutorInit;
+
+  constructor(init: MemoryExecutorInit) {
+    this.#init = init;
+  }
+
+  /** Closes the sandboxes whose containers do not run, now and whenever one ends, as the daemon's ContainerManager does. */
+  async restore(): Promise<void> {
+    const { containers, life, onError } = this.#init;
+    const close = (name: string) => this.#closeSandbox(name).catch(onError);
+    life.atEnd(containers.ends.subscribe(({ name }) => void close(name)));
+    const running = new Set(containers.running().map(({ name }) => name));
+    for (const name of [...containers.sandboxes]) if (!running.has(name)) await close(name);
+  }
+
+  async tasks(): Promise<readonly string[]> {
+    return this.#init.containers.all().map(({ task }) => task);
+  }
+
+  async start(task: TaskRecord): Promise<void> {
+    const { containers, controller, life } = this.#init;
+    const { Networks, Ports } = sandboxRequest(task);
+    const endpoints = Networks.map((endpoint) => ({
+      network: controller.network(endpoint.Network),
+      ...endpointOptions(endpoint),
+    }));
+    containers.sandboxes.add(task.name);
+    await controller.createSandbox(task.name, { endpoints, ports: Ports });
+    await life.clock.sleep(commandMs);
+    containers.start(task);
+  }
+
+  async find(task: string): Promise<TaskContainer | undefined> {
+    const { containers } = this.#init;
+    const container = containers.get(task);
+    if (container === undefined) return undefined;
+    return {
+      pid: container.status === undefined ? noProcess : undefined,
+      endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
+      wait: (signal) => this.#wait(container, signal),
+      exec: async () => 0,
+      async *output() {},
+      stop: () => this.#signal(container, terminated),
+      remove: async () => {
+        await this.#signal(container, killed);
+        await this.#closeSandbox(container.name);
+        containers.remove(task);
+      },
+    };
+  }
+
+  async #signal({ task }: MemoryContainer, status: number): Promise<void> {
+    await this.#init.life.clock.sleep(commandMs);
+    this.#init.containers.exit(task, status);
+  }
+
+  #wait({ task }: MemoryContainer, signal: AbortSignal): Promise<number | null> {
+    const { containers, life } = this.#init;
+    return new Promise((resolve, reject) => {
+      const look = () => {
+        const { status } = containers.get(task) ?? { status: null };
+        if (status === undefined && !signal.aborted) return;
+        unsubscribe();
+        signal.removeEventListener("abort", look);
+        if (life.isOver) return;
+        if (status === undefined) reject(signal.reason);
+        else resolve(status);
+      };
+      const unsubscribe = containers.ends.subscribe(look);
+      signal.addEventListener("abort", look);
+      look();
+    });
+  }
+
+  #sandbox(name: string): Sandbox | undefined {
+    return this.#init.controller.sandboxes().find(({ containerId }) => containerId === name);
+  }
+
+  async #closeSandbox(name: string): Promise<void> {
+    await this.#sandbox(name)?.delete();
+    if (!this.#init.life.isOver) this.#init.containers.sandboxes.delete(name);
+  }
+}

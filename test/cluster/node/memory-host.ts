@@ -1,0 +1,238 @@
+import { pino } from "pino";
+import type { ManagerServerOptions } from "../../../src/cluster/manager/routes.ts";
+import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
+import type { NodeNetwork } from "../../../src/cluster/node/node-network.ts";
+import { nativeDriverNames } from "../../../src/cnm/controller-options.ts";
+import { Controller } from "../../../src/cnm/index.ts";
+import {
+  type IpAddress,
+  parseAddress,
+  parseInterfaceAddress,
+  parsePrefix,
+  WeftError,
+} from "../../../src/core/index.ts";
+import { TaskAgent } from "../../../src/daemon/services/task-agent.ts";
+import type { SocketAddress, Transport } from "../../../src/gossip/index.ts";
+import { FolderStore, type Store } from "../../../src/store/index.ts";
+import { HeldLedger } from "../../cnm/held-ledger.ts";
+import { TwinFacts, TwinKernel } from "../../cnm/twin/twin-host.ts";
+import { type OpenParts, twinBase, type WorldBase } from "../../cnm/world.ts";
+import { DaemonLife } from "./daemon-life.ts";
+import { DiskStore, diskFolder } from "./disk-store.ts";
+import type { MemoryCluster } from "./memory-cluster.ts";
+import { joinInMemory, memoryConnection } from "./memory-connection.ts";
+import { MemoryContainers } from "./memory-containers.ts";
+import { MemoryEtcd } from "./memory-etcd.ts";
+import { MemoryExecutor } from "./memory-executor.ts";
+import { MemoryServer } from "./memory-server.ts";
+
+/** A daemon that runs. */
+interface Daemon {
+  readonly life: DaemonLife;
+  readonly node: ClusterNode;
+  readonly controller: Controller;
+}
+
+/** A host in memory. */
+export class MemoryHost {
+  readonly name: string;
+  readonly address: IpAddress;
+  readonly kernel = new TwinKernel();
+  /** The containers of the host's tasks. */
+  readonly containers: MemoryContainers;
+  readonly etcd: MemoryEtcd;
+  /** Whether another program of the host uses the port of the gossip. */
+  isGossipPortTaken = false;
+  /** Whether the host's store refuses all writes. */
+  isDiskFull = false;
+  readonly #cluster: MemoryCluster;
+  readonly #facts: TwinFacts;
+  readonly #base: WorldBase;
+  #daemon: Daemon | undefined;
+  #server: MemoryServer | undefined;
+  #store: Store | undefined;
+  #isOn = true;
+  #reboots = 0;
+
+  constructor(cluster: MemoryCluster, number: number) {
+    this.#cluster = cluster;
+    this.name = `host${number}`;
+    this.address = parseAddress(`192.0.2.${number}`);
+    this.containers = new MemoryContainers(cluster.time);
+    this.etcd = new MemoryEtcd(cluster.time, () =>
+      cluster.hosts.filter(({ address }) => !cluster.isCut(this.address, address)).map(({ etcd }) => etcd),
+    );
+    const facts = new TwinFacts(this.kernel, "nameserver 192.0.2.53\n");
+    facts.ownAddresses = [{ address: this.address }];
+    facts.subnets = [{ subnet: parsePrefix("192.0.2.0/24"), link: "eth0", joined: true }];
+    facts.addresses.set("eth0", [parseInterfaceAddress(`${this.address}/24`)]);
+    this.#facts = facts;
+    this.#base = twinBase(this.kernel, facts);
+  }
+
+  get node(): ClusterNode {
+    return this.#running.node;
+  }
+
+  get controller(): Controller {
+    return this.#running.controller;
+  }
+
+  /** Whether the daemon runs. */
+  get isUp(): boolean {
+    return this.#daemon !== undefined;
+  }
+
+  /** Whether the host has power. */
+  get isOn(): boolean {
+    return this.#isOn;
+  }
+
+  /** The manager's server, while the host serves. */
+  get server(): MemoryServer | undefined {
+    return this.#server;
+  }
+
+  /** The records of a cluster's only manager. They exist also while the host is down. Several managers have them in etcd. */
+  get managerStore(): Store {
+    if (this.#store === undefined) throw new Error(`${this.name} never started`);
+    return new FolderStore(this.#store, `${diskFolder}manager/`);
+  }
+
+  /** Starts the daemon, and powers the host on if necessary. The time has to pass meanwhile. */
+  async start(): Promise<void> {
+    this.#isOn = true;
+    const { time, random } = this.#cluster;
+    const life = new DaemonLife(time);
+    const base = await this.#base.open();
+    life.atEnd(() => base.die());
+    this.#store = base.store;
+    const store = new DiskStore(base.store, life, () => this.isDiskFull);
+    const parts = { ...base, store, kernel: life.fence(base.kernel) };
+    const write = (fields: Readonly<Record<string, unknown>>, message: string) =>
+      this.#log(life, message, fields.what, fields.err);
+    const node = new ClusterNode({
+      root: "/not/there",
+      ...parts,
+      clock: life.clock,
+      random,
+      log: { debug: () => {}, info: write, warn: write, error: write },
+      network: this.#network(life),
+    });
+    const controller = await this.#openController(parts, node, life);
+    node.start(controller);
+    this.#daemon = { life, node, controller };
+    await this.#runTasks(this.#daemon);
+  }
+
+  /**
+   * Ends the daemon and its etcd at once, without any preparation. The kernel's objects, the records and the containers stay.
+   * Calls into the daemon that are under way may never return.
+   */
+  async kill(): Promise<void> {
+    const ended = this.#running.life.end();
+    this.#daemon = undefined;
+    this.#server = undefined;
+    this.#cluster.breakConnections();
+    await ended;
+  }
+
+  /** Cuts the power. The daemon dies, the containers end without a status, the kernel forgets everything, and no packet passes. */
+  async powerOff(): Promise<void> {
+    this.#isOn = false;
+    if (this.isUp) await this.kill();
+    for (const { task } of this.containers.running()) this.containers.exit(task, null);
+    this.kernel.begin([]);
+    this.#facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
+  }
+
+  get #running(): Daemon {
+    if (this.#daemon === undefined) throw new Error(`${this.name} is down`);
+    return this.#daemon;
+  }
+
+  #log(life: DaemonLife, message: string, what: unknown, error: unknown): void {
+    const { log, time } = this.#cluster;
+    if (!life.isOver) log.push(`${time.monotonic()} ${this.name}: ${message} ${what ?? ""} ${error ?? ""}`);
+  }
+
+  #openController(parts: OpenParts, node: ClusterNode, life: DaemonLife): Promise<Controller> {
+    return Controller.assemble(
+      {
+        ...parts,
+        root: this.#base.root,
+        hostNetnsPath: this.#base.hostNetnsPath,
+        held: new HeldLedger().handlers([...parts.held, node.overlay.announcer]),
+        drivers: [...nativeDriverNames],
+        overlay: node.overlay,
+        ipamDrivers: [node.overlay.reserve],
+        defaultAddressPools: [],
+        hostId: this.name,
+        selfRepair: false,
+        clock: life.clock,
+        random: this.#cluster.random,
+        keepBridgeNetfilter: true,
+        onClose: [],
+        onPurge: [],
+      },
+      (event) => {
+        node.heed(event);
+        this.#log(life, "event", event.event, "error" in event ? event.error : "");
+      },
+    );
+  }
+
+  async #runTasks({ life, node, controller }: Daemon): Promise<void> {
+    const onError = (error: unknown) => this.#log(life, "failed", "sandbox of a task", error);
+    const executor = new MemoryExecutor({ containers: this.containers, controller, life, onError });
+    await executor.restore();
+    const write = (line: string) => {
+      const { msg, what, err } = JSON.parse(line);
+      this.#log(life, msg, what, err?.message);
+    };
+    const executors = { runtime: executor, engine: executor };
+    new TaskAgent({ node, executors, clock: life.clock, log: pino({}, { write }) }).start();
+  }
+
+  #network(life: DaemonLife): NodeNetwork {
+    const caller = { cluster: this.#cluster, host: this, life };
+    return {
+      timers: life.timers,
+      hostname: () => this.name,
+      hasEtcd: () => true,
+      etcd: () => this.etcd.processOf(life),
+      openTransport: (address) => life.ifAlive(async () => this.#openTransport(address, life)),
+      pathMtu: async (path) => {
+        await life.clock.sleep(1);
+        return this.#cluster.pathMtu(path);
+      },
+      serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
+      join: ({ host }, token, facts) =>
+        joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts),
+      connect: ({ manager, credentials }, isRemoved) =>
+        memoryConnection({ ...caller, address: manager.host, credentials, isRemoved }),
+    };
+  }
+
+  #openTransport(address: SocketAddress, life: DaemonLife): Transport {
+    if (this.isGossipPortTaken) throw new WeftError("PORT_IN_USE", `port ${address.port} is in use`);
+    const transport = this.#cluster.network.transport(address);
+    life.atEnd(() => transport.close());
+    return transport;
+  }
+
+  #serve(options: ManagerServerOptions, life: DaemonLife): Awaited<ReturnType<NodeNetwork["serve"]>> {
+    const server = new MemoryServer(options, life.clock);
+    this.#server = server;
+    return {
+      port: options.port,
+      setTls: ({ cert }) => {
+        server.certificate = String(cert);
+      },
+      close: async () => {
+        if (this.#server === server) this.#server = undefined;
+        this.#cluster.breakConnections();
+      },
+    };
+  }
+}

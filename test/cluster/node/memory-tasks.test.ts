@@ -1,0 +1,82 @@
+// Services in a cluster in memory, with the real agent and containers in memory.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
+
+/** Returns a cluster of three hosts, each with one task of a service on the network `front`. */
+async function threeReplicas() {
+  const cluster = new MemoryCluster("tasks");
+  const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
+  const { node } = hosts[0];
+  const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
+  await cluster.during(node.createNetwork(front));
+  const Sandbox = { Command: { Args: ["serve"], Env: ["COLOUR=blue"] }, Networks: [{ Network: "front" }] };
+  await cluster.during(
+    node.manager.services.create(ServiceSpec.parse({ Name: "web", Replicas: 3, Sandbox })),
+  );
+  await cluster.time.run(3000);
+  return { cluster, hosts };
+}
+
+/** Returns how many backends on other hosts take a host's connections. */
+function backendsSeenBy({ controller }: MemoryHost): number {
+  const remotes = controller.remotes(controller.network("front").id);
+  return remotes.filter(({ backend, silent }) => (backend?.weight ?? 0) > 0 && silent !== true).length;
+}
+
+function tasksOn({ containers }: MemoryHost): readonly string[] {
+  return containers.running().map(({ task }) => task);
+}
+
+test("a service gets its replicas, the other hosts see its backends, and its removal leaves nothing", async () => {
+  const { cluster, hosts } = await threeReplicas();
+  for (const host of hosts) {
+    const environments = host.containers.running().map(({ env }) => env);
+    assert.deepEqual([environments, backendsSeenBy(host)], [[["COLOUR=blue"]], 2], host.name);
+  }
+  await cluster.during(hosts[0].node.manager.services.remove("web"));
+  await cluster.time.run(10_000);
+  for (const { containers, controller } of hosts)
+    assert.deepEqual([containers.all(), controller.sandboxes()], [[], []]);
+});
+
+test("a task that exits is replaced after the restart delay", async () => {
+  const { cluster, hosts } = await threeReplicas();
+  const [one, two] = hosts;
+  const [task = ""] = tasksOn(two);
+  two.containers.exit(task, 3);
+  await cluster.time.run(1000);
+  assert.equal(backendsSeenBy(one), 1);
+  const record = one.node.manager.services.tasks().find(({ id }) => id === task);
+  assert.equal(record?.message, "its command exited with status 3");
+  await cluster.time.run(10_000);
+  const [, stop, start] = two.containers.history;
+  assert.deepEqual([stop?.event, stop?.task, start?.event], ["stop", task, "start"]);
+  assert.ok((start?.time ?? 0) - (stop?.time ?? 0) >= 5000);
+  assert.equal(backendsSeenBy(one), 2);
+});
+
+test("a container outlives its daemon", async () => {
+  const { cluster, hosts } = await threeReplicas();
+  const [one, two] = hosts;
+  const before = hosts.map(tasksOn);
+  await two.kill();
+  await cluster.time.run(1000);
+  await cluster.during(two.start());
+  await cluster.time.run(30_000);
+  assert.deepEqual([hosts.map(tasksOn), backendsSeenBy(one)], [before, 2]);
+});
+
+test("the task of a host without power starts elsewhere, and the host returns without it", async () => {
+  const { cluster, hosts } = await threeReplicas();
+  const [, two] = hosts;
+  await two.powerOff();
+  assert.deepEqual([two.isOn, two.kernel.all(), two.containers.history.at(-1)?.status], [false, [], null]);
+  await cluster.time.run(40_000);
+  assert.equal(hosts.flatMap(tasksOn).length, 3);
+  await cluster.during(two.start());
+  await cluster.time.run(20_000);
+  assert.deepEqual([two.isOn, tasksOn(two), two.controller.sandboxes()], [true, [], []]);
+  assert.deepEqual(await cluster.during(two.controller.drift()), []);
+});

@@ -1,0 +1,105 @@
+// Several managers in a cluster in memory, with an etcd in memory.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
+
+/** Returns a cluster with three managers and a worker. The first manager leads. */
+async function threeManagers(seed = "several managers") {
+  const cluster = new MemoryCluster(seed);
+  const hosts = [await cluster.add(), await cluster.add(), await cluster.add(), await cluster.add()] as const;
+  for (const host of hosts.slice(1, 3)) await cluster.during(hosts[0].node.setRole(idOf(host), "manager"));
+  await cluster.time.run(2000);
+  return { cluster, hosts };
+}
+
+function idOf({ node }: MemoryHost) {
+  return node.records.joined.node;
+}
+
+function createNetwork(cluster: MemoryCluster, { node }: MemoryHost, name: string) {
+  const request = { name, ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
+  return cluster.during(node.createNetwork(request));
+}
+
+function networksOf({ controller }: MemoryHost): readonly string[] {
+  return controller.networks().map(({ name }) => name);
+}
+
+async function standings(cluster: MemoryCluster, hosts: readonly MemoryHost[]) {
+  const quorums = await cluster.during(Promise.all(hosts.map(({ node }) => node.quorum())));
+  return quorums.map(({ standing }) => standing).sort();
+}
+
+test("three managers go on after the leader's death, and refuse changes without a quorum", async () => {
+  const { cluster, hosts } = await threeManagers();
+  const [one, two, three, worker] = hosts;
+  assert.deepEqual(await standings(cluster, [one]), ["leader"]);
+  await one.kill();
+  await cluster.time.run(3000);
+  assert.deepEqual(await standings(cluster, [two, three]), ["follower", "follower"], "the lease still holds");
+  await cluster.time.run(4000);
+  assert.deepEqual(await standings(cluster, [two, three]), ["follower", "leader"]);
+  await createNetwork(cluster, two, "front");
+  await cluster.time.run(1000);
+  assert.deepEqual(networksOf(worker), ["front"]);
+
+  await three.powerOff();
+  await assert.rejects(createNetwork(cluster, two, "refused"), { code: "NO_QUORUM" });
+  assert.equal((await cluster.during(worker.node.managers.at(idOf(two)).status())).HasQuorum, false);
+  assert.deepEqual((await cluster.during(two.node.quorum())).silent.toSorted(), ["host1", "host3"]);
+
+  for (const host of [one, three]) await cluster.during(host.start());
+  await createNetwork(cluster, two, "back");
+  await cluster.time.run(20_000);
+  for (const host of hosts) assert.deepEqual(networksOf(host), ["front", "back"], host.name);
+});
+
+test("a leader that the others do not hear loses its quorum, and catches up afterwards", async () => {
+  const { cluster, hosts } = await threeManagers();
+  const [one, two, three, worker] = hosts;
+  for (const other of [two, three, worker]) cluster.cut(one, other, { oneWay: true });
+  await cluster.time.run(10_000);
+  assert.deepEqual(await standings(cluster, [one, two, three]), ["follower", "leader", "no quorum"]);
+  await createNetwork(cluster, three, "front");
+  await cluster.time.run(1000);
+  assert.deepEqual([one.node.manager.overlays().length, networksOf(worker)], [0, ["front"]]);
+  cluster.heal();
+  await cluster.time.run(10_000);
+  assert.deepEqual(networksOf(one), ["front"]);
+});
+
+test("a blocked host gets no records, but gossip still hears it", async () => {
+  const { cluster, hosts } = await threeManagers();
+  const [one, , , worker] = hosts;
+  cluster.block(worker);
+  await createNetwork(cluster, one, "front");
+  await cluster.time.run(20_000);
+  assert.deepEqual([networksOf(worker), one.node.isAlive(idOf(worker))], [[], true]);
+  cluster.heal();
+  await cluster.time.run(5000);
+  assert.deepEqual(networksOf(worker), ["front"]);
+});
+
+test("the leader can be demoted and promoted again, and a host can join as a manager", async () => {
+  const { cluster, hosts } = await threeManagers();
+  const [one, two] = hosts;
+  const voters = async () => (await cluster.during(two.node.quorum())).voters;
+  await cluster.during(two.node.setRole(idOf(one), "worker"));
+  await cluster.time.run(10_000);
+  assert.deepEqual([await voters(), one.server, one.etcd.running], [2, undefined, undefined]);
+  await cluster.during(two.node.setRole(idOf(one), "manager"));
+  await cluster.add("manager");
+  assert.equal(await voters(), 4);
+});
+
+test("a seed decides everything that the hosts log, and when", async () => {
+  const logOf = async (seed: string) => {
+    const { cluster, hosts } = await threeManagers(seed);
+    await hosts[0].powerOff();
+    await cluster.time.run(20_000);
+    await cluster.during(hosts[0].start());
+    await cluster.time.run(10_000);
+    return [...cluster.log, cluster.random.bytes(8).join()];
+  };
+  assert.deepEqual(await logOf("twice"), await logOf("twice"));
+});
