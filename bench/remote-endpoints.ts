@@ -87,7 +87,7 @@ async function gossipOf(endpoints: readonly Endpoint[]) {
   const wires = new MemoryNetwork(systemTimers, systemRandom);
   const log = { warn: () => {}, info: () => {} };
   const environment = { timers: systemTimers, random: systemRandom, log };
-  const start = (number: number, onNews: (news: RemoteNews) => void) => {
+  const start = (number: number) => {
     const address = parseAddress(`192.168.57.${number}`);
     const transport = wires.transport({ address, port });
     const keys = [Buffer.alloc(32, 1)];
@@ -95,24 +95,26 @@ async function gossipOf(endpoints: readonly Endpoint[]) {
     const gossip = new EndpointGossip({
       node,
       vtep: address,
-      epoch: () => "",
+      epoch: () => "0".repeat(28),
       transport,
       environment,
       keys,
-      onNews,
+      isNode: () => true,
+      onChange: () => {},
+      onInvalid: () => {},
     });
     gossip.start();
     return gossip;
   };
-  const other = start(2, () => {});
+  const other = start(2);
   for (const { endpoint } of endpoints) other.tell(endpoint);
   const join = async (controller: Controller, network: Id) => {
-    const news: RemoteNews[] = [];
-    const own = start(1, (one) => news.push(one));
+    const own = start(1);
     await own.join([{ address: parseAddress("192.168.57.2"), port }]);
     await own.joinNetwork(network);
-    while (news.length < endpoints.length) await new Promise((resolve) => setTimeout(resolve, 5));
-    await controller.hear(news);
+    while (own.endpoints(network).length < endpoints.length)
+      await new Promise((resolve) => setTimeout(resolve, 5));
+    await controller.hear(own.endpoints(network).map((endpoint) => ({ news: "endpoint", endpoint })));
     await own.close();
   };
   return { other, join };

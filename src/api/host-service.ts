@@ -85,7 +85,7 @@ export interface NetworkOperations {
   /** Returns the networks in the order of their creation, without their containers. */
   networks(filters: Filters): readonly Network[];
   network(reference: string, options: { readonly verbose: boolean }): Promise<Network>;
-  removeNetwork(reference: string): Promise<void>;
+  removeNetwork(reference: string, options?: { readonly force: boolean }): Promise<void>;
   /** Removes the networks that no sandbox uses. */
   pruneNetworks(filters: Filters): Promise<PruneReport>;
   connect(network: string, request: NetworkConnect): Promise<void>;

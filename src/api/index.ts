@@ -1,4 +1,4 @@
-export { Connection, type ServerAddress } from "./client/connection.ts";
+export { type ApiRequest, Connection, type ServerAddress } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export type {
   ClusterOperations,
@@ -19,7 +19,7 @@ export {
   type HttpOptions,
   type Observe,
 } from "./http/http-options.ts";
-export { routeFor } from "./http/route.ts";
+export { type AnyRoute, type RequestHead, routeFor } from "./http/route.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp, serveTls, type TlsServer } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";

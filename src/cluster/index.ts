@@ -1,9 +1,12 @@
 export { backupOf } from "./manager/backup.ts";
+export { answers } from "./manager/node-status.ts";
 export { type NodeRecord, weightOf } from "./manager/records.ts";
+export { refuseUsedByServices } from "./manager/remove-overlay.ts";
 export { namingPart } from "./manager/services/put-stack.ts";
 export {
   hasEnded,
   type LogRequest,
+  mayReturn,
   type ServiceRecord,
   type TaskRecord,
   taskLabel,
@@ -17,4 +20,4 @@ export type { ManagerAddress } from "./node/manager-client.ts";
 export { isManagerAway } from "./node/managers.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
-export { type LogBatch, longestMessage, mostReports, type TaskReport } from "./protocol.ts";
+export { type LogBatch, longestLine, longestMessage, mostReports, type TaskReport } from "./protocol.ts";

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { TaskOutput, TaskState } from "../api/index.ts";
-import { leastMtu } from "../core/index.ts";
+import { type Id, isId, leastMtu, unprintable } from "../core/index.ts";
 
 // The nodes of a cluster are upgraded one after the other, so neighbouring versions of weft have to understand each other.
 // Fields that a version does not know are ignored. A new field needs a default for nodes that do not send it.
@@ -13,11 +13,34 @@ import { leastMtu } from "../core/index.ts";
  */
 export const silenceMs = 15_000;
 
+/** A list of at most `most` items. Its length is checked first: z.array().max() would check every item of a huge list. */
+export function listOf<Item extends z.ZodType>(item: Item, most: number) {
+  return z.array(z.any()).max(most).pipe(z.array(item)); // `any` only until the pipe has checked the items
+}
+
 /** The text of an address or a subnet. */
 const AddressText = z.string().max(64);
 
+/** The id of a node, network, endpoint, service or task. */
+export const IdText = z.custom<Id>((text) => typeof text === "string" && isId(text), "expected an id");
+
+/** The longest message about a node, a task or a port, in characters. */
+export const longestMessage = 500;
+
+const unprintables = new RegExp(unprintable, "gu");
+
+/** A node's words, which a manager shows to users. They must not control a terminal or forge a line. */
+const Message = z
+  .string()
+  .max(longestMessage)
+  .transform((text) => text.replace(unprintables, " "));
+
+/** A certificate in PEM. It has about 900 characters. */
+const Certificate = z.string().max(4000);
+
 /** What a node tells the managers about itself. */
 export const NodeFacts = z.object({
+  /** It counts only when the node joins. */
   Hostname: z.string().max(64),
   /** The version of weft. */
   Version: z.string().max(64).default(""),
@@ -26,17 +49,57 @@ export const NodeFacts = z.object({
   /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
   DataAddress: AddressText,
   /** The subnets that the node reaches without a router. */
-  Subnets: z.array(AddressText).max(1024),
-  /** The size in bytes of the largest IP packet that travels whole between this node and every other one. Earlier versions do not tell it. */
-  Mtu: z.int().min(leastMtu.ipv6).max(65_535).default(1500),
+  Subnets: listOf(AddressText, 1024),
+  /** The size in bytes of the largest IP packet that travels whole between this node and every other one. */
+  Mtu: z.int().min(leastMtu.ipv6).max(65_535),
+  /** Whether the node can be one of several managers. */
+  HasEtcd: z.boolean().default(false),
+});
+export type NodeFacts = z.infer<typeof NodeFacts>;
+
+/** The most removed networks in one {@link Heartbeat}. */
+export const mostReleased = 16;
+
+/** A node's sign of life. It says what the node has applied, and what hinders it. */
+export const Heartbeat = z.object({
+  /** New for each start of the daemon. A heartbeat that was overtaken by its own run's {@link Goodbye} does not undo it. */
+  Run: IdText,
   /** The last revision of the cluster's keys that the node follows. */
   KeysRevision: z.int().min(0),
   /** The last revision of the CAs for which the node has a certificate. */
   CasRevision: z.int().min(0),
-  /** Whether the node can be one of several managers. */
-  HasEtcd: z.boolean().optional(),
+  /** Networks that were removed without this node, and of which it has nothing left now. */
+  Released: listOf(IdText, mostReleased),
+  /** Why the node cannot take tasks. Empty if it can. */
+  Hindrance: Message,
 });
-export type NodeFacts = z.infer<typeof NodeFacts>;
+export type Heartbeat = z.infer<typeof Heartbeat>;
+
+/** The longest entry of gossip about an endpoint, in bytes. */
+export const longestEntry = 8192;
+/** The most endpoints of a node on one network: a bridge has 1024 ports (BR_MAX_PORTS in net/bridge/br_private.h). */
+export const mostEndpoints = 1024;
+
+/** An entry of gossip about an endpoint, as text. Nodes check it as if they had heard it by gossip. */
+export const EntryText = z.object({ Network: IdText, Key: IdText, Value: z.string().max(longestEntry) });
+export type EntryText = z.infer<typeof EntryText>;
+
+/** A goodbye has only as many endpoints as fit into this number of bytes. */
+export const goodbyeBytes = 256 * 1024;
+
+/** The last words of a daemon that ends in order. */
+export const Goodbye = z.object({
+  Run: IdText,
+  /** restart: the host and its containers go on. shutdown: they end too. */
+  Reason: z.enum(["restart", "shutdown"]),
+  /** The node's endpoints. The managers hand them to the other nodes, which may not have heard of them yet. */
+  Endpoints: listOf(EntryText, mostEndpoints),
+});
+export type Goodbye = z.infer<typeof Goodbye>;
+
+/** The nodes whose heartbeats a manager gets, each with the time since its last one, in ms. */
+export const HeardNodes = listOf(z.object({ Node: IdText, Ago: z.number().min(0) }), 65_535);
+export type HeardNodes = z.infer<typeof HeardNodes>;
 
 /** How a manager is. */
 export const ManagerStatus = z.object({
@@ -49,16 +112,12 @@ export type ManagerStatus = z.infer<typeof ManagerStatus>;
 /** A PKCS #10 signing request, in PEM. One of createSigningRequest() has about 400 characters. */
 const SigningRequest = z.string().max(2000);
 
-/** The request of a node that wants to join a cluster. */
-export const JoinRequest = z.object({
-  Token: z.string(),
-  SigningRequest,
-  Node: NodeFacts,
-});
+/** The request of a node that wants to join a cluster. Its token is in a header, so that it is checked first. */
+export const JoinRequest = z.object({ SigningRequest, Node: NodeFacts });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
 /** The answer to a node that has joined. */
-export const Joined = z.object({ Cluster: z.string(), Node: z.string(), Certificate: z.string() });
+export const Joined = z.object({ Cluster: IdText, Node: IdText, Certificate });
 export type Joined = z.infer<typeof Joined>;
 
 /** The request of a node for a new certificate. */
@@ -66,7 +125,7 @@ export const RenewRequest = z.object({ SigningRequest });
 export type RenewRequest = z.infer<typeof RenewRequest>;
 
 /** The answer to a {@link RenewRequest}. */
-export const Renewed = z.object({ Certificate: z.string() });
+export const Renewed = z.object({ Certificate });
 export type Renewed = z.infer<typeof Renewed>;
 
 /**
@@ -75,26 +134,21 @@ export type Renewed = z.infer<typeof Renewed>;
  */
 export const RecordChanges = z.object({
   Complete: z.boolean(),
-  Records: z.record(z.string(), z.unknown()),
+  Records: z.record(z.string().max(500), z.unknown()),
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;
-
-const IdText = z.string().regex(/^[0-9a-f]{64}$/);
-
-/** The longest message about a task or a port, in characters. */
-export const longestMessage = 500;
 
 /** What a node says about one of its tasks. */
 export const TaskReport = z.object({
   /** The task's id. */
   Task: IdText,
   State: TaskState,
-  Message: z.string().max(longestMessage).default(""),
+  Message: Message.default(""),
 });
 export type TaskReport = z.infer<typeof TaskReport>;
 
 /** Why a node could not open a port of the routing mesh. `Service` is the id of a VirtualService. */
-export const ClosedPort = z.object({ Service: IdText, Message: z.string().max(longestMessage) });
+export const ClosedPort = z.object({ Service: IdText, Message });
 export type ClosedPort = z.infer<typeof ClosedPort>;
 
 /** The most tasks or ports in one {@link TaskReports}. */
@@ -102,16 +156,26 @@ export const mostReports = 40;
 
 /** What a node says about its tasks, after a change. `ClosedPorts` replaces the node's former list. */
 export const TaskReports = z.object({
-  Tasks: z.array(TaskReport).max(mostReports),
-  ClosedPorts: z.array(ClosedPort).max(mostReports).optional(),
+  Tasks: listOf(TaskReport, mostReports),
+  ClosedPorts: listOf(ClosedPort, mostReports).optional(),
 });
 export type TaskReports = z.infer<typeof TaskReports>;
+
+/** The most lines in one {@link LogBatch}, and the longest line in characters. */
+export const mostLines = 1000;
+export const longestLine = 8192;
+
+const OutputLine = z.object({
+  Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
+  Stream: TaskOutput.shape.Stream,
+  Text: z.string().max(longestLine),
+});
 
 /** Lines of a task's output, for a LogRequest. `Last` says that no more lines of this task follow. */
 export const LogBatch = z.object({
   Request: IdText,
   Task: IdText,
-  Lines: z.array(TaskOutput.omit({ Task: true, Node: true }).strip()),
+  Lines: listOf(OutputLine, mostLines),
   Last: z.boolean(),
 });
 export type LogBatch = z.infer<typeof LogBatch>;
@@ -120,12 +184,14 @@ export type LogBatch = z.infer<typeof LogBatch>;
 export const LogReceipt = z.object({ Taken: z.boolean() });
 export type LogReceipt = z.infer<typeof LogReceipt>;
 
+/** The most addresses of a node in one subnet: those of its endpoints, and spare ones. */
+export const mostAddresses = 2 * mostEndpoints;
+
 /** What a node says about its addresses in one subnet of a network, and what it needs; see assignAddresses(). */
 export const AddressesRequest = z.object({
   Subnet: AddressText,
-  /** A node has at most 1023 endpoints in a network: a bridge has 1024 ports (BR_MAX_PORTS in net/bridge/br_private.h). */
-  Kept: z.array(AddressText).max(2048),
-  Chosen: z.array(AddressText).max(64),
+  Kept: listOf(AddressText, mostAddresses),
+  Chosen: listOf(AddressText, 64),
   Count: z.int().min(0).max(64),
   /** Whether the node cannot go on without the addresses. Other nodes then have to give back their spare ones. */
   Recall: z.boolean(),
@@ -135,5 +201,5 @@ export const AddressesRequest = z.object({
 export type AddressesRequest = z.infer<typeof AddressesRequest>;
 
 /** All addresses that the node has in the subnet from now on. */
-export const Addresses = z.object({ Addresses: z.array(z.string()), Revision: z.int() });
+export const Addresses = z.object({ Addresses: listOf(AddressText, mostAddresses), Revision: z.int() });
 export type Addresses = z.infer<typeof Addresses>;

@@ -224,6 +224,11 @@ export const errorCatalogue = {
     "Forbidden",
     "The other machine has no certificate of this cluster, or it has expired. The message says which.",
   ),
+  CERTIFICATE_REPLACED: entry(
+    "Forbidden",
+    "The node's certificate was renewed, and only the new one counts. If the node has not asked for it, somebody has stolen its key.",
+  ),
+  QUOTA_EXCEEDED: entry("Unavailable", "The node has used up its share of something that all nodes need."),
   IN_CLUSTER: entry("Conflict", "The node is already in a cluster. It has to leave it first."),
   NOT_IN_CLUSTER: entry("Conflict", "The host is in no cluster. Create one, or join one."),
   CLUSTER_IN_USE: entry("Conflict", "The node still needs its cluster. Use --force to leave it anyway."),

@@ -1,4 +1,4 @@
-import type { Finding } from "../api/index.ts";
+import type { Finding, NodeState } from "../api/index.ts";
 import type { NodeHealth } from "../cluster/index.ts";
 import type { Controller, HostDrift } from "../cnm/index.ts";
 import { isWeftError, messageOf } from "../core/index.ts";
@@ -54,10 +54,27 @@ async function daemonFindings(
   ];
 }
 
-function clusterFindings({ nodes, silent, paths, problems, quorum }: NodeHealth): readonly Finding[] {
+function clusterFindings({
+  nodes,
+  silent,
+  paths,
+  problems,
+  quorum,
+  unready,
+  droppedEntries,
+}: NodeHealth): readonly Finding[] {
   const Check = "cluster";
   const others = [
     quorumFinding(quorum),
+    ...unready.map(
+      ({ hostname, state, reason }): Finding => ({
+        Check: `${Check}: node ${hostname}`,
+        Level: state === "unready" || state === "disconnected" ? "problem" : "warning",
+        Found: `it is ${state} and gets no tasks: ${reason}`,
+        Advice: nodeAdvice[state],
+      }),
+    ),
+    ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
     ...pathFindings(paths),
     ...problems.map(({ what, message }): Finding => {
       const Advice = "weft tries again by itself; the message says what is missing";
@@ -76,6 +93,25 @@ function clusterFindings({ nodes, silent, paths, problems, quorum }: NodeHealth)
     },
     ...others,
   ];
+}
+
+const nodeAdvice: Readonly<Record<NodeState, string>> = {
+  ready: "",
+  unready: "weft doctor on that node says more; the node takes tasks again by itself",
+  away: "start weft there before the cluster's restart grace ends, or its tasks move",
+  disconnected:
+    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
+  down: "start the node, or remove it with weft node rm",
+};
+
+function droppedFinding(count: number): Finding {
+  return {
+    Check: "cluster: gossip",
+    Level: "note",
+    Found: `${count} entries of other nodes did not count since the daemon's start`,
+    Advice:
+      "a few are normal after a failure; if the number grows, the daemon's log names the node and the reason",
+  };
 }
 
 function featureFinding({ name, available, module, neededFor }: Feature): Finding {

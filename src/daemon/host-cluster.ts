@@ -15,13 +15,15 @@ import type {
   NodeUpdate,
 } from "../api/index.ts";
 import {
+  answers,
   backupOf,
   type ClusterNode,
   type ManagerAddress,
   managerPort,
   type NodeRecord,
 } from "../cluster/index.ts";
-import { compact, findByPrefix, KeyedLock, WeftError } from "../core/index.ts";
+import { compact, KeyedLock, WeftError } from "../core/index.ts";
+import { findNode } from "./find-node.ts";
 import { filterBy, hasLabel, identityKeys } from "./listing-filters.ts";
 import { quorumFinding } from "./quorum-finding.ts";
 import { timeText } from "./time-text.ts";
@@ -69,7 +71,8 @@ export class HostCluster implements ClusterOperations {
 
   async inspect(): Promise<Cluster> {
     const { manager } = this.#node;
-    const { id, created, dataPort, pools, certificateExpiry } = manager.info();
+    const { id, created, dataPort, pools, certificateExpiry, heartbeatTimeout, restartGrace } =
+      manager.info();
     const nodes = manager.nodes();
     const quorum = await this.#node.quorum();
     const { voters, needed, silent, standing } = quorum;
@@ -79,6 +82,8 @@ export class HostCluster implements ClusterOperations {
       DataPathPort: dataPort,
       DefaultAddrPools: pools.map(({ base, size }) => ({ Base: base, Size: size })),
       CertificateExpiry: certificateExpiry / 1000,
+      HeartbeatTimeout: heartbeatTimeout / 1000,
+      RestartGrace: restartGrace / 1000,
       Nodes: nodes.length,
       Managers: nodes.filter(({ role }) => role === "manager").length,
       Quorum: {
@@ -92,10 +97,22 @@ export class HostCluster implements ClusterOperations {
     };
   }
 
-  update({ DefaultAddrPools, CertificateExpiry }: ClusterUpdate): Promise<void> {
+  update({
+    DefaultAddrPools,
+    CertificateExpiry,
+    HeartbeatTimeout,
+    RestartGrace,
+  }: ClusterUpdate): Promise<void> {
     const pools = DefaultAddrPools?.map(({ Base, Size }) => ({ base: Base, size: Size }));
-    const certificateExpiry = CertificateExpiry === undefined ? undefined : CertificateExpiry * 1000;
-    return this.#node.manager.update(compact({ pools, certificateExpiry }));
+    const ms = (seconds: number | undefined) => (seconds === undefined ? undefined : seconds * 1000);
+    return this.#node.manager.update(
+      compact({
+        pools,
+        certificateExpiry: ms(CertificateExpiry),
+        heartbeatTimeout: ms(HeartbeatTimeout),
+        restartGrace: ms(RestartGrace),
+      }),
+    );
   }
 
   async joinToken(role: NodeRole, { rotate }: { readonly rotate: boolean }): Promise<JoinToken> {
@@ -119,7 +136,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   rotateKeys(): Promise<void> {
-    return this.#node.manager.turnKeys((id) => this.#node.isAlive(id), true);
+    return this.#node.manager.turnKeys(() => true, true);
   }
 
   rotateCa(): Promise<void> {
@@ -144,9 +161,14 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    { Role, Availability, Labels, RemovedLabels }: NodeUpdate,
+    { Role, Hostname, Availability, Labels, RemovedLabels }: NodeUpdate,
   ): Promise<void> {
-    const change = { availability: Availability, labels: Labels, removedLabels: RemovedLabels };
+    const change = {
+      hostname: Hostname,
+      availability: Availability,
+      labels: Labels,
+      removedLabels: RemovedLabels,
+    };
     const { id } = this.#find(reference);
     await this.#node.manager.updateNode(id, compact(change));
     if (Role !== undefined) await this.#node.setRole(id, Role);
@@ -156,7 +178,7 @@ export class HostCluster implements ClusterOperations {
     const { id, hostname } = this.#find(reference);
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
-    if (!force && this.#node.isAlive(id))
+    if (!force && answers(this.#node.manager.statusOf(id)))
       throw new WeftError(
         "NODE_IN_USE",
         `node ${hostname} is ready: run weft cluster leave there first, or remove it with --force`,
@@ -170,25 +192,15 @@ export class HostCluster implements ClusterOperations {
     return { ClusterId: cluster, NodeId: node };
   }
 
-  /** Finds a node by its hostname, its id, or the beginning of its id. Throws NODE_NOT_FOUND and AMBIGUOUS_ID. */
   #find(reference: string): NodeRecord {
-    const nodes = this.#node.manager.nodes();
-    const wanted = reference === "self" ? this.#node.member?.node : reference;
-    const named = nodes.filter(({ id, hostname }) => id === wanted || hostname === wanted);
-    if (named.length > 1)
-      throw new WeftError("AMBIGUOUS_ID", `${named.length} nodes are called ${reference}: use the node's id`);
-    const id =
-      named[0]?.id ??
-      findByPrefix(
-        nodes.map((node) => node.id),
-        reference,
-      );
-    const found = nodes.find((node) => node.id === id);
-    if (found === undefined) throw new WeftError("NODE_NOT_FOUND", `node ${reference} not found`);
-    return found;
+    return findNode(
+      this.#node.manager.nodes(),
+      reference === "self" ? this.#node.records.joined.node : reference,
+    );
   }
 
   #view({ id, hostname, version, role, availability, labels, address, joined }: NodeRecord): Node {
+    const { state, reason } = this.#node.manager.statusOf(id);
     return {
       Id: id,
       Hostname: hostname,
@@ -196,7 +208,8 @@ export class HostCluster implements ClusterOperations {
       Role: role,
       Availability: availability,
       Labels: { ...labels },
-      Status: this.#node.isAlive(id) ? "ready" : "down",
+      Status: state,
+      Message: reason,
       Address: address,
       Joined: timeText(joined),
       Self: id === this.#node.member?.node,

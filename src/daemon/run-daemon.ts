@@ -55,6 +55,8 @@ interface HostOptions extends DaemonOptions {
    * settings is unknown.
    */
   readonly purges?: true;
+  /** Whether the daemon was told that the host shuts down. */
+  readonly isShuttingDown?: () => boolean;
 }
 
 /** A host in its stored state, without the HTTP server. */
@@ -94,11 +96,15 @@ function stopSignal(): Promise<NodeJS.Signals> {
 /**
  * Runs the daemon of this host until SIGTERM, SIGINT or SIGHUP. Restores the stored state of the host, reconnects to
  * running commands, and serves the API. Throws INVALID_CONFIG, CONTROLLER_RUNNING, and other errors that prevent the
- * start. It leaves nothing open then.
+ * start. It leaves nothing open then. SIGPWR says that the host shuts down: the cluster then moves its tasks when the daemon ends.
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const ended = stopSignal();
-  const open = await openHost(options);
+  let isShuttingDown = false;
+  process.on("SIGPWR", () => {
+    isShuttingDown = true;
+  });
+  const open = await openHost({ ...options, isShuttingDown: () => isShuttingDown });
   const { service, manager, metrics, log, config } = open;
   try {
     const metricsPort = config["metrics-addr"]?.split(":").at(-1);
@@ -140,7 +146,7 @@ export async function purgeHost(folders: Folders): Promise<void> {
         "CLUSTER_IN_USE",
         "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
       );
-    await node.sayGoodbye().catch((error: unknown) => {
+    await node.leaveForGood().catch((error: unknown) => {
       log.warn(
         { err: error },
         "no manager knows that this node is gone: remove the node there with weft node rm",
@@ -225,7 +231,8 @@ async function open(
   if (options.purges !== true) {
     await controller.ensurePredefined(predefinedNetworks(config));
     node.start(controller);
-    undo.push(() => node.close()); // before the controller releases the announcements, so that no node hears of their end
+    // Before the controller releases the announcements, so that no node hears of their end.
+    undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));
   }
   const facts = new LinuxFacts(hostNetns);
   undo.push(() => facts.close());
@@ -259,7 +266,15 @@ async function open(
   const metrics = new DaemonMetrics({
     networks: () => controller.networks().length,
     sandboxes: () => countByStatus(registry),
-    figures: () => controllerMetrics(controller),
+    figures: async () => [
+      ...(await controllerMetrics(controller)),
+      {
+        name: "gossip_dropped_entries_total",
+        help: "Number of entries of gossip that were invalid, or that the managers' records contradict.",
+        counter: true,
+        value: node.droppedEntries,
+      },
+    ],
   });
   const parts = {
     controller,

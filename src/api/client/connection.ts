@@ -15,6 +15,10 @@ export interface ApiRequest {
   /** The path with its query. */
   readonly Path: string;
   readonly Body?: unknown;
+  /** Sent as `Authorization: Bearer TOKEN`. */
+  readonly token?: string;
+  /** Set if the request does no harm when it arrives twice. It can then use a kept connection, as GET does. */
+  readonly isIdempotent?: true;
 }
 
 /** Where a server listens: the daemon on its Unix socket, or a cluster's manager on a TCP port. */
@@ -73,7 +77,7 @@ export class Connection {
   }
 
   async #reach(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
-    let agent = request.Method === "GET" ? this.#agent : undefined;
+    let agent = request.Method === "GET" || request.isIdempotent ? this.#agent : undefined;
     for (let attempt = 0; ; attempt++) {
       const outgoing = this.#request(request, agent, signal);
       try {
@@ -101,8 +105,10 @@ export class Connection {
       ...this.#connectionOptions(agent),
       method: request.Method,
       path: request.Path,
-      headers:
-        body === undefined ? {} : { "Content-Type": "application/json", "Content-Length": body.length },
+      headers: {
+        ...(body && { "Content-Type": "application/json", "Content-Length": body.length }),
+        ...(request.token !== undefined && { Authorization: `Bearer ${request.token}` }),
+      },
       ...(signal === undefined ? {} : { signal }),
     });
     return outgoing.end(body);

@@ -136,8 +136,9 @@ export class WeftClient {
     return this.#json(get(withQuery(networkPath(reference), { verbose })));
   }
 
-  removeNetwork(reference: string): Promise<void> {
-    return this.change("DELETE", networkPath(reference));
+  /** With `force`, an overlay network is removed also if a node that does not answer may use it. */
+  removeNetwork(reference: string, { force = false } = {}): Promise<void> {
+    return this.change("DELETE", withQuery(networkPath(reference), { force }));
   }
 
   /** Removes the networks that no sandbox uses. */

@@ -39,6 +39,7 @@ export class Application<Service> {
     for (const route of routes)
       this.#app.on(route.method, route.path.replace(/\{(\w+)\}/, ":$1"), async (context) => {
         if (!isSupported(context, route)) throw noSuchRoute(context, methodsOf);
+        await admit(route, context.env);
         const input = await checkedInput(context, route);
         const result = await run(route, input, context.env);
         return sendAnswer(context, route.answer, result);
@@ -136,7 +137,7 @@ interface Bindings {
 }
 
 /** A route without its operation. */
-type RouteFacts = Omit<AnyRoute, "run">;
+type RouteFacts = Omit<AnyRoute<never>, "run">;
 
 /** Hono's context of a request. */
 type AppContext = Context<{ Bindings: Bindings }>;
@@ -156,6 +157,24 @@ function isSupported(context: AppContext, { method, path, answer, notPlanned }: 
     );
   const isStream = answer.kind === "lines" || answer.kind === "bytes";
   return !isStream || context.req.method !== "HEAD";
+}
+
+/** Asks the route whether the client may make the request. A client that may not loses its connection after the answer. */
+async function admit(route: RouteFacts, { service, exchange }: Bindings): Promise<void> {
+  if (route.admit === undefined || exchange === undefined) return;
+  const { incoming, outgoing, limits } = exchange;
+  const { authorization = "", "content-length": length } = incoming.headers;
+  const most = route.bodyBytes ?? limits.bodyBytes;
+  try {
+    await route.admit(service as never, {
+      // The service is that of the application that has the route.
+      token: /^Bearer (\S+)$/.exec(authorization)?.[1] ?? "",
+      bodyBytes: hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0,
+    });
+  } catch (error) {
+    outgoing.shouldKeepAlive = false;
+    throw error;
+  }
 }
 
 /** Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and BODY_TOO_LARGE. */

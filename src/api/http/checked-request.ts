@@ -64,6 +64,7 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
       reject(new WeftError("ABORTED", "the client disconnected before the end of its request"));
     };
     incoming.on("data", take).on("end", end).on("close", lost).on("error", lost);
+    if (incoming.destroyed) lost(); // the client left while it waited for its admission
   });
 }
 
@@ -103,12 +104,13 @@ const maxValueLength = 60;
 export function check<S extends z.ZodType>(schema: S, value: unknown, where: string): z.output<S> {
   const result = schema.safeParse(value, { reportInput: true });
   if (result.success) return result.data;
-  const errors = result.error.issues.map((issue) => fieldErrorOf(issue, schema, where));
-  const messages = errors.slice(0, maxErrors).map(({ field, problem }) => `${field}: ${problem}`);
-  if (errors.length > maxErrors) messages.push(`and ${errors.length - maxErrors} more`);
+  const { issues } = result.error;
+  const errors = issues.slice(0, maxErrors).map((issue) => fieldErrorOf(issue, schema, where));
+  const messages = errors.map(({ field, problem }) => `${field}: ${problem}`);
+  if (issues.length > maxErrors) messages.push(`and ${issues.length - maxErrors} more`);
   throw new WeftError("INVALID_REQUEST", `invalid request: ${messages.join("; ")}`, {
     details: {
-      fields: Object.fromEntries(errors.slice(0, maxErrors).map(({ field, problem }) => [field, problem])),
+      fields: Object.fromEntries(errors.map(({ field, problem }) => [field, problem])),
     },
   });
 }

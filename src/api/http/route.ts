@@ -42,6 +42,14 @@ export interface RouteInput<Query, Body> {
   readonly signal: AbortSignal;
 }
 
+/** What is known of a request before its body is read. */
+export interface RequestHead {
+  /** The token of the header `Authorization: Bearer TOKEN`. Empty if there is none. */
+  readonly token: string;
+  /** The most bytes that the body can have. */
+  readonly bodyBytes: number;
+}
+
 /** One operation of an HTTP interface: request, checks and answer. The OpenAPI description is made from it. */
 export interface Route<
   Service,
@@ -60,6 +68,8 @@ export interface Route<
   readonly body?: Body;
   /** The size of the largest body, if it is not the server's usual limit. */
   readonly bodyBytes?: number;
+  /** Throws unless the client may make the request. It runs before the query and the body are read. */
+  admit?(service: Service, head: RequestHead): Promise<void> | void;
   readonly answer: Answer;
   /** POST /v1/plan refuses this operation, because it changes no network or sandbox of this host, or only waits. */
   readonly notPlanned?: true;

@@ -80,6 +80,15 @@ const CertificateExpiry = z
   .min(3600)
   .meta({ description: "The lifetime of the nodes' certificates in seconds." });
 
+const HeartbeatTimeout = z.number().min(3).max(3600).meta({
+  description:
+    "Seconds without a heartbeat after which a node gets no tasks. The tasks of a dead host then move.",
+});
+const RestartGrace = z.number().min(0).max(86_400).meta({
+  description:
+    "Seconds for which a node whose daemon is away keeps its tasks and names, while its host answers.",
+});
+
 /** The description of a cluster. */
 export const Cluster = z
   .strictObject({
@@ -88,6 +97,8 @@ export const Cluster = z
     DataPathPort: z.number().int(),
     DefaultAddrPools: z.array(AddressPool),
     CertificateExpiry,
+    HeartbeatTimeout,
+    RestartGrace,
     Nodes: z.number().int().meta({ description: "The number of nodes, with the managers." }),
     Managers: z.number().int(),
     Quorum: z.strictObject({
@@ -109,6 +120,8 @@ export const ClusterUpdate = z
   .strictObject({
     DefaultAddrPools: z.array(AddressPool).optional(),
     CertificateExpiry: CertificateExpiry.optional(),
+    HeartbeatTimeout: HeartbeatTimeout.optional(),
+    RestartGrace: RestartGrace.optional(),
   })
   .meta({ id: "ClusterUpdate" });
 export type ClusterUpdate = z.infer<typeof ClusterUpdate>;
@@ -144,16 +157,26 @@ export const ClusterKeys = z
   .meta({ id: "ClusterKeys" });
 export type ClusterKeys = z.infer<typeof ClusterKeys>;
 
+/** How a node is. Only a node that is ready gets new tasks, and only a node that is down loses its running tasks. */
+export const NodeState = z.enum(["ready", "unready", "away", "disconnected", "down"]).meta({
+  description:
+    "unready: it answers, but cannot take tasks; away: its daemon has ended in order; disconnected: no manager hears it; down: its tasks run elsewhere.",
+});
+export type NodeState = z.infer<typeof NodeState>;
+
 /** The description of a node. */
 export const Node = z
   .strictObject({
     Id: z.string(),
-    Hostname: z.string(),
+    Hostname: z
+      .string()
+      .meta({ description: "The host's name when it joined, or the name that a user gave it." }),
     Version: z.string().meta({ description: "The version of weft on the node." }),
     Role: NodeRole,
     Availability,
     Labels: StringMap,
-    Status: z.enum(["ready", "down"]),
+    Status: NodeState,
+    Message: z.string().meta({ description: "Why the node is not ready." }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
     Joined: Time,
     Self: z.boolean().meta({ description: "True for the node that answers." }),
@@ -165,6 +188,7 @@ export type Node = z.infer<typeof Node>;
 export const NodeUpdate = z
   .strictObject({
     Role: NodeRole.optional(),
+    Hostname: z.string().optional().meta({ description: "A new name. A node cannot rename itself." }),
     Availability: Availability.optional(),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),

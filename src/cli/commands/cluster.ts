@@ -148,14 +148,32 @@ function inspectCommand(command: Command, context: Context): void {
     });
 }
 
+interface UpdateOptions extends PoolOptions {
+  readonly certExpiry?: number;
+  readonly heartbeatTimeout?: number;
+  readonly restartGrace?: number;
+}
+
 function updateCommand(command: Command, context: Context): void {
   addPoolOptions(command)
     .description("Change settings of the cluster")
     .option("--cert-expiry <duration>", "Lifetime of the nodes' certificates, such as 2160h", seconds)
-    .action(async ({ certExpiry, ...options }: PoolOptions & { readonly certExpiry?: number }) => {
+    .option(
+      "--heartbeat-timeout <duration>",
+      "Silence after which a dead host's tasks move, at first 8s",
+      seconds,
+    )
+    .option(
+      "--restart-grace <duration>",
+      "How long a node keeps its tasks and names without its daemon, at first 5m",
+      seconds,
+    )
+    .action(async ({ certExpiry, heartbeatTimeout, restartGrace, ...options }: UpdateOptions) => {
       const changes = {
         ...poolsOf(options),
         ...(certExpiry !== undefined && { CertificateExpiry: certExpiry }),
+        ...(heartbeatTimeout !== undefined && { HeartbeatTimeout: heartbeatTimeout }),
+        ...(restartGrace !== undefined && { RestartGrace: restartGrace }),
       };
       if (Object.keys(changes).length === 0)
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
@@ -165,7 +183,7 @@ function updateCommand(command: Command, context: Context): void {
 
 function seconds(text: string): number {
   const ms = parseDuration(text);
-  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 2160h.");
+  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 30s, 5m or 2160h.");
   return ms / 1000;
 }
 

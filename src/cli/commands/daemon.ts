@@ -18,7 +18,7 @@ export function daemonCommand(command: Command, context: Context): void {
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
       "after",
-      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run.",
+      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR before them says that the host shuts down.",
     )
     .action(async (options: DaemonOptions & { readonly checkConfig?: boolean }) => {
       if (options.checkConfig === true) await checkConfigFile(options, context);
@@ -79,6 +79,7 @@ async function runInNetns(
       child.kill(signal);
     });
   }
+  process.on("SIGPWR", () => child.kill("SIGPWR"));
   const result = await readiness;
   if (result !== undefined) report.send(result);
   if (result !== undefined && "pid" in result) manager.ready(`Process ${result.pid} serves ${netns}`);

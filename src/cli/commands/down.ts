@@ -12,6 +12,7 @@ import { addFolderOptions, type FolderOptions, foldersOf, socketOf } from "../op
 interface DownOptions extends FolderOptions {
   readonly purge?: boolean;
   readonly force?: boolean;
+  readonly shutdown?: boolean;
   readonly netns?: string;
 }
 
@@ -20,6 +21,7 @@ export function downCommand(command: Command, context: Context): void {
   addFolderOptions(command)
     .option("--purge", "Remove all sandboxes, all networks and all data of weft")
     .option("-f, --force", "Do not ask for confirmation of --purge")
+    .option("--shutdown", "Tell the cluster that this host shuts down, so that its tasks move at once")
     .option("--netns <path>", "Network namespace to purge if no daemon runs")
     .addHelpText(
       "after",
@@ -29,6 +31,7 @@ export function downCommand(command: Command, context: Context): void {
       requireRoot(context.environment, "weft down needs root to stop the daemon: use sudo");
       context.host = socketOf(options, context);
       const daemon = await runningDaemon(context);
+      if (options.shutdown === true && daemon !== undefined) process.kill(daemon.pid, "SIGPWR");
       if (options.purge === true) await purge(daemon, options, context);
       else if (daemon !== undefined) await stopDaemon(daemon.pid);
       else throw new ExitError(1, `no daemon runs at ${context.socketPath}`);

@@ -93,9 +93,10 @@ function removeCommand(command: Command, context: Context): void {
   markPlannable(command)
     .description("Remove networks")
     .argument("<network...>", "Names or IDs")
-    .action(async (names: readonly string[]) => {
+    .option("-f, --force", "Remove an overlay network also if a lost node may use it")
+    .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
-        await context.client.removeNetwork(name);
+        await context.client.removeNetwork(name, { force });
         await context.print(`${name}\n`);
       });
     });

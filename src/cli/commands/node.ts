@@ -42,10 +42,11 @@ const listing: Listing<Node> = {
     { name: "Address", header: "ADDRESS", value: ({ Address }) => Address },
     { name: "Version", header: "VERSION", value: ({ Version }) => Version },
     { name: "Self", header: "SELF", value: ({ Self }) => String(Self) },
+    { name: "Message", header: "MESSAGE", value: ({ Message }) => Message },
     { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
     { name: "JoinedAt", header: "JOINED AT", value: ({ Joined }) => Joined },
   ],
-  shown: ["ID", "Hostname", "Status", "Availability", "Role", "Address", "Self"],
+  shown: ["ID", "Hostname", "Status", "Availability", "Role", "Address", "Self", "Message"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
@@ -70,6 +71,11 @@ function inspectCommand(command: Command, context: Context): void {
 
 /** The options of `weft node update` by the field of the API request that they set. */
 const updateOptions = {
+  Hostname: {
+    flags: "--hostname <name>",
+    help: "Rename the node, for example after its host was renamed",
+    parse: (text) => text,
+  },
   Availability: {
     flags: "--availability <availability>",
     help: "Whether the node takes tasks of services: active, pause (no new ones) or drain (none)",
@@ -84,7 +90,7 @@ const updateOptions = {
 
 function updateCommand(command: Command, context: Context): void {
   addFieldOptions(command, context.environment, "Options:", updateOptions)
-    .description("Change a node's availability and labels")
+    .description("Change a node's availability, labels and name")
     .argument("<node>", "Hostname or ID")
     .action(async (node: string, changes: FieldsOf<typeof updateOptions>) => {
       if (Object.keys(changes).length === 0)
@@ -111,7 +117,7 @@ function removeCommand(command: Command, context: Context): void {
   command
     .description("Remove nodes from the cluster")
     .argument("<node...>", "Hostnames or IDs")
-    .option("-f, --force", "Remove also nodes that are ready")
+    .option("-f, --force", "Remove also nodes that answer")
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
         await context.client.removeNode(name, { force });

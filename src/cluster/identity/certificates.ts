@@ -1,4 +1,11 @@
-import { createPrivateKey, createPublicKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import {
+  createHash,
+  createPrivateKey,
+  createPublicKey,
+  KeyObject,
+  webcrypto,
+  X509Certificate,
+} from "node:crypto";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 
 /** What a node may do in the cluster. A manager may also do all that a worker may. */
@@ -105,6 +112,12 @@ export function renewalTime(certificate: string): number {
   const { validFrom, validTo } = new X509Certificate(certificate);
   const [signed, end] = [Date.parse(validFrom) + clockError, Date.parse(validTo)];
   return signed + ((end - signed) * 2) / 3;
+}
+
+/** Returns a digest of the public key in a certificate (PEM): the first half of its SHA-256, in hexadecimal. */
+export function keyOf(certificate: string): string {
+  const key = new X509Certificate(certificate).publicKey.export({ type: "spki", format: "der" });
+  return createHash("sha256").update(key).digest("hex").slice(0, 32);
 }
 
 /** Returns the role that a node's certificate (PEM) proves. */

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import type { AgentOptions } from "node:https";
 import { connect, type PeerCertificate, type TLSSocket, type TlsOptions } from "node:tls";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
-import type { NodeCredentials, NodeIdentity, Role } from "./certificates.ts";
+import { isSignedBy, keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
 import { digestOf, parseJoinToken } from "./join-token.ts";
 
 const minVersion = "TLSv1.3";
@@ -29,6 +29,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
  * Returns the options of a connection to a manager, for an https.Agent or for tls.connect(). The other end has to prove
  * that it is a manager of the CA's cluster; its host name does not matter. A joining node has only `ca`, from
  * {@link fetchCa}. The connection fails with NOT_A_MANAGER, also for a former manager, or with an error of node:tls.
+ * `isRemoved` must not throw: Node calls it where nobody can catch an error.
  */
 export function clientTls(
   { certificate, key, ca }: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
@@ -41,41 +42,60 @@ export function clientTls(
     rejectUnauthorized: true, // also if NODE_TLS_REJECT_UNAUTHORIZED is 0
     checkServerIdentity: (_host, peer) => {
       const { id, role } = identityIn(peer);
-      // NODE_REMOVED would tell the caller that its own node was removed.
-      return refusalOf({ id, role: isRemoved(id) ? "worker" : role }, "manager", () => false);
+      if (role === "manager" && !isRemoved(id)) return undefined;
+      return new WeftError(
+        "NOT_A_MANAGER",
+        `node ${shortId(id)} is a worker, and only a manager may do this`,
+      );
     },
     maxCachedSessions: 0, // Node does not call checkServerIdentity for resumed connections
   };
 }
 
+/** A node at the other end of a connection. */
+export interface Peer {
+  readonly id: Id;
+  /** The digest of the public key that the node has proved; see {@link keyOf}. */
+  readonly key: string;
+}
+
+/** What was found of each connection's certificate. A stream asks before each message, and a signature is slow to check. */
+const verified = new WeakMap<TLSSocket, { readonly ca: string; readonly peer: Peer; readonly end: number }>();
+
 /**
- * Returns the node at the other end of a connection to a server with {@link serverTls}. Throws CERTIFICATE_REFUSED if it
- * has no valid certificate of the cluster, NODE_REMOVED, and NOT_A_MANAGER if `needed` is manager and it is a worker.
- * A connection may outlive its certificate, so a long answer has to call this function again.
+ * Returns the node at the other end of a connection to a server with {@link serverTls}. `ca` has the cluster's CAs as they are now
+ * (PEM). Throws CERTIFICATE_REFUSED unless one of them has signed the node's certificate, and it is still valid. A connection may
+ * outlive both, so each request and each message of a stream has to call this function again.
  */
-export function peerOf(
-  socket: TLSSocket,
-  needed: Role,
-  isRemoved: (id: Id) => boolean,
-  clock: Clock = systemClock,
-): NodeIdentity {
-  const certificate = socket.getPeerCertificate(); // {} if there is none, null after the connection's end
-  if (!certificate?.subject)
-    throw new WeftError(
-      "CERTIFICATE_REFUSED",
-      "only nodes of the cluster may do this: join the cluster first",
-    );
-  const hasExpired = clock.now() > Date.parse(certificate.valid_to);
-  const reason = socket.authorized ? hasExpired && "CERT_HAS_EXPIRED" : String(socket.authorizationError); // a code of OpenSSL
-  if (reason !== false)
-    throw new WeftError(
-      "CERTIFICATE_REFUSED",
-      certificateErrors[reason] ?? `the node's certificate is not of this cluster (${reason})`,
-    );
-  const peer = identityIn(certificate);
-  const refusal = refusalOf(peer, needed, isRemoved);
-  if (refusal !== undefined) throw refusal;
-  return peer;
+export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): Peer {
+  const known = verified.get(socket);
+  const found = known?.ca === ca ? known : verify(socket, ca);
+  verified.set(socket, found);
+  if (clock.now() > found.end) throw refused("CERT_HAS_EXPIRED");
+  return found.peer;
+}
+
+function verify(socket: TLSSocket, ca: string) {
+  const sent = socket.getPeerCertificate(); // {} if there is none, null after the connection's end
+  if (!sent?.subject) throw notANode();
+  if (!socket.authorized) throw refused(String(socket.authorizationError)); // a code of OpenSSL
+  const certificate = new X509Certificate(sent.raw).toString();
+  const cas = ca.split(/(?=-----BEGIN)/);
+  if (!cas.some((one) => isSignedBy(certificate, one))) throw refused("its CA was replaced");
+  return { ca, peer: { id: identityIn(sent).id, key: keyOf(certificate) }, end: Date.parse(sent.valid_to) };
+}
+
+/** The error for a machine without a certificate. */
+export function notANode(): WeftError {
+  return new WeftError(
+    "CERTIFICATE_REFUSED",
+    "only nodes of the cluster may do this: join the cluster first",
+  );
+}
+
+function refused(reason: string): WeftError {
+  const message = certificateErrors[reason] ?? `the node's certificate is not of this cluster (${reason})`;
+  return new WeftError("CERTIFICATE_REFUSED", message);
 }
 
 /**
@@ -116,12 +136,4 @@ const certificateErrors: Readonly<Record<string, string>> = {
 
 function identityIn({ subject }: PeerCertificate): NodeIdentity {
   return { id: subject.CN as Id, role: subject.OU as Role }; // the CA signs no other subjects
-}
-
-/** Returns the error for a node that was removed, or that is a worker where a manager is needed. */
-function refusalOf({ id, role }: NodeIdentity, needed: Role, isRemoved: (id: Id) => boolean) {
-  if (isRemoved(id)) return new WeftError("NODE_REMOVED", `node ${shortId(id)} was removed from the cluster`);
-  if (needed === "manager" && role !== "manager")
-    return new WeftError("NOT_A_MANAGER", `node ${shortId(id)} is a worker, and only a manager may do this`);
-  return undefined;
 }

@@ -24,6 +24,8 @@ export interface AddressRequest {
   readonly count: number;
   /** The revision of the last {@link AssignedAddresses} that the node knows. 0 if it knows none. */
   readonly revision: number;
+  /** The most addresses that the node may have afterwards. It keeps more if it has more already. Default: no limit. */
+  readonly quota?: number;
 }
 
 /** All addresses that a node has in a subnet. */
@@ -42,14 +44,14 @@ export interface AssignedAddresses {
  * An address that the node names is missing in the answer if another node has it. That happens only after the manager's state
  * was restored from a backup.
  *
- * Throws ADDRESS_IN_USE and ADDRESS_OUT_OF_RANGE, and NO_AVAILABLE_ADDRESSES if the node would like further addresses and
- * none is free. The transaction then writes nothing.
+ * Throws ADDRESS_IN_USE and ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if the node would like further
+ * addresses and gets none. The transaction then writes nothing.
  */
 export function assignAddresses(
   transaction: Transaction,
   overlay: OverlayRecord,
   node: Id,
-  { subnet: prefix, kept, chosen, count, revision }: AddressRequest,
+  { subnet: prefix, kept, chosen, count, revision, quota = Number.POSITIVE_INFINITY }: AddressRequest,
 ): AssignedAddresses {
   const subnet = overlay.subnets.find((one) => one.subnet === prefix);
   if (subnet === undefined)
@@ -59,7 +61,21 @@ export function assignAddresses(
   const holder = (address: IpAddress) => transaction.get(takenKey(overlay.id, address));
   const isFree = (address: IpAddress) => [undefined, node].includes(holder(address) as Id | undefined); // as put below
 
-  const assigned = new Set(kept.filter((address) => isAssignable(subnet, address) && isFree(address)));
+  // `held` has all addresses that the node will have. `assigned` lacks those that it has without knowing it.
+  const named = new Set(kept);
+  const held = new Set(revision === former.revision ? own.filter((address) => named.has(address)) : own);
+  const hold = (address: IpAddress) => {
+    if (held.size < quota) held.add(address);
+    return held.has(address);
+  };
+  const overQuota = () =>
+    new WeftError(
+      "QUOTA_EXCEEDED",
+      `this node has ${held.size} addresses of subnet ${prefix} in network ${overlay.name}, and the others are kept for the other nodes: use another node, or a network with a larger subnet`,
+    );
+  const assigned = new Set(
+    kept.filter((address) => isAssignable(subnet, address) && isFree(address) && hold(address)),
+  );
   for (const address of chosen) {
     if (!isAssignable(subnet, address))
       throw new WeftError(
@@ -68,20 +84,23 @@ export function assignAddresses(
       );
     if (!isFree(address))
       throw new WeftError("ADDRESS_IN_USE", `address ${address} is in use on another node`);
+    if (!hold(address)) throw overQuota();
     assigned.add(address);
   }
   const needed = assigned.size;
   const wanted = needed + count;
-  for (const address of own) if (assigned.size < wanted) assigned.add(address);
-  for (const address of chooseFree(transaction, overlay.id, subnet, wanted - assigned.size, assigned))
-    assigned.add(address);
+  for (const address of own) if (assigned.size < wanted && hold(address)) assigned.add(address);
+  const more = Math.min(wanted - assigned.size, quota - held.size);
+  for (const address of chooseFree(transaction, overlay.id, subnet, more, assigned)) assigned.add(address);
   if (count > 0 && assigned.size === needed)
-    throw new WeftError(
-      "NO_AVAILABLE_ADDRESSES",
-      `subnet ${prefix} of network ${overlay.name} has no free address`,
-    );
+    throw more <= 0
+      ? overQuota()
+      : new WeftError(
+          "NO_AVAILABLE_ADDRESSES",
+          `subnet ${prefix} of network ${overlay.name} has no free address`,
+        );
 
-  if (revision !== former.revision) for (const address of own) assigned.add(address);
+  for (const address of held) assigned.add(address);
   for (const address of own) if (!assigned.has(address)) transaction.delete(takenKey(overlay.id, address));
   for (const address of assigned)
     if (holder(address) === undefined) transaction.put(takenKey(overlay.id, address), node);
@@ -90,6 +109,30 @@ export function assignAddresses(
   const now: AssignedAddresses = { revision: former.revision + 1, addresses };
   transaction.put(assignedKey(overlay.id, node, prefix), now);
   return now;
+}
+
+/** Returns how many addresses of a network each node or service has. Those without any are left out. */
+export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, number> {
+  const counts = new Map<Id, number>();
+  for (const { key, value } of reader.range(`${assignedFolder}${network}/`)) {
+    const { holder, addresses } = readAssigned(key, value);
+    if (addresses.length > 0) counts.set(holder, (counts.get(holder) ?? 0) + addresses.length);
+  }
+  return counts;
+}
+
+/** Whether a node has addresses of a network. */
+export function holdsAddresses(reader: StoreReader, network: Id, node: Id): boolean {
+  return [...reader.range(`${assignedFolder}${network}/${node}/`)].some(
+    ({ key, value }) => readAssigned(key, value).addresses.length > 0,
+  );
+}
+
+/** Reads an entry of {@link assignedFolder}. A deleted entry has the value null, and no addresses. */
+export function readAssigned(key: StoreKey, value: unknown) {
+  const [, network, holder] = key.split("/") as [string, Id, Id]; // as assignedKey() made it
+  const addresses = (value as AssignedAddresses | null)?.addresses ?? []; // as assignAddresses() wrote it
+  return { network, holder, addresses };
 }
 
 /** Makes all addresses of a network free, or only those of one node. */
@@ -120,8 +163,8 @@ export function skipAhead(transaction: Transaction, { id, subnets }: OverlayReco
   }
 }
 
-/** Which addresses each node has: `assigned/NETWORK/NODE/SUBNET`. */
-const assignedFolder = "assigned/";
+/** Which addresses each node has: `assigned/NETWORK/NODE/SUBNET`. All nodes get it, so that no node can claim another's address. */
+export const assignedFolder = "assigned/";
 /** Which node has an address: `taken/NETWORK/ADDRESS`. This entry makes an address unique. */
 const takenFolder = "taken/";
 /** The last address that was chosen in a subnet: `last/NETWORK/SUBNET`. */

@@ -3,7 +3,9 @@ import { z } from "zod";
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
 import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
 import { skipAhead } from "./addresses.ts";
-import { clusterKey, type FabricRecord, fabricKey, newSecret } from "./manager.ts";
+import { clusterKey, type FabricRecord, fabricIn, fabricKey, newSecret } from "./cluster-records.ts";
+import { nodeKeysKey } from "./node-keys.ts";
+import { statusKeys } from "./node-status.ts";
 import { nodeKey, nodesIn, overlayKey, overlaysIn, removedManagerKey } from "./records.ts";
 import { restarted } from "./rings.ts";
 
@@ -45,6 +47,8 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     for (const { seat: _, isNewManager: __, ...node } of nodesIn(transaction)) {
       transaction.put(nodeKey(node.id), { ...node, role: node.id === manager ? "manager" : "worker" });
       if (node.role === "manager") transaction.put(removedManagerKey(node.id), true);
+      // The node may have a newer certificate than the backup knows, and says again how it is.
+      for (const key of [nodeKeysKey(node.id), ...statusKeys(node.id)]) transaction.delete(key);
     }
     transaction.delete(removedManagerKey(manager));
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
@@ -53,7 +57,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       skipAhead(transaction, overlay);
     }
     // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.
-    const fabric = transaction.get(fabricKey) as FabricRecord; // readBackup() has looked for it
+    const fabric = fabricIn(transaction);
     transaction.put(fabricKey, {
       ...fabric,
       keys: restarted(newSecret(random), now),

@@ -1,15 +1,4 @@
-import {
-  type Clock,
-  compact,
-  type Id,
-  isId,
-  isWeftError,
-  newId,
-  parseAddress,
-  parsePrefix,
-  type Random,
-  WeftError,
-} from "../../core/index.ts";
+import { type Clock, compact, type Id, newId, type Random, WeftError } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import {
@@ -18,7 +7,9 @@ import {
   createCa,
   createJoinToken,
   defaultLifetime,
+  keyOf,
   type NodeIdentity,
+  type Peer,
   type Role,
   roleOfToken,
   signRequest,
@@ -26,68 +17,61 @@ import {
 import type {
   Addresses,
   AddressesRequest,
+  Goodbye,
+  Heartbeat,
   Joined,
   JoinRequest,
   NodeFacts,
   RecordChanges,
   Renewed,
 } from "../protocol.ts";
-import { assignAddresses, freeAll } from "./addresses.ts";
+import { assignedFolder, holdsAddresses } from "./addresses.ts";
+import {
+  type ClusterRecord,
+  clusterIn,
+  clusterKey,
+  type FabricRecord,
+  fabricIn,
+  fabricKey,
+  newSecret,
+} from "./cluster-records.ts";
+import { giveAddresses } from "./give-addresses.ts";
+import { recordKey } from "./node-keys.ts";
+import {
+  defaultTimes,
+  goodbyeFolder,
+  isNews,
+  type LivenessTimes,
+  type NodeStatus,
+  recordHeartbeat,
+  reportedBy,
+  statusOf,
+} from "./node-status.ts";
+import { NodeWatch } from "./node-watch.ts";
 import { addNode, type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
 import {
-  followedBy,
   type NodeRecord,
   nodeFolder,
   nodeKey,
   nodesIn,
   type OverlayRecord,
   overlayFolder,
-  overlayKey,
   overlaysIn,
   removedManagerFolder,
+  retiredFolder,
 } from "./records.ts";
-import { isSettled, newRing, type Ring, turned } from "./rings.ts";
-import { logRequestFolder, tasksOfNode, virtualFolder, virtualsIn } from "./services/service-records.ts";
+import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
+import { dropsNext, isSettled, newRing, type Ring, turned } from "./rings.ts";
+import { backendFolder, logRequestFolder, tasksOfNode, virtualFolder } from "./services/service-records.ts";
 import { Services } from "./services/services.ts";
 import { createOverlay, type OverlayRequest } from "./subnets.ts";
 
-/** What only the managers know about the cluster. */
-interface ClusterRecord {
-  readonly id: Id;
-  /** Time of creation, in ms since 1970. */
-  readonly created: number;
-  /** Signs the nodes' certificates. */
-  readonly cas: Ring<CertificateAuthority>;
-  readonly tokens: Readonly<Record<Role, string>>;
-  /** The blocks for the subnets of new overlay networks. Empty for the default. */
-  readonly pools: readonly AddressPoolConfig[];
-  /** How long the nodes' certificates are valid, in ms. */
-  readonly certificateExpiry: number;
-  /** Whether a node that was removed knows the cluster's keys. */
-  readonly areKeysKnown: boolean;
-}
-
-/** What all nodes need to know about the cluster. */
-export interface FabricRecord {
-  /** The UDP port of VXLAN. */
-  readonly dataPort: number;
-  /** The TCP and UDP port of the gossip between nodes. */
-  readonly gossipPort: number;
-  /** Secrets of 32 bytes in base64, from which the nodes derive the keys of everything that they send to each other. */
-  readonly keys: Ring<string>;
-  /** The certificates of the CAs (PEM). The first one signs. */
-  readonly cas: Ring<string>;
-  /** When the records were last restored from a backup, in ms since 1970. */
-  readonly restored?: number;
-}
-
-/** The key of what only the managers know about the cluster. */
-export const clusterKey: StoreKey = "cluster";
-/** The key of the {@link FabricRecord}. */
-export const fabricKey: StoreKey = "fabric";
 /** The records that all nodes get. Each node gets its own tasks too. The others are the managers' own: keys, tokens and allocations. */
-const shared = [fabricKey, nodeFolder, overlayFolder, removedManagerFolder, virtualFolder, logRequestFolder];
-const keyBytes = 32;
+const shared = [
+  ...[fabricKey, nodeFolder, removedManagerFolder, goodbyeFolder],
+  ...[overlayFolder, retiredFolder, assignedFolder],
+  ...[virtualFolder, backendFolder, logRequestFolder],
+];
 const hour = 3_600_000;
 /** How long the nodes use a key, in ms. */
 const keyLifetime = 12 * hour;
@@ -95,9 +79,6 @@ const keyLifetime = 12 * hour;
 const keyPause = 3000;
 /** How long a manager waits until a node that answers follows a change of the keys, in ms. */
 const keyPatience = hour;
-/** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
-const recallAttempts = 5;
-const recallIntervalMs = 200;
 
 /** The settings of a new cluster. */
 export interface ClusterOptions {
@@ -107,7 +88,7 @@ export interface ClusterOptions {
 }
 
 /** What can be changed about a cluster. */
-export type ClusterSettings = Pick<ClusterRecord, "pools" | "certificateExpiry">;
+export type ClusterSettings = Pick<ClusterRecord, "pools" | "certificateExpiry"> & LivenessTimes;
 
 /** What users see of a cluster. */
 export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
@@ -123,11 +104,13 @@ export class Manager {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly services: Services;
+  readonly watch: NodeWatch;
 
   constructor(store: Store, clock: Clock, random: Random) {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
+    this.watch = new NodeWatch(store, clock);
     this.services = new Services(store, {
       clock,
       newId: () => newId(random),
@@ -154,6 +137,7 @@ export class Manager {
         gossipPort,
         keys,
         cas: certificatesOf(cas),
+        times: defaultTimes,
       } satisfies FabricRecord);
     });
   }
@@ -177,19 +161,22 @@ export class Manager {
   /** Returns the cluster's settings. */
   info(): ClusterInfo {
     const { id, created, pools, certificateExpiry } = this.#cluster;
-    const { dataPort, restored } = this.#store.get(fabricKey) as FabricRecord; // create() wrote it
-    return { id, created, pools, certificateExpiry, dataPort, ...compact({ restored }) };
+    const { dataPort, restored, times } = fabricIn(this.#store);
+    return { id, created, pools, certificateExpiry, dataPort, ...times, ...compact({ restored }) };
   }
 
   /**
    * Changes the settings that are given. Existing networks keep their subnets, and nodes keep their certificates until
    * they renew them. Throws INVALID_POOL, and INVALID_REQUEST for a certificate expiry of less than an hour.
    */
-  async update(settings: Partial<ClusterSettings>): Promise<void> {
+  async update({ heartbeatTimeout, restartGrace, ...settings }: Partial<ClusterSettings>): Promise<void> {
+    const times = compact({ heartbeatTimeout, restartGrace });
     await this.#store.transact((transaction) => {
       const cluster = { ...clusterIn(transaction), ...compact(settings) };
       checkSettings(cluster);
       transaction.put(clusterKey, cluster);
+      const fabric = fabricIn(transaction);
+      transaction.put(fabricKey, { ...fabric, times: { ...fabric.times, ...times } });
     });
   }
 
@@ -210,10 +197,10 @@ export class Manager {
 
   /** Returns the keys of the cluster, and the nodes that do not follow their last change. */
   keys(): { readonly ring: Ring<string>; readonly lagging: readonly NodeRecord[] } {
-    const { keys: ring } = this.#store.get(fabricKey) as FabricRecord; // create() wrote it
+    const { keys: ring } = fabricIn(this.#store);
     return {
       ring,
-      lagging: this.nodes().filter(({ id }) => followedBy(this.#store, id).keys !== ring.revision),
+      lagging: this.nodes().filter(({ id }) => reportedBy(this.#store, id).KeysRevision !== ring.revision),
     };
   }
 
@@ -233,7 +220,7 @@ export class Manager {
       : age >= (lagging.some(({ id }) => isAlive(id)) ? keyPatience : keyPause);
     if (!isDue) return;
     await this.#store.transact((transaction) => {
-      const fabric = transaction.get(fabricKey) as FabricRecord; // as above
+      const fabric = fabricIn(transaction);
       if (fabric.keys.revision !== ring.revision) return; // another manager was faster
       transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
       if (settled) transaction.put(clusterKey, { ...clusterIn(transaction), areKeysKnown: false });
@@ -245,12 +232,12 @@ export class Manager {
     const { cas } = this.#cluster;
     return isSettled(cas)
       ? []
-      : this.nodes().filter(({ id }) => followedBy(this.#store, id).cas !== cas.revision);
+      : this.nodes().filter(({ id }) => reportedBy(this.#store, id).CasRevision !== cas.revision);
   }
 
   /**
    * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isWanted`. The
-   * join tokens change with the CA. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
+   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
    */
   async turnCa(isWanted = false): Promise<void> {
     const { id, cas } = this.#cluster;
@@ -265,6 +252,8 @@ export class Manager {
       );
     }
     if (settled ? !isWanted : this.nodesWithOldCa().length > 0) return;
+    // If a thief has renewed a node's certificate first, the node needs the old CA for a moment to take its identity back.
+    if (dropsNext(cas) && Math.abs(this.#clock.now() - cas.changed) < keyPause) return;
     const created = settled ? await createCa(id, this.#clock) : undefined;
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
@@ -274,9 +263,10 @@ export class Manager {
       transaction.put(clusterKey, {
         ...cluster,
         cas: next,
+        areKeysKnown: cluster.areKeysKnown || isSettled(next),
         ...(isNew ? { tokens: this.#newTokens(next) } : {}),
       });
-      const fabric = transaction.get(fabricKey) as FabricRecord; // create() wrote it
+      const fabric = fabricIn(transaction);
       transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
     });
   }
@@ -286,36 +276,54 @@ export class Manager {
     return { manager: token(), worker: token() };
   }
 
-  /** Lets a node join. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED, and the errors of signRequest() and addNode(). */
-  async join({ Token, SigningRequest, Node }: JoinRequest): Promise<Joined> {
-    const { id: cluster, cas, tokens, certificateExpiry } = this.#cluster;
-    const identity = { id: newId(this.#random), role: roleOfToken(Token, tokens) };
-    const certificate = await signRequest(
+  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
+  roleOfToken(token: string): Role {
+    return roleOfToken(token, this.#cluster.tokens);
+  }
+
+  /** Lets a node join. `source` is the address from which it asks. Throws as {@link roleOfToken}, signRequest() and addNode() do. */
+  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
+    const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
+    const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
+    await this.#store.transact((transaction) => {
+      roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
+      addNode(transaction, identity, Node, source, this.#clock);
+      recordKey(transaction, identity.id, certified);
+    });
+    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
+  }
+
+  /**
+   * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
+   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED and the errors of recordKey().
+   */
+  async renew(
+    { id, key }: Pick<Peer, "id"> & Partial<Peer>,
+    signingRequest: string,
+    source = "",
+  ): Promise<Renewed> {
+    const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
+    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
+    await this.#store.transact((transaction) => {
+      nodeOf(transaction, id);
+      recordKey(transaction, id, certified, key);
+    });
+    return { Certificate };
+  }
+
+  async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
+    const { cas, certificateExpiry } = this.#cluster;
+    const Certificate = await signRequest(
       cas.members[0],
-      SigningRequest,
+      signingRequest,
       identity,
       this.#clock,
       certificateExpiry,
     );
-    await this.#store.transact((transaction) => {
-      roleOfToken(Token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
-      addNode(transaction, identity, Node, this.#clock);
-    });
-    return { Cluster: cluster, Node: identity.id, Certificate: certificate };
-  }
-
-  /** Returns a new certificate for a node, with the role that the node has now. Throws INVALID_REQUEST and NODE_REMOVED. */
-  async renew({ id }: Pick<NodeIdentity, "id">, signingRequest: string): Promise<Renewed> {
-    const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    const { cas, certificateExpiry } = this.#cluster;
+    const signed = this.#clock.now();
     return {
-      Certificate: await signRequest(
-        cas.members[0],
-        signingRequest,
-        { id, role },
-        this.#clock,
-        certificateExpiry,
-      ),
+      Certificate,
+      certified: { key: keyOf(Certificate), source, signed, expires: signed + certificateExpiry },
     };
   }
 
@@ -338,10 +346,37 @@ export class Manager {
     };
   }
 
-  /** Records what a node says about itself, such as a new address; see updateFacts() for what it throws. */
-  async updateFacts(id: Id, facts: NodeFacts): Promise<void> {
-    await this.#store.transact((transaction) => updateFacts(transaction, id, facts));
+  /** Records what a node says about itself, such as a new address; see updateFacts() for `source` and for what it throws. */
+  updateFacts(id: Id, facts: NodeFacts, source = ""): Promise<void> {
+    return this.#store.transact((transaction) => updateFacts(transaction, id, facts, source));
+  }
+
+  /** Records what a node's heartbeat says. Throws NODE_REMOVED. */
+  async heartbeat(id: Id, heartbeat: Heartbeat): Promise<void> {
+    if (
+      !isNews(this.#store, id, heartbeat) &&
+      !heartbeat.Released.some((network) => holdsAddresses(this.#store, network, id))
+    )
+      return;
+    await this.#store.transact((transaction) => {
+      nodeOf(transaction, id);
+      recordHeartbeat(transaction, id, heartbeat);
+      releaseRetired(transaction, id, heartbeat.Released);
+    });
     await this.turnCa(); // perhaps this node was the last one to follow
+  }
+
+  /** Records that a node's daemon ends in order. Throws NODE_REMOVED. */
+  goodbye(id: Id, goodbye: Goodbye): Promise<void> {
+    return this.#store.transact((transaction) => {
+      nodeOf(transaction, id);
+      transaction.put(goodbyeFolder + id, goodbye);
+    });
+  }
+
+  /** Returns how a node is. */
+  statusOf(id: Id): NodeStatus {
+    return statusOf(this.#store, id);
   }
 
   /** Records what a user sets about a node; see updateNode() for what it throws. */
@@ -365,7 +400,7 @@ export class Manager {
     });
   }
 
-  /** Whether a node with a valid certificate was removed from the cluster. */
+  /** Whether a node was removed from the cluster, or never was in it. */
   isRemoved(id: Id): boolean {
     return this.#store.get(nodeKey(id)) === undefined;
   }
@@ -385,72 +420,19 @@ export class Manager {
     return createOverlay(transaction, newId(this.#random), request, { cluster, pools }, this.#clock);
   }
 
-  /** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
-  refuseUsedOverlay(id: Id, reader: StoreReader = this.#store): void {
-    const users = virtualsIn(reader)
-      .filter(({ network }) => network === id)
-      .map(({ name }) => name);
-    const overlay = overlaysIn(reader).find((one) => one.id === id);
-    if (users.length > 0)
-      throw new WeftError(
-        "NETWORK_HAS_ENDPOINTS",
-        `network ${overlay?.name} is in use by service ${users.join(", ")}: remove the service first`,
-      );
+  /** Removes an overlay network; see {@link removeOverlay}. */
+  removeOverlay(id: Id, { force = false } = {}): Promise<void> {
+    return removeOverlay(this.#store, this.#clock, id, force);
   }
 
-  /** Removes an overlay network. Throws NETWORK_NOT_FOUND and NETWORK_HAS_ENDPOINTS. */
-  async removeOverlay(id: Id): Promise<void> {
-    await this.#store.transact((transaction) => {
-      this.refuseUsedOverlay(id, transaction);
-      if (!transaction.delete(overlayKey(id)))
-        throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
-      freeAll(transaction, id);
-    });
-  }
-
-  /**
-   * Gives a node addresses of a network; see assignAddresses(). If `Recall` is set and other nodes have them, calls
-   * their spare addresses back and tries again. Throws NETWORK_NOT_FOUND too.
-   */
-  async assignAddresses(node: Id, network: string, request: AddressesRequest): Promise<Addresses> {
-    const isTaken = (error: unknown) =>
-      isWeftError(error, "NO_AVAILABLE_ADDRESSES") || isWeftError(error, "ADDRESS_IN_USE");
-    for (let attempt = 0; ; attempt++) {
-      try {
-        return await this.#assignAddresses(node, network, request);
-      } catch (error) {
-        if (!request.Recall || !isTaken(error) || attempt === recallAttempts) throw error;
-        if (attempt === 0) await this.#recallAddresses(network as Id); // the network exists
-      }
-      await this.#clock.sleep(recallIntervalMs);
-    }
-  }
-
-  #recallAddresses(network: Id): Promise<void> {
-    return this.#store.transact((transaction) => {
-      const overlay = transaction.get(overlayKey(network)) as OverlayRecord | undefined; // createOverlay() wrote it
-      if (overlay !== undefined)
-        transaction.put(overlayKey(network), { ...overlay, recalls: overlay.recalls + 1 });
-    });
-  }
-
-  #assignAddresses(node: Id, network: string, request: AddressesRequest): Promise<Addresses> {
-    const { Subnet, Kept, Chosen, Count, Revision } = request;
-    const wanted = {
-      subnet: parsePrefix(Subnet),
-      kept: Kept.map(parseAddress),
-      chosen: Chosen.map(parseAddress),
-      count: Count,
-      revision: Revision,
-    };
-    return this.#store.transact((transaction) => {
-      nodeOf(transaction, node);
-      const found = isId(network) ? transaction.get(overlayKey(network)) : undefined;
-      const overlay = found as OverlayRecord | undefined; // createOverlay() wrote it
-      if (overlay === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${network} not found`);
-      const { addresses, revision } = assignAddresses(transaction, overlay, node, wanted);
-      return { Addresses: [...addresses], Revision: revision };
-    });
+  /** Gives a node addresses of a network; see {@link giveAddresses}. */
+  assignAddresses(
+    node: Id,
+    network: string,
+    request: AddressesRequest,
+    mayRecall = () => true,
+  ): Promise<Addresses> {
+    return giveAddresses(this.#store, this.#clock, { node, network, request, mayRecall });
   }
 
   /** Returns all records that a node needs. */
@@ -492,27 +474,16 @@ export class Manager {
   }
 }
 
-/** Returns a new member of {@link FabricRecord.keys}. */
-export function newSecret(random: Random): string {
-  return Buffer.from(random.bytes(keyBytes)).toString("base64");
-}
-
 function certificatesOf(cas: Ring<CertificateAuthority>): Ring<string> {
   const [first, ...others] = cas.members;
   return { ...cas, members: [first.certificate, ...others.map(({ certificate }) => certificate)] };
 }
 
-function checkSettings({ pools, certificateExpiry }: ClusterSettings): void {
+function checkSettings({ pools, certificateExpiry }: Omit<ClusterSettings, keyof LivenessTimes>): void {
   parseAddressPools(pools);
   if (!(certificateExpiry >= hour && certificateExpiry <= caLifetime))
     throw new WeftError(
       "INVALID_REQUEST",
       `invalid certificate expiry of ${certificateExpiry / hour} hours: it should be from 1 to ${caLifetime / hour}`,
     );
-}
-
-function clusterIn(reader: StoreReader): ClusterRecord {
-  const cluster = reader.get(clusterKey) as ClusterRecord | undefined; // create() writes it
-  if (cluster === undefined) throw new WeftError("INTERNAL", "the manager's store has no cluster");
-  return cluster;
 }

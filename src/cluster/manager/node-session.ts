@@ -1,9 +1,12 @@
-import type { TLSSocket } from "node:tls";
-import type { Clock } from "../../core/index.ts";
-import { type NodeIdentity, peerOf } from "../identity/index.ts";
+import type { RequestHead } from "../../api/index.ts";
+import { type Clock, type Id, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import type { Peer } from "../identity/index.ts";
 import type {
   Addresses,
   AddressesRequest,
+  Goodbye,
+  HeardNodes,
+  Heartbeat,
   Joined,
   JoinRequest,
   LogBatch,
@@ -15,7 +18,18 @@ import type {
   TaskReports,
 } from "../protocol.ts";
 import type { Manager } from "./manager.ts";
-import type { RefusalLog } from "./refusal-log.ts";
+import { checkKey } from "./node-keys.ts";
+import { nodeOf } from "./nodes.ts";
+import { Quota } from "./quota.ts";
+import { RefusalLog, type WarningLog } from "./refusal-log.ts";
+
+/** The connection on which a request came. */
+export interface NodeConnection {
+  /** The address of the other end. */
+  readonly source: string;
+  /** Returns the node that the connection's certificate proves; see peerOf(). */
+  readonly peer: (ca: string) => Peer;
+}
 
 /** What all sessions of a manager's server share. */
 export interface SessionParts {
@@ -24,105 +38,211 @@ export interface SessionParts {
   readonly refusals: RefusalLog;
   /** Returns a signal that fires when the manager has no quorum. */
   readonly quorum: () => AbortSignal;
+  readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
 }
 
-/** The operations of a manager for one node: those that the certificate of the node's connection allows. */
+/** Returns the {@link SessionParts} of a new server. */
+export function sessionParts(
+  manager: Manager,
+  clock: Clock,
+  log: WarningLog,
+  quorum: () => AbortSignal,
+): SessionParts {
+  const quotas = {
+    /** A token stands for about a millisecond of the manager's time. */
+    work: new Quota(clock, { perSecond: 200, burst: 2000 }),
+    /** Heartbeats never wait behind a node's other requests. */
+    heartbeats: new Quota(clock, { perSecond: 5, burst: 50 }),
+    /** Requests that make every other node work. */
+    broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
+  };
+  return { manager, clock, quorum, quotas, refusals: new RefusalLog(log, clock) };
+}
+
+/** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
+export const heavyTokens = 20;
+const bytesPerToken = 4096;
+/** How long a request may wait for its tokens, in ms. */
+const patienceMs = 5000;
+
+/**
+ * One request to a manager. One of the `admit` methods has to pass first: it finds out who asks, before anything else is read. The
+ * operations throw INTERNAL otherwise.
+ */
 export class NodeSession {
   readonly #parts: SessionParts;
-  readonly #connection: TLSSocket;
+  readonly #connection: NodeConnection;
+  #admitted: Peer | undefined;
+  #token = "";
 
-  constructor(parts: SessionParts, connection: TLSSocket) {
+  constructor(parts: SessionParts, connection: NodeConnection) {
     this.#parts = parts;
     this.#connection = connection;
   }
 
-  /** The only operation for machines without a certificate. */
-  async join(request: JoinRequest): Promise<Joined> {
-    try {
-      return await this.#parts.manager.join(request);
-    } catch (error) {
-      throw this.#refused(error);
-    }
-  }
-
-  async renew(signingRequest: string): Promise<Renewed> {
-    return this.#parts.manager.renew(await this.#node(), signingRequest);
-  }
-
-  async certifyEtcd(signingRequest: string): Promise<Renewed> {
-    const { id } = await this.#node();
-    return this.#parts.manager.certifyEtcd(id, signingRequest).catch((error: unknown) => {
-      throw this.#refused(error);
+  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
+  admitJoiner({ token }: RequestHead): Promise<void> {
+    return this.#logged(async () => {
+      this.#parts.manager.roleOfToken(token);
+      this.#token = token;
     });
   }
 
-  async status(): Promise<ManagerStatus> {
-    await this.#node();
+  /**
+   * Admits a node, and lets it wait if it asks for too much. With `anyKey`, the node may have a former key, for a renewal. Throws
+   * CERTIFICATE_REFUSED, CERTIFICATE_REPLACED, NODE_REMOVED and QUOTA_EXCEEDED.
+   */
+  admitNode({ bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
+    return this.#logged(async () => {
+      const { quotas, clock } = this.#parts;
+      const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
+      const waitMs = quotas.work.reserve(peer.id, tokens + bodyBytes / bytesPerToken, patienceMs);
+      if (waitMs === undefined) throw tooOften(peer.id, "asks");
+      if (waitMs > 0) await clock.sleep(waitMs);
+      this.#admitted = await this.#identify(anyKey);
+    });
+  }
+
+  /** Admits a node's heartbeat. Throws as {@link admitNode} does. */
+  admitHeartbeat(): Promise<void> {
+    return this.#logged(async () => {
+      const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
+      if (!this.#parts.quotas.heartbeats.take(`${peer.id} ${peer.key}`))
+        throw tooOften(peer.id, "sends heartbeats");
+      this.#admitted = await this.#identify(false);
+    });
+  }
+
+  /** Admits a node that is a manager now, whatever its certificate says. Throws NOT_A_MANAGER, and as {@link admitNode} does. */
+  async admitManager(head: RequestHead): Promise<void> {
+    await this.admitNode(head);
+    await this.#logged(async () => {
+      const { manager } = this.#parts;
+      if (nodeOf(manager.records, this.#node).role !== "manager") await manager.catchUp(); // it may have been promoted just now
+      const { role, hostname } = nodeOf(manager.records, this.#node);
+      if (role !== "manager")
+        throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
+    });
+  }
+
+  join(request: JoinRequest): Promise<Joined> {
+    return this.#logged(() => this.#parts.manager.join(this.#token, request, this.#connection.source));
+  }
+
+  renew(signingRequest: string): Promise<Renewed> {
+    return this.#logged(() => this.#parts.manager.renew(this.#peer, signingRequest, this.#connection.source));
+  }
+
+  certifyEtcd(signingRequest: string): Promise<Renewed> {
+    return this.#parts.manager.certifyEtcd(this.#node, signingRequest);
+  }
+
+  status(): ManagerStatus {
     const { manager, quorum } = this.#parts;
     return { HasQuorum: !quorum().aborted, Restored: manager.info().restored ?? 0 };
   }
 
+  /** Throws NO_QUORUM, because this manager's records may be old. The node then turns to another manager. */
+  async heartbeat(heartbeat: Heartbeat): Promise<void> {
+    const { manager, quorum } = this.#parts;
+    manager.watch.hear(this.#node);
+    if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
+    await manager.heartbeat(this.#node, heartbeat);
+  }
+
+  heard(): HeardNodes {
+    return this.#parts.manager.watch.heardHere();
+  }
+
+  async goodbye(goodbye: Goodbye): Promise<void> {
+    this.#takeBroadcast("says goodbye");
+    this.#parts.manager.watch.hear(this.#node);
+    await this.#parts.manager.goodbye(this.#node, goodbye);
+  }
+
   async update(facts: NodeFacts): Promise<void> {
-    return this.#parts.manager.updateFacts((await this.#node()).id, facts);
+    this.#takeBroadcast("changes its addresses or its MTU");
+    await this.#parts.manager.updateFacts(this.#node, facts, this.#connection.source);
   }
 
-  async leave(): Promise<void> {
-    return this.#parts.manager.removeNode((await this.#node()).id);
+  leave(): Promise<void> {
+    return this.#parts.manager.removeNode(this.#node);
   }
 
-  async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
-    return this.#parts.manager.assignAddresses((await this.#node()).id, network, request);
+  assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
+    const { manager, quotas } = this.#parts;
+    return manager.assignAddresses(this.#node, network, request, () =>
+      quotas.broadcasts.take(`${this.#node} recalls`),
+    );
   }
 
-  async reportTasks(reports: TaskReports): Promise<void> {
-    return this.#parts.manager.services.report((await this.#node()).id, reports);
+  reportTasks(reports: TaskReports): Promise<void> {
+    return this.#parts.manager.services.report(this.#node, reports);
   }
 
-  async sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return this.#parts.manager.services.logs.take((await this.#node()).id, batch);
+  sendLogs(batch: LogBatch): Promise<LogReceipt> {
+    return this.#parts.manager.services.logs.take(this.#node, batch);
   }
 
   /**
-   * Ends when the node is removed or its certificate expires, and when this manager loses the quorum. The node then asks again,
-   * and gets the reason as an error.
+   * Ends when the node's certificate no longer counts, and when this manager loses the quorum. The node then asks again, and gets
+   * the reason as an error.
    */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     const { manager, quorum } = this.#parts;
-    const { id } = await this.#node();
     await manager.catchUp(); // the node may have newer records from another manager
-    for await (const changes of manager.follow(id, AbortSignal.any([signal, quorum()]))) {
-      if (!this.#isAdmitted) return;
+    for await (const changes of manager.follow(this.#node, AbortSignal.any([signal, quorum()]))) {
+      if (this.#refusal(false) !== undefined) return;
       yield changes;
     }
   }
 
-  /** Returns the node at the other end. Throws CERTIFICATE_REFUSED and NODE_REMOVED. */
-  async #node(): Promise<NodeIdentity> {
-    // The node may have joined a moment ago at another manager.
-    if (this.#connection.authorized && !this.#isAdmitted) await this.#parts.manager.catchUp();
-    try {
-      return this.#peer();
-    } catch (error) {
-      throw this.#refused(error);
-    }
+  get #peer(): Peer {
+    if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
+    return this.#admitted;
   }
 
-  get #isAdmitted(): boolean {
-    try {
-      this.#peer();
-      return true;
-    } catch {
-      return false;
-    }
+  get #node(): Id {
+    return this.#peer.id;
   }
 
-  #peer(): NodeIdentity {
+  async #identify(anyKey: boolean): Promise<Peer> {
+    const { manager } = this.#parts;
+    // The node may have joined or renewed its certificate a moment ago, at another manager.
+    if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
+    const refusal = this.#refusal(anyKey);
+    if (refusal !== undefined) throw refusal;
+    return this.#connection.peer(manager.cluster.ca);
+  }
+
+  /** Returns why the connection's certificate does not count now. */
+  #refusal(anyKey: boolean): WeftError | undefined {
     const { manager, clock } = this.#parts;
-    return peerOf(this.#connection, "worker", (id) => manager.isRemoved(id), clock);
+    try {
+      const peer = this.#connection.peer(manager.cluster.ca);
+      nodeOf(manager.records, peer.id);
+      if (!anyKey) checkKey(manager.records, peer, clock.now());
+      return undefined;
+    } catch (error) {
+      if (isWeftError(error)) return error;
+      throw error;
+    }
   }
 
-  #refused(error: unknown): unknown {
-    this.#parts.refusals.add(this.#connection.remoteAddress, error);
-    return error;
+  #takeBroadcast(what: string): void {
+    if (!this.#parts.quotas.broadcasts.take(`${this.#node} ${what}`)) throw tooOften(this.#node, what);
   }
+
+  async #logged<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (error) {
+      this.#parts.refusals.add(this.#connection.source, error);
+      throw error;
+    }
+  }
+}
+
+function tooOften(node: Id, what: string): WeftError {
+  return new WeftError("QUOTA_EXCEEDED", `node ${shortId(node)} ${what} too often: it has to wait`);
 }

@@ -4,35 +4,38 @@ import {
   deepEqual,
   familyOf,
   type Id,
+  type IpAddress,
   parseAddress,
   parsePrefix,
   shortId,
   unprintable,
   WeftError,
 } from "../../core/index.ts";
-import type { Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
+import { nodeKeysKey } from "./node-keys.ts";
+import { statusKeys, statusOf } from "./node-status.ts";
 import {
   type Availability,
   closedPortsKey,
-  type FollowedRecord,
-  followedBy,
-  followedKey,
   type NodeRecord,
   nodeKey,
   nodesIn,
   overlaysIn,
   removedManagerKey,
+  retiredIn,
   votersAmong,
   weightOf,
 } from "./records.ts";
+import { releaseRetired } from "./remove-overlay.ts";
 
 /** What a user changes about a node. What is not given stays. */
 export interface NodeChange {
   readonly role?: Role;
+  readonly hostname?: string;
   readonly availability?: Availability;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
@@ -47,6 +50,7 @@ export function addNode(
   transaction: Transaction,
   { id, role }: NodeIdentity,
   facts: NodeFacts,
+  source: string,
   clock: Clock,
 ): void {
   const others = nodesIn(transaction);
@@ -58,36 +62,60 @@ export function addNode(
   const node: NodeRecord = {
     id,
     number,
+    hostname: checkedName(facts.Hostname),
     role: others.length === 0 ? role : "worker",
     availability: "active",
     labels: {},
     joined: clock.now(),
     ...checkedFacts(facts, others),
   };
+  refuseTaken(
+    [node.address, node.vtep],
+    others,
+    (other) => other.address === source || statusOf(transaction, other.id).state === "down",
+  );
   transaction.put(nodeKey(id), node);
-  recordFollowed(transaction, id, facts);
+  markNamesakes(transaction);
   if (role !== node.role) updateNode(transaction, id, { role });
 }
 
 /**
- * Records what a node says about itself. Writes nothing if it is not new: all nodes would be told. Throws NODE_REMOVED,
- * INVALID_ADDRESS, INVALID_PREFIX, and INVALID_REQUEST for a host name or address that other nodes cannot use.
+ * Records what a node says about itself, except its name. Writes nothing if it is not new: all nodes would be told. `source` is
+ * the address from which the node speaks. Only by it can a node prove that it has got another node's address. Throws NODE_REMOVED,
+ * INVALID_ADDRESS, INVALID_PREFIX, and INVALID_REQUEST for an address that other nodes cannot use or have themselves.
  */
-export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts): void {
+export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
   const node = nodeOf(transaction, id);
   const others = nodesIn(transaction).filter((other) => other.id !== id);
   const changed = { ...node, ...checkedFacts(facts, others) };
+  const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
+  refuseTaken(added, others, (other) => other.address === source);
   if (!deepEqual(changed, node)) transaction.put(nodeKey(id), changed);
-  recordFollowed(transaction, id, facts);
 }
 
-function recordFollowed(
-  transaction: Transaction,
-  id: Id,
-  { KeysRevision, CasRevision, HasEtcd = false }: NodeFacts,
+/** Throws INVALID_REQUEST if another node has one of `addresses`. `isGone` says whether that node has given the address up. */
+function refuseTaken(
+  addresses: readonly IpAddress[],
+  others: readonly NodeRecord[],
+  isGone: (other: NodeRecord) => boolean,
 ): void {
-  const followed: FollowedRecord = { keys: KeysRevision, cas: CasRevision, hasEtcd: HasEtcd };
-  if (!deepEqual(followed, followedBy(transaction, id))) transaction.put(followedKey(id), followed);
+  for (const address of addresses) {
+    const holder = others.find((other) => [other.address, other.vtep].includes(address) && !isGone(other));
+    if (holder !== undefined)
+      throw invalid(
+        `node ${holder.hostname} has its address ${address}: choose another address, or remove that node`,
+      );
+  }
+}
+
+/** Marks each node whose name an older node has too. */
+function markNamesakes(transaction: Transaction): void {
+  const names = new Set<string>();
+  for (const node of nodesIn(transaction).toSorted((a, b) => a.joined - b.joined || a.number - b.number)) {
+    const isNamesake = names.has(node.hostname) || undefined;
+    if (isNamesake !== node.isNamesake) transaction.put(nodeKey(node.id), { ...node, isNamesake });
+    names.add(node.hostname);
+  }
 }
 
 /**
@@ -103,6 +131,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
   const changed = {
     ...withRole(transaction, node, change.role),
+    hostname: checkedName(change.hostname ?? node.hostname),
     availability,
     labels: Object.fromEntries(labels),
   };
@@ -113,6 +142,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
   transaction.put(nodeKey(id), changed);
+  if (change.hostname !== undefined) markNamesakes(transaction);
 }
 
 function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
@@ -126,7 +156,7 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
       );
     transaction.put(removedManagerKey(node.id), true);
   } else {
-    const lacking = [node, ...others].find(({ id }) => followedBy(transaction, id).hasEtcd !== true);
+    const lacking = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
     if (lacking !== undefined) throw etcdMissing(`node ${lacking.hostname}`);
     transaction.delete(removedManagerKey(node.id));
   }
@@ -141,16 +171,21 @@ export function removeNode(transaction: Transaction, id: Id): void {
       "NODE_IN_USE",
       `node ${hostname} is a manager: run weft node demote ${hostname} first`,
     );
-  transaction.delete(nodeKey(id));
-  transaction.delete(followedKey(id));
-  transaction.delete(closedPortsKey(id));
+  for (const key of [nodeKey(id), nodeKeysKey(id), closedPortsKey(id), ...statusKeys(id)])
+    transaction.delete(key);
+  markNamesakes(transaction);
+  releaseRetired(
+    transaction,
+    id,
+    retiredIn(transaction).map((network) => network.id),
+  );
   if (role === "manager") transaction.put(removedManagerKey(id), true);
   for (const overlay of overlaysIn(transaction)) freeAll(transaction, overlay.id, id);
 }
 
 /** Returns the record of a node. Throws NODE_REMOVED. */
-export function nodeOf(transaction: Transaction, id: Id): NodeRecord {
-  const node = transaction.get(nodeKey(id)) as NodeRecord | undefined; // only this file writes it
+export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
+  const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only this file writes it
   if (node === undefined)
     throw new WeftError("NODE_REMOVED", `node ${shortId(id)} was removed from the cluster`);
   return node;
@@ -170,17 +205,23 @@ const unreachable = [
   "ff00::/8",
 ].map(parsePrefix);
 
+function invalid(why: string): WeftError {
+  return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
+}
+
+function checkedName(name: string): string {
+  if (name !== "" && Buffer.byteLength(name) <= maxHostname && !unprintable.test(name)) return name;
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `invalid host name ${JSON.stringify(name)}: it should be 1 to ${maxHostname} bytes of printable characters`,
+  );
+}
+
 function checkedFacts(
-  { Hostname, Version, Address, DataAddress, Subnets, Mtu }: NodeFacts,
+  { Version, Address, DataAddress, Subnets, Mtu, HasEtcd }: NodeFacts,
   others: readonly NodeRecord[],
-): Omit<NodeRecord, "id" | "number" | "role" | "availability" | "labels" | "joined"> {
-  const invalid = (why: string) =>
-    new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
+): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "mtu" | "hasEtcd"> {
   if (unprintable.test(Version)) throw invalid("its version has unprintable characters");
-  if (Hostname === "" || Buffer.byteLength(Hostname) > maxHostname || unprintable.test(Hostname))
-    throw invalid(
-      `its host name ${JSON.stringify(Hostname)} should be 1 to ${maxHostname} bytes of printable characters`,
-    );
   const [address, vtep] = [parseAddress(Address), parseAddress(DataAddress)];
   for (const one of [address, vtep])
     if (unreachable.some((prefix) => contains(prefix, one)))
@@ -200,11 +241,11 @@ function checkedFacts(
         `its address ${own} should be an IPv${familyOf(known)} address, as those of the other nodes are`,
       );
   return {
-    hostname: Hostname,
     version: Version,
     address,
     vtep,
     subnets: Subnets.map(parsePrefix),
     mtu: Mtu,
+    hasEtcd: HasEtcd,
   };
 }

@@ -1,4 +1,4 @@
-import type { Family, Id, IpAddress, Prefix } from "../../core/index.ts";
+import { type Family, type Id, type IpAddress, isId, type Prefix, WeftError } from "../../core/index.ts";
 import type { StoreKey, StoreReader } from "../../store/index.ts";
 import type { Role } from "../identity/index.ts";
 
@@ -10,7 +10,12 @@ export interface NodeRecord {
   readonly id: Id;
   /** Unique in the cluster, from 1 to 65,535. The MAC address of the node's overlay bridges contains it. */
   readonly number: number;
+  /** The host's name when it joined. Only a user can change it, because constraints and commands rely on it. */
   readonly hostname: string;
+  /** Set if a node that joined earlier has the same name. The constraint `node.hostname==NAME` means only that node. */
+  readonly isNamesake?: true | undefined;
+  /** Whether the node can be one of several managers. */
+  readonly hasEtcd?: boolean;
   /** The version of weft on the node. */
   readonly version: string;
   readonly role: Role;
@@ -49,19 +54,6 @@ export function votersAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[]
   return managers.filter(({ seat, isNewManager }) => seat?.votes ?? isNewManager !== true);
 }
 
-/**
- * How far a node has followed the last changes of the cluster's secrets. Only the managers have this record: if all nodes got it
- * from each other, a change would take a message from each node to each node.
- */
-export interface FollowedRecord {
-  /** The last revision of the cluster's keys that the node follows. */
-  readonly keys: number;
-  /** The last revision of the CAs for which the node has a certificate. */
-  readonly cas: number;
-  /** Whether the node can be one of several managers. */
-  readonly hasEtcd?: boolean;
-}
-
 /** A subnet of an overlay network. */
 export interface OverlaySubnet {
   readonly family: Family;
@@ -91,16 +83,13 @@ export interface OverlayRecord {
 /** Folders of the manager's store. */
 export const nodeFolder = "nodes/";
 export const overlayFolder = "overlays/";
+/** Networks that were removed by force. Their subnets and VNIs stay taken until the nodes that may use them have let go. */
+export const retiredFolder = "retired-overlays/";
 export const removedManagerFolder = "removed-managers/";
 
 /** Returns the key of a node's record. */
 export function nodeKey(id: Id): StoreKey {
   return nodeFolder + id;
-}
-
-/** Returns the key of a node's {@link FollowedRecord}. */
-export function followedKey(id: Id): StoreKey {
-  return `followed/${id}`;
 }
 
 /** Returns the key of the ports of the routing mesh that a node could not open. */
@@ -131,11 +120,6 @@ export function nodesIn(reader: StoreReader): readonly NodeRecord[] {
   return Array.from(reader.range(nodeFolder), ({ value }) => value as NodeRecord); // only the manager writes this folder
 }
 
-/** Returns how far a node has followed the cluster's secrets. */
-export function followedBy(reader: StoreReader, id: Id): FollowedRecord {
-  return (reader.get(followedKey(id)) as FollowedRecord | undefined) ?? { keys: 0, cas: 0 }; // only the manager writes it
-}
-
 /** Returns the MTU between the nodes, in bytes: the smallest that one of them has told. */
 export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
   return Math.min(65_535, ...nodes.flatMap(({ mtu }) => mtu ?? []));
@@ -144,4 +128,16 @@ export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
 /** Returns all overlay networks. */
 export function overlaysIn(reader: StoreReader): readonly OverlayRecord[] {
   return Array.from(reader.range(overlayFolder), ({ value }) => value as OverlayRecord); // as above
+}
+
+/** Returns the networks in {@link retiredFolder}. */
+export function retiredIn(reader: StoreReader): readonly OverlayRecord[] {
+  return Array.from(reader.range(retiredFolder), ({ value }) => value as OverlayRecord); // as above
+}
+
+/** Returns an overlay network. Throws NETWORK_NOT_FOUND. */
+export function overlayOf(reader: StoreReader, id: string): OverlayRecord {
+  const overlay = (isId(id) ? reader.get(overlayKey(id)) : undefined) as OverlayRecord | undefined; // as above
+  if (overlay === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
+  return overlay;
 }

@@ -29,6 +29,11 @@ export function isSettled({ revision }: Ring<unknown>): boolean {
   return revision % steps === 0;
 }
 
+/** Whether the ring's next change drops the old member. */
+export function dropsNext({ revision }: Ring<unknown>): boolean {
+  return revision % steps === steps - 1;
+}
+
 /** Returns the ring after its next change. The first of the three changes adds the member that `create` returns. */
 export function turned<T>({ members, revision }: Ring<T>, create: () => T, now: number): Ring<T> {
   const [first, second] = members;

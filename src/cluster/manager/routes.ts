@@ -1,10 +1,21 @@
 import type { TLSSocket } from "node:tls";
-import { Application, type HttpLog, routeFor, serveTls, type TlsServer } from "../../api/index.ts";
+import {
+  type AnyRoute,
+  Application,
+  type HttpLog,
+  routeFor,
+  serveTls,
+  type TlsServer,
+} from "../../api/index.ts";
 import { type Clock, parseAddress, systemClock } from "../../core/index.ts";
-import { type NodeCredentials, serverTls } from "../identity/index.ts";
+import { type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
 import {
   Addresses,
   AddressesRequest,
+  Goodbye,
+  goodbyeBytes,
+  HeardNodes,
+  Heartbeat,
   Joined,
   JoinRequest,
   LogBatch,
@@ -17,20 +28,22 @@ import {
   RenewRequest,
   TaskReports,
 } from "../protocol.ts";
+import { limitConnections, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
-import { NodeSession } from "./node-session.ts";
-import { RefusalLog, type WarningLog } from "./refusal-log.ts";
+import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
+import type { WarningLog } from "./refusal-log.ts";
 
 const route = routeFor<NodeSession>();
 
 /** What managers answer to the nodes of the cluster. */
-const managerApplication = new Application<NodeSession>([
+export const managerRoutes: readonly AnyRoute<NodeSession>[] = [
   route({
     method: "POST",
     path: "/v1/join",
     operation: "join",
     summary: "Lets a node join the cluster.",
+    admit: (session, head) => session.admitJoiner(head),
     body: JoinRequest,
     answer: { kind: "json", status: 201, schema: Joined },
     run: (session, { body }) => session.join(body),
@@ -40,6 +53,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/certificate",
     operation: "renew",
     summary: "Returns a new certificate for the node.",
+    admit: (session, head) => session.admitNode(head, { tokens: heavyTokens, anyKey: true }),
     body: RenewRequest,
     answer: { kind: "json", status: 201, schema: Renewed },
     run: (session, { body }) => session.renew(body.SigningRequest),
@@ -49,6 +63,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/etcd/certificate",
     operation: "certifyEtcd",
     summary: "Returns a certificate for the etcd of a node that is a manager.",
+    admit: (session, head) => session.admitManager(head),
     body: RenewRequest,
     answer: { kind: "json", status: 201, schema: Renewed },
     run: (session, { body }) => session.certifyEtcd(body.SigningRequest),
@@ -58,6 +73,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/status",
     operation: "status",
     summary: "Says how this manager is.",
+    admit: (session, head) => session.admitNode(head),
     answer: { kind: "json", status: 200, schema: ManagerStatus },
     run: (session) => session.status(),
   }),
@@ -66,15 +82,48 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/node",
     operation: "update",
     summary: "Records what the node says about itself.",
+    admit: (session, head) => session.admitNode(head),
     body: NodeFacts,
     answer: { kind: "nothing" },
     run: (session, { body }) => session.update(body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/heartbeat",
+    operation: "heartbeat",
+    summary: "Records that the node is alive, what it has applied, and what hinders it.",
+    admit: (session) => session.admitHeartbeat(),
+    body: Heartbeat,
+    bodyBytes: 8192,
+    answer: { kind: "nothing" },
+    run: (session, { body }) => session.heartbeat(body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/goodbye",
+    operation: "goodbye",
+    summary: "Records that the node's daemon ends in order.",
+    admit: (session, head) => session.admitNode(head),
+    body: Goodbye,
+    bodyBytes: 2 * goodbyeBytes,
+    answer: { kind: "nothing" },
+    run: (session, { body }) => session.goodbye(body),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/heard",
+    operation: "heard",
+    summary: "Tells another manager whose heartbeats come here.",
+    admit: (session, head) => session.admitManager(head),
+    answer: { kind: "json", status: 200, schema: HeardNodes },
+    run: (session) => session.heard(),
   }),
   route({
     method: "DELETE",
     path: "/v1/node",
     operation: "leave",
     summary: "Removes the node from the cluster.",
+    admit: (session, head) => session.admitNode(head),
     answer: { kind: "nothing" },
     run: (session) => session.leave(),
   }),
@@ -83,6 +132,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/records",
     operation: "records",
     summary: "Returns the records that the node needs, and then each change.",
+    admit: (session, head) => session.admitNode(head, { tokens: heavyTokens }),
     answer: { kind: "lines", item: RecordChanges },
     run: (session, { signal }) => session.records(signal),
   }),
@@ -91,6 +141,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/networks/{network}/addresses",
     operation: "assignAddresses",
     summary: "Gives the node addresses of an overlay network.",
+    admit: (session, head) => session.admitNode(head, { tokens: 2 }),
     body: AddressesRequest,
     answer: { kind: "json", status: 200, schema: Addresses },
     run: (session, { reference, body }) => session.assignAddresses(reference, body),
@@ -100,6 +151,7 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/tasks",
     operation: "reportTasks",
     summary: "Records how the node's tasks are.",
+    admit: (session, head) => session.admitNode(head),
     body: TaskReports,
     answer: { kind: "nothing" },
     run: (session, { body }) => session.reportTasks(body),
@@ -109,16 +161,17 @@ const managerApplication = new Application<NodeSession>([
     path: "/v1/logs",
     operation: "sendLogs",
     summary: "Takes output of a task that a user has asked for.",
+    admit: (session, head) => session.admitNode(head),
     body: LogBatch,
     answer: { kind: "json", status: 200, schema: LogReceipt },
     run: (session, { body }) => session.sendLogs(body),
   }),
-]);
+];
 
-/** Limits for all nodes and strangers together; see listenForNodes() for those of each. */
+/** Limits for all nodes and strangers together; see limitConnections() for those of each. */
 const limits = {
   bodyBytes: 131_072,
-  connections: 100_000, // each of up to 65,535 nodes keeps one open
+  connections: 140_000, // each node keeps two open
 };
 
 /** The input of {@link serveManager}. */
@@ -153,11 +206,18 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
     quorum = () => new AbortController().signal,
   } = options;
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
-  const parts = { manager, clock, quorum, refusals: new RefusalLog(log, clock) };
+  const parts = sessionParts(manager, clock, log, quorum);
   return serveTls({
-    application: managerApplication,
-    serviceOf: (connection) => new NodeSession(parts, connection as TLSSocket), // the server has TLS
-    listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
+    application: new Application(managerRoutes),
+    serviceOf: (connection) =>
+      new NodeSession(parts, {
+        source: sourceOf(connection),
+        peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
+      }),
+    listen: (server) => {
+      limitConnections(server, clock, () => manager.nodes().flatMap(({ address, vtep }) => [address, vtep]));
+      listenForNodes(server, parseAddress(host), port, silenceMs);
+    },
     tls: serverTls(credentials),
     log,
     limits: { ...limits, heartbeatMs: silenceMs / 3 },

@@ -1,12 +1,14 @@
 import { checkName } from "../../cnm/index.ts";
 import {
   type Clock,
+  type Family,
   type Id,
   isWeftError,
   lengthOf,
   overlaps,
   type Prefix,
   parseAddress,
+  rangeOf,
   WeftError,
 } from "../../core/index.ts";
 import {
@@ -27,13 +29,13 @@ import {
 } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import {
-  mtuBetween,
   type NodeRecord,
   nodesIn,
   type OverlayRecord,
   type OverlaySubnet,
   overlayKey,
   overlaysIn,
+  retiredIn,
 } from "./records.ts";
 
 /** A user's request for an overlay network. */
@@ -72,12 +74,15 @@ export function createOverlay(
   source: SubnetSource,
   clock: Clock,
 ): OverlayRecord {
-  const others = overlaysIn(transaction);
+  const overlays = overlaysIn(transaction);
+  const retired = retiredIn(transaction);
+  const others = [...overlays, ...retired];
   const nodes = nodesIn(transaction);
   const { name, internal, labels } = request;
   checkName("network", name);
-  if (others.some((other) => other.name === name))
+  if (overlays.some((other) => other.name === name))
     throw new WeftError("NETWORK_EXISTS", `network with name ${name} already exists`);
+  refuseRetired(request, retired);
   const overlay: OverlayRecord = {
     id,
     name,
@@ -103,7 +108,7 @@ function chooseVni(
   let free = firstVni;
   while (taken.has(free)) free++;
   const complete = { [overlayOption.vni]: String(free), ...options };
-  const node = { vtep: nodes[0]?.vtep ?? parseAddress("0.0.0.0"), mtu: mtuBetween(nodes) };
+  const node = { vtep: nodes[0]?.vtep ?? parseAddress("0.0.0.0"), mtu: 65_535 }; // no worker's narrow path may prevent a network
   checkOverlayOptions({ options: complete, ipv4: true, ipv6, internal }, node);
   checkOverlayMtu({ options: complete, ipv6 }, node);
   const vni = vniOf(complete);
@@ -133,11 +138,10 @@ function chooseSubnets(
     const request = {
       addressSpace: globalAddressSpace,
       family,
-      exclude: nodes.flatMap((node) => node.subnets),
       options: {},
-      ...(subnet === undefined ? {} : { pool: subnet }),
+      ...(subnet && { pool: subnet }),
     };
-    const { pool } = withNodeInTheWay(nodes, () => allocator.requestPool(request));
+    const { pool } = besideNodes(nodes, family, (exclude) => allocator.requestPool({ ...request, exclude }));
     return { family, subnet: pool, range: ipRange ?? pool, reserved: auxAddresses };
   });
 }
@@ -152,8 +156,8 @@ function refuseGateway({ gateway }: PoolConfig): void {
 
 function refuseSubnetOfNode({ subnet }: PoolConfig, nodes: readonly NodeRecord[]): void {
   if (subnet === undefined) return;
-  for (const { hostname, subnets } of nodes) {
-    const own = subnets.find((one) => overlaps(one, subnet));
+  for (const { hostname, subnets, role } of nodes) {
+    const own = subnets.find((one) => overlaps(one, subnet) && (role === "manager" || isLan(one)));
     if (own !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
@@ -162,23 +166,59 @@ function refuseSubnetOfNode({ subnet }: PoolConfig, nodes: readonly NodeRecord[]
   }
 }
 
-/**
- * Returns the result of `allocate`. If all pools are exhausted, the error names the node with the largest subnet, because
- * a broken or hostile node may claim subnets that nobody else knows of.
- */
-function withNodeInTheWay<T>(nodes: readonly NodeRecord[], allocate: () => T): T {
-  try {
-    return allocate();
-  } catch (cause) {
-    if (!isWeftError(cause, "POOLS_EXHAUSTED")) throw cause;
-    const excluded = cause.details.excluded as readonly Prefix[]; // PoolTable.allocateAny() wrote it
-    const [largest] = [...excluded].sort((a, b) => lengthOf(a) - lengthOf(b));
-    const node = nodes.find(({ subnets }) => subnets.some((one) => one === largest));
-    const why = node === undefined ? "" : `, also because node ${node.hostname} is connected to ${largest}`;
+/** Whether a worker's subnet is small enough to be believed. Otherwise a worker could forbid every subnet. */
+function isLan(subnet: Prefix): boolean {
+  return lengthOf(subnet) >= (rangeOf(subnet).family === 4 ? 16 : 48);
+}
+
+function refuseRetired({ ipv6, subnets }: OverlayRequest, retired: readonly OverlayRecord[]): void {
+  const chosen = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets }).flatMap(
+    ({ subnet }) => subnet ?? [],
+  );
+  const former = retired.find((one) =>
+    one.subnets.some(({ subnet }) => chosen.some((wanted) => overlaps(wanted, subnet))),
+  );
+  if (former !== undefined)
     throw new WeftError(
-      "POOLS_EXHAUSTED",
-      `the cluster's address pools have no free subnet${why}: choose a subnet, or give the cluster other pools`,
-      { cause },
+      "POOL_OVERLAP",
+      `a lost node may still use the subnet of the removed network ${former.name}: choose another subnet, start that node, or remove it with weft node rm`,
     );
+}
+
+/**
+ * Returns the result of `allocate`, which has to avoid the nodes' own subnets. If nothing is left, the workers that claim the most
+ * are passed over: a worker must not prevent networks by lying. An honest one then reports that it cannot have the network.
+ */
+function besideNodes<T>(
+  nodes: readonly NodeRecord[],
+  family: Family,
+  allocate: (exclude: readonly Prefix[]) => T,
+): T {
+  const claimOf = ({ subnets }: NodeRecord) =>
+    subnets
+      .map(rangeOf)
+      .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
+  const managers = nodes.filter(({ role }) => role === "manager");
+  const workers = nodes.filter(({ role }) => role !== "manager").sort((a, b) => claimOf(b) - claimOf(a));
+  for (let passed = 0; ; passed = passed * 2 || 1) {
+    try {
+      return allocate([...managers, ...workers.slice(passed)].flatMap(({ subnets }) => subnets));
+    } catch (cause) {
+      if (!isWeftError(cause, "POOLS_EXHAUSTED")) throw cause;
+      if (passed >= workers.length) throw exhausted(managers, cause);
+    }
   }
+}
+
+/** Names the manager with the largest subnet in the way. */
+function exhausted(managers: readonly NodeRecord[], cause: WeftError): WeftError {
+  const excluded = cause.details.excluded as readonly Prefix[]; // PoolTable.allocateAny() wrote it
+  const [largest] = [...excluded].sort((a, b) => lengthOf(a) - lengthOf(b));
+  const node = managers.find(({ subnets }) => subnets.some((one) => one === largest));
+  const why = node === undefined ? "" : `, also because node ${node.hostname} is connected to ${largest}`;
+  return new WeftError(
+    "POOLS_EXHAUSTED",
+    `the cluster's address pools have no free subnet${why}: choose a subnet, or give the cluster other pools`,
+    { cause },
+  );
 }

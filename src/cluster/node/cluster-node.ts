@@ -6,8 +6,11 @@ import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
+import type { NodeStatus } from "../manager/node-status.ts";
 import { overlayKey, votersAmong } from "../manager/records.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
+import type { Goodbye } from "../protocol.ts";
+import { DroppedEntries } from "./dropped-entries.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { Managers } from "./managers.ts";
@@ -52,8 +55,12 @@ export type NodeEndpoint = RemoteRecord & { readonly hostname: string };
 export interface NodeHealth {
   /** The number of nodes in the cluster. */
   readonly nodes: number;
-  /** The host names of the nodes that do not answer. */
+  /** The host names of the nodes that gossip does not hear. */
   readonly silent: readonly string[];
+  /** The nodes that take no tasks. A worker knows only of itself. */
+  readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
+  /** How many entries of gossip did not count since the daemon's start. */
+  readonly droppedEntries: number;
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
@@ -68,6 +75,7 @@ export interface NodeHealth {
 export class ClusterNode {
   readonly #init: ClusterNodeInit;
   readonly #records: NodeRecords;
+  readonly #dropped: DroppedEntries;
   readonly #managerStore: Store;
   readonly #etcd: EtcdProcess;
   /** What the controller needs for overlay networks. */
@@ -79,6 +87,7 @@ export class ClusterNode {
     const { store, log, clock, random } = init;
     this.#init = init;
     this.#records = new NodeRecords(new FolderStore(store, "node/"));
+    this.#dropped = new DroppedEntries({ records: this.#records, log });
     this.#managerStore = new FolderStore(store, "manager/");
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock);
     this.overlay = new NodeOverlay({
@@ -94,6 +103,7 @@ export class ClusterNode {
         const problem = this.#session?.problems.get("manager");
         return isWeftError(problem, "NODE_REMOVED") ? problem : undefined;
       },
+      onJoin: (network) => this.#session?.remotes.check(network),
       onLeave: () => void this.#session?.update(),
     });
   }
@@ -116,6 +126,7 @@ export class ClusterNode {
       network: this.#network,
       overlay: this.overlay,
       records: this.#records,
+      dropped: this.#dropped,
       controller,
       localStore: this.#managerStore,
       etcd: this.#etcd,
@@ -166,7 +177,7 @@ export class ClusterNode {
       if (!isNew && this.#controller !== undefined) this.start(this.#controller);
     }
     await this.#joined.update();
-    for (const { id } of this.#records.overlays) await this.overlay.recall(id);
+    for (const overlay of this.#records.overlays) await this.overlay.recall(overlay);
     return member;
   }
 
@@ -199,7 +210,7 @@ export class ClusterNode {
    * Tells a manager that this host leaves the cluster, and deletes this host's etcd. For a host from which weft is removed. Throws
    * the errors of ManagerClient.leave().
    */
-  async sayGoodbye(): Promise<void> {
+  async leaveForGood(): Promise<void> {
     await this.#etcd.erase();
     if (this.member === undefined || (this.member.listen !== undefined && !this.#hasOtherManagers)) return;
     const managers = new Managers({
@@ -227,23 +238,10 @@ export class ClusterNode {
     throw problem;
   }
 
-  /** Removes an overlay network from the whole cluster. Throws NOT_A_MANAGER and NETWORK_HAS_ENDPOINTS. */
-  async removeNetwork(id: Id): Promise<void> {
-    const manager = this.manager;
+  /** Removes an overlay network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeOverlay(). */
+  async removeNetwork(id: Id, { force = false } = {}): Promise<void> {
     const session = this.#joined;
-    manager.refuseUsedOverlay(id);
-    const users = () =>
-      (session.gossip?.nodesOn(id) ?? []).flatMap((node) => this.#records.node(node)?.hostname ?? []);
-    // The news that a node's last endpoint has ended may still be on its way.
-    for (let i = 0; i < 10 && users().length > 0; i++) await this.#init.clock.sleep(newsMs / 10);
-    if (users().length > 0) {
-      const name = this.#records.overlays.find((overlay) => overlay.id === id)?.name ?? id;
-      throw new WeftError(
-        "NETWORK_HAS_ENDPOINTS",
-        `network ${name} has active endpoints on ${users().join(", ")}`,
-      );
-    }
-    await manager.removeOverlay(id);
+    await this.manager.removeOverlay(id, { force });
     await this.#records.take({ Complete: false, Records: { [overlayKey(id)]: null } });
     await session.update();
   }
@@ -272,25 +270,31 @@ export class ClusterNode {
       quorum,
       nodes: nodes.length,
       silent: nodes.filter(({ id }) => !this.isAlive(id)).map(({ hostname }) => hostname),
+      unready: session.unready(),
+      droppedEntries: this.droppedEntries,
       paths: session.paths.all().filter(({ node }) => this.isAlive(node.id)),
-      problems: [...session.problems].map(([what, error]) => {
-        const network = names.get(what);
-        return { what: network === undefined ? what : `network ${network}`, message: messageOf(error) };
-      }),
+      problems: [...session.problems]
+        .filter(([what]) => what !== "heartbeats" || !session.problems.has("manager"))
+        .map(([what, error]) => {
+          const network = names.get(what);
+          return { what: network === undefined ? what : `network ${network}`, message: messageOf(error) };
+        }),
     };
   }
 
-  /** Whether a node answers this one. */
+  /** How many entries of gossip did not count since the daemon's start. */
+  get droppedEntries(): number {
+    return this.#dropped.count;
+  }
+
+  /** Whether gossip hears a node. It says nothing about the node's tasks: see Manager.statusOf(). */
   isAlive(node: Id): boolean {
     return this.#session?.gossip?.isAlive(node) ?? node === this.member?.node;
   }
 
   /** Returns the endpoints of an overlay network on all nodes that answer, with the nodes' host names. */
   async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
-    const all = await this.overlay.whileHearing(
-      network,
-      () => this.#session?.gossip?.endpoints(network) ?? [],
-    );
+    const all = await this.overlay.whileHearing(network, () => this.#session?.remotes.all(network) ?? []);
     return all
       .filter(({ names }) => names.length > 0)
       .map((endpoint) => ({
@@ -334,9 +338,10 @@ export class ClusterNode {
     void this.#session?.update();
   }
 
-  /** Stops without a word to the other nodes: containers continue, and the next start takes them up again. */
-  async close(): Promise<void> {
+  /** Stops. The containers continue, and the next start takes them up again. With `reason`, tells a manager first. */
+  async close(reason?: Goodbye["Reason"]): Promise<void> {
     const session = this.#session;
+    if (reason !== undefined) await session?.sayGoodbye(reason);
     this.#session = undefined;
     await session?.close();
   }
@@ -427,5 +432,3 @@ export class ClusterNode {
 
 /** How long a host that joins waits for the cluster's networks, in ms. It gets them later if a manager is slow. */
 const readyTimeoutMs = 10_000;
-/** How long news of another node takes at most while all is well, in ms. */
-const newsMs = 1000;

@@ -1,14 +1,5 @@
-import { z } from "zod";
-import type { RemoteNews, RemoteRecord } from "../../cnm/index.ts";
-import {
-  type Id,
-  type IpAddress,
-  isId,
-  leastMtu,
-  parseAddress,
-  parseMac,
-  type Unsubscribe,
-} from "../../core/index.ts";
+import type { RemoteRecord } from "../../cnm/index.ts";
+import { type Id, type IpAddress, leastMtu, type Unsubscribe } from "../../core/index.ts";
 import type { Announcement } from "../../drivers/index.ts";
 import {
   type Environment,
@@ -21,6 +12,8 @@ import {
   type Transport,
 } from "../../gossip/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
+import { longestEntry } from "../protocol.ts";
+import { readEntry, writeEntry } from "./endpoint-entry.ts";
 
 /** The input of {@link EndpointGossip}. */
 export interface EndpointGossipInit {
@@ -33,8 +26,12 @@ export interface EndpointGossipInit {
   readonly environment: Environment;
   /** The keys of the cluster's gossip, the one to send with first. */
   readonly keys: readonly Uint8Array[];
-  /** Called with what other nodes tell, in order. */
-  readonly onNews: (news: RemoteNews) => void;
+  /** Whether the managers' records have a node with this name. */
+  readonly isNode: (name: string) => boolean;
+  /** Called when a node's entries on a network have changed, or are hidden or shown. `ended` is the key of an entry that was deleted. */
+  readonly onChange: (network: Id, node: Id, ended?: string) => void;
+  /** Called once for each entry that is no endpoint. */
+  readonly onInvalid: (node: Id, why: string) => void;
 }
 
 const table = "endpoints";
@@ -48,7 +45,14 @@ export const membershipProfile = { ...lanProfile, packetBudget };
 export const databaseOptions = {
   joinSettleTime: 10, // a container waits for it
   packetBytes: packetBudget - envelopeBytes,
+  maxNameLength: 64,
+  maxKeyLength: 64,
+  maxValueBytes: longestEntry,
 };
+/** The most entries of a node on a network. Deleted ones count for half an hour, so a node can start ten containers a second. */
+const mostOfNode = 20_000;
+/** Names that the records do not know get room only in small networks. They may be new nodes, or made up. */
+const roomForUnknown = 2000;
 
 /** Tells the nodes on an overlay network about this node's endpoints, and hears of theirs. */
 export class EndpointGossip {
@@ -57,14 +61,17 @@ export class EndpointGossip {
   readonly #database: NetworkDb;
   readonly #membership: Membership;
   /** What was read of the entries, by their values. Every check of the host reads all entries. */
-  readonly #known = new WeakMap<Uint8Array, RemoteRecord>();
+  readonly #known = new WeakMap<Uint8Array, RemoteRecord | string>();
   #unwatch: Unsubscribe = () => {};
 
   constructor(init: EndpointGossipInit) {
     const { node: name, transport, environment, keys } = init;
     this.#init = init;
     this.#keyring = new Keyring(keys);
-    this.#database = new NetworkDb(environment, databaseOptions);
+    this.#database = new NetworkDb(environment, {
+      ...databaseOptions,
+      hasRoomFor: (node, owned, all) => (init.isNode(node) ? owned < mostOfNode : all < roomForUnknown),
+    });
     this.#membership = new Membership({
       name,
       transport,
@@ -111,11 +118,6 @@ export class EndpointGossip {
     return node === this.#init.node || this.#membership.member(node)?.state === "alive";
   }
 
-  /** Returns the nodes that have endpoints of a network, as far as they answer. */
-  nodesOn(network: Id): readonly Id[] {
-    return this.#database.members(network) as readonly Id[]; // nodes have their ids as names
-  }
-
   /** Begins to hear of a network's endpoints. Resolves when another node has told all that it knows, if one answers. */
   joinNetwork(network: Id): Promise<void> {
     return this.#database.joinNetwork(network);
@@ -123,31 +125,42 @@ export class EndpointGossip {
 
   /** Ends the exchange about a network on which this node has no endpoint any more. */
   leaveNetwork(network: Id): void {
-    if (this.#database.networks().includes(network)) this.#database.leaveNetwork(network);
+    if (this.isOn(network)) this.#database.leaveNetwork(network);
   }
 
-  /** Tells the others about an endpoint, and hears of theirs from now on. */
-  tell({ id, network, ...endpoint }: Announcement): void {
+  /**
+   * Tells the others about an endpoint, and hears of theirs from now on. Writes nothing if the entry is as it should be, so calling it
+   * again takes back an entry that another node has overwritten.
+   */
+  tell(endpoint: Announcement): void {
+    const { id, network } = endpoint;
+    const { node, vtep, epoch } = this.#init;
     void this.joinNetwork(network); // never rejects; does nothing the second time
-    const { vtep, epoch } = this.#init;
-    const value = Buffer.from(JSON.stringify({ ...endpoint, vtep, epoch: epoch() }));
-    if (this.#database.get(network, table, id) === undefined)
-      this.#database.create(network, table, id, value);
-    else this.#database.update(network, table, id, value);
+    const value = Buffer.from(writeEntry(endpoint, { vtep, epoch: epoch() }));
+    const known = this.#database.get(network, table, id);
+    if (known === undefined) this.#database.create(network, table, id, value);
+    else if (known.owner !== node || !value.equals(known.value))
+      this.#database.update(network, table, id, value);
   }
 
   /** Tells the others that an endpoint has ended. */
   retract({ id, network }: Pick<Announcement, "id" | "network">): void {
-    if (this.#database.networks().includes(network) && this.#database.get(network, table, id) !== undefined)
+    if (this.isOn(network) && this.#database.get(network, table, id) !== undefined)
       this.#database.delete(network, table, id);
   }
 
-  /** Returns the endpoints of a network on all nodes that answer. Returns none if this node is not on the network. */
+  /** Whether this node hears of a network's endpoints. */
+  isOn(network: Id): boolean {
+    return this.#database.networks().includes(network);
+  }
+
+  /** Returns the readable entries of a network, from all nodes that answer. Nothing says that they are true: see believed(). */
   endpoints(network: Id): readonly RemoteRecord[] {
-    if (!this.#database.networks().includes(network)) return [];
+    if (!this.isOn(network)) return [];
     return this.#database
       .list(network, table)
-      .flatMap(({ key, owner, value }) => this.#read(key, network, owner, value) ?? []);
+      .map(({ key, owner, value }) => this.#read(key, network, owner as Id, value)) // the caller looks it up in the records
+      .filter((read) => typeof read !== "string");
   }
 
   /** Whether this node still has to hear of a network's endpoints from the others on it. */
@@ -155,7 +168,7 @@ export class EndpointGossip {
     return this.#database.isWaiting(network);
   }
 
-  /** Stops at once. The others hide this node's endpoints until it is back. */
+  /** Stops at once. The others keep this node's endpoints for a while: see RemoteEndpoints. */
   async close(): Promise<void> {
     this.#unwatch();
     this.#database.stop();
@@ -171,63 +184,23 @@ export class EndpointGossip {
   }
 
   #hear({ change, network, key, owner, value }: TableChange): void {
-    if (change === "deleted") {
-      const isSilent = this.#database.nodes().some(({ name, state }) => name === owner && state === "failed");
-      this.#init.onNews({ news: isSilent ? "silence" : "end", id: key as Id }); // nodes write no other keys
-      return;
+    const [at, node] = [network as Id, owner as Id]; // the listener looks both up in the records
+    if (change !== "deleted") {
+      const read = this.#read(key, at, node, value);
+      if (typeof read === "string") this.#init.onInvalid(node, read);
     }
-    const endpoint = this.#read(key, network, owner, value);
-    if (endpoint !== undefined) this.#init.onNews({ news: "endpoint", endpoint });
+    const hasEnded = change === "deleted" && this.#database.stateOf(owner) !== "failed";
+    this.#init.onChange(at, node, hasEnded ? key : undefined);
   }
 
-  /** Reads an entry. Logs and returns undefined if its node wrote something else than {@link tell} does. */
-  #read(key: string, network: string, node: string, value: Uint8Array): RemoteRecord | undefined {
+  #read(key: string, network: Id, node: Id, value: Uint8Array): RemoteRecord | string {
     const known = this.#known.get(value);
-    if (known?.node === node) return known;
-    try {
-      const endpoint = readEndpoint(key as Id, network as Id, node as Id, value); // nodes write no other keys
-      this.#known.set(value, endpoint);
-      return endpoint;
-    } catch (error) {
-      const details = { node, key, error: String(error) };
-      this.#init.environment.log.warn("a node told of an endpoint that nobody can read", details);
-      return undefined;
-    }
+    if (typeof known === "string" || known?.node === node) return known;
+    const read = readEntry(network, node, key, Buffer.from(value).toString());
+    this.#known.set(value, read);
+    return read;
   }
 }
 
 /** How long a node that leaves waits until another node has heard it, in ms. */
 const leaveTimeoutMs = 2000;
-
-/** Throws if another node sent something else than {@link EndpointGossip.tell} does. */
-function readEndpoint(id: Id, network: Id, node: Id, value: Uint8Array): RemoteRecord {
-  const { names, addresses, macAddress, vtep, epoch, announced, backend } = JSON.parse(
-    Buffer.from(value).toString(),
-  ) as Record<string, unknown>;
-  const texts = (list: unknown) => (Array.isArray(list) ? list.map(String) : []);
-  return {
-    id,
-    network,
-    node,
-    names: texts(names),
-    addresses: texts(addresses).map(parseAddress),
-    macAddress: parseMac(String(macAddress)),
-    vtep: parseAddress(String(vtep)),
-    ...(typeof epoch === "string" ? { epoch } : {}),
-    ...(isTexts(announced) ? { announced } : {}),
-    ...(backend === undefined ? {} : { backend: HeardBackend.parse(backend) }),
-  };
-}
-
-const HeardBackend = z.object({
-  service: z.custom<Id>((text) => typeof text === "string" && isId(text)),
-  weight: z.int().min(0).max(100),
-});
-
-function isTexts(value: unknown): value is Readonly<Record<string, string>> {
-  return (
-    typeof value === "object" &&
-    value !== null &&
-    Object.values(value).every((one) => typeof one === "string")
-  );
-}

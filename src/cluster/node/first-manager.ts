@@ -1,4 +1,4 @@
-import { type Clock, type Id, isIpv4, parseAddress, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, isIpv4, parseAddress, type Random, WeftError } from "../../core/index.ts";
 import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, takeOver } from "../manager/backup.ts";
@@ -29,10 +29,10 @@ export async function firstManager(
 ): Promise<MemberRecord> {
   const Node = await nodeFacts(host, { advertise, dataPath });
   const { key, request } = await createSigningRequest();
-  const joined = await manager.join({ Token: manager.joinToken(role), SigningRequest: request, Node });
+  const joined = await manager.join(manager.joinToken(role), { SigningRequest: request, Node });
   return {
-    cluster: joined.Cluster as Id, // ids of newId()
-    node: joined.Node as Id,
+    cluster: joined.Cluster,
+    node: joined.Node,
     credentials: { certificate: joined.Certificate, key, ca: manager.cluster.ca },
     ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
     advertise,
@@ -83,7 +83,13 @@ export async function restoredManager(
   const { Certificate: certificate } = await manager.renew({ id: node.node }, request);
   const listen = node.listen ?? anyAddress(own?.address ?? "0.0.0.0", node.manager.port);
   return {
-    member: { ...node, ...servedAt(listen), credentials: { certificate, key, ca }, etcd: undefined },
+    member: {
+      ...node,
+      ...servedAt(listen),
+      credentials: { certificate, key, ca },
+      etcd: undefined,
+      renewal: undefined,
+    },
     entries: [...store.range("")],
     copies: manager.recordsFor(node.node),
   };

@@ -10,6 +10,8 @@ interface PeersRecord {
 
 const key = "peers";
 const timeDigits = 12;
+/** The shortest time between two new epochs that other hosts cause, in ms. Each costs some packets to all peers. */
+const goingBackMs = 600_000;
 
 /**
  * The hosts with which this one exchanges encrypted packets, and the epochs from which they derive their keys; see
@@ -22,6 +24,8 @@ export class IpsecPeers {
   readonly #clock: Pick<Clock, "now">;
   readonly #random: Random;
   #record: PeersRecord;
+  /** When another host last caused a new epoch, in ms since 1970. */
+  #wentBack = Number.NEGATIVE_INFINITY;
   /** Counts the changes. */
   revision = 0;
 
@@ -41,14 +45,23 @@ export class IpsecPeers {
     return Object.entries(this.#record.peers).map(([vtep, epoch]) => ({ vtep: vtep as IpAddress, epoch })); // see meet()
   }
 
-  /** Takes what other hosts told of themselves. Old news may arrive last, so the latest epoch counts. Returns whether one is new. */
-  meet(hosts: readonly EncryptingHost[]): boolean {
+  /**
+   * Takes what all present entries of other hosts say about these hosts. A host tells a new epoch entry by entry, so the latest one
+   * counts. An epoch that no entry has any more does not, because it may have been forged.
+   */
+  meet(hosts: readonly EncryptingHost[]): void {
     const { epoch: own, peers } = this.#record;
-    const latest = new Map(Object.entries(peers));
+    const latest = new Map<string, string>();
     for (const { vtep, epoch } of hosts) if (epoch > (latest.get(vtep) ?? "")) latest.set(vtep, epoch);
-    const isNew = [...latest].some(([vtep, epoch]) => peers[vtep] !== epoch);
-    if (isNew) this.#put({ epoch: own, peers: Object.fromEntries(latest) });
-    return isNew;
+    if ([...latest].every(([vtep, epoch]) => peers[vtep] === epoch)) return;
+    // Going back would bring back IPsec states that this host has deleted, unless its own epoch changes too.
+    const goesBack = [...latest].some(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
+    const renews = goesBack && Math.abs(this.#clock.now() - this.#wentBack) >= goingBackMs;
+    if (renews) this.#wentBack = this.#clock.now();
+    this.#put({
+      epoch: renews ? this.#fresh(own).epoch : own,
+      peers: { ...peers, ...Object.fromEntries(latest) },
+    });
   }
 
   /** Forgets the peers that are no nodes of the cluster any more. */

@@ -1,16 +1,20 @@
-import { Connection, linesOf } from "../../api/index.ts";
+import { z } from "zod";
+import { type ApiRequest, Connection, linesOf } from "../../api/index.ts";
 import { type Clock, type Id, isWeftError, systemClock, WeftError } from "../../core/index.ts";
 import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
 import {
-  type Addresses,
+  Addresses,
   type AddressesRequest,
-  type Joined,
+  type Goodbye,
+  HeardNodes,
+  type Heartbeat,
+  Joined,
   type LogBatch,
-  type LogReceipt,
-  type ManagerStatus,
+  LogReceipt,
+  ManagerStatus,
   type NodeFacts,
-  type RecordChanges,
-  type Renewed,
+  RecordChanges,
+  Renewed,
   silenceMs,
   type TaskReports,
 } from "../protocol.ts";
@@ -30,6 +34,8 @@ export interface Membership {
 
 /** How long a node waits for a manager's certificate, and for each answer, in ms. */
 const timeoutMs = 10_000;
+/** How long a node waits on its kept connection, in ms. After a cut, a new connection is faster than TCP's next attempt. */
+const quickMs = 3000;
 
 /**
  * Lets this node join the cluster of a join token. The node sends the token only to a machine that has proved to be a
@@ -45,19 +51,16 @@ export async function joinCluster(
   const { key, request } = await createSigningRequest();
   const isRemoved = () => false; // this node knows no other nodes yet
   const connection = new Connection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
-  const joined = await answerOf<Joined>(connection, "POST", "/v1/join", {
-    Token: token,
-    SigningRequest: request,
-    Node: facts,
-  });
-  const { Cluster, Node, Certificate } = joined;
-  // Both are ids of newId().
-  return { cluster: Cluster as Id, node: Node as Id, credentials: { certificate: Certificate, key, ca } };
+  const joining = { ...post("/v1/join", { SigningRequest: request, Node: facts }), token };
+  const { Cluster, Node, Certificate } = await answerOf(connection, joining, Joined);
+  return { cluster: Cluster, node: Node, credentials: { certificate: Certificate, key, ca } };
 }
 
 /** A node's connection to a manager. The methods throw the errors of the manager, and those of Connection.send(). */
 export class ManagerClient {
   readonly #connection: Connection;
+  /** For the requests that come every second. A TLS handshake for each would cost the manager too much. */
+  readonly #kept: Connection;
   readonly #clock: Clock;
 
   /** `isRemoved` says which managers were removed from the cluster. The records have their ids: removedManagerKey(). */
@@ -67,47 +70,62 @@ export class ManagerClient {
     isRemoved: (id: Id) => boolean,
     clock = systemClock,
   ) {
-    this.#connection = new Connection({ host, port, tls: clientTls(credentials, isRemoved) }, false);
+    const server = { host, port, tls: clientTls(credentials, isRemoved) };
+    this.#connection = new Connection(server, false);
+    this.#kept = new Connection(server, true);
     this.#clock = clock;
   }
 
   /** Returns a new certificate for the key of a signing request. */
   renew(SigningRequest: string): Promise<Renewed> {
-    return answerOf(this.#connection, "POST", "/v1/certificate", { SigningRequest });
+    return answerOf(this.#connection, post("/v1/certificate", { SigningRequest }), Renewed);
   }
 
   /** Returns a certificate for this manager's etcd. */
   certifyEtcd(SigningRequest: string): Promise<Renewed> {
-    return answerOf(this.#connection, "POST", "/v1/etcd/certificate", { SigningRequest });
+    return answerOf(this.#connection, post("/v1/etcd/certificate", { SigningRequest }), Renewed);
   }
 
-  async status(): Promise<ManagerStatus> {
-    try {
-      return await answerOf(this.#connection, "GET", "/v1/status");
-    } catch (error) {
-      if (isWeftError(error) && error.kind === "NotFound") return { HasQuorum: true, Restored: 0 }; // an older weft, and so the only manager
-      throw error;
-    }
+  status(): Promise<ManagerStatus> {
+    return answerOf(this.#connection, { Method: "GET", Path: "/v1/status" }, ManagerStatus);
   }
 
-  async update(facts: NodeFacts): Promise<void> {
-    await answerOf(this.#connection, "POST", "/v1/node", facts);
+  heartbeat(heartbeat: Heartbeat): Promise<void> {
+    return answerOf(
+      this.#kept,
+      { ...post("/v1/heartbeat", heartbeat), isIdempotent: true },
+      Nothing,
+      quickMs,
+    );
   }
 
-  async leave(): Promise<void> {
-    await answerOf(this.#connection, "DELETE", "/v1/node");
+  goodbye(goodbye: Goodbye): Promise<void> {
+    return answerOf(this.#kept, { ...post("/v1/goodbye", goodbye), isIdempotent: true }, Nothing, quickMs);
   }
 
-  async assignAddresses(network: Id, request: AddressesRequest): Promise<Addresses> {
-    return answerOf(this.#connection, "POST", `/v1/networks/${network}/addresses`, request);
+  /** Returns whose heartbeats the manager gets. Only for managers. */
+  heard(): Promise<HeardNodes> {
+    return answerOf(this.#kept, { Method: "GET", Path: "/v1/heard" }, HeardNodes, quickMs);
   }
 
-  async reportTasks(reports: TaskReports): Promise<void> {
-    await answerOf(this.#connection, "POST", "/v1/tasks", reports);
+  update(facts: NodeFacts): Promise<void> {
+    return answerOf(this.#connection, post("/v1/node", facts), Nothing);
+  }
+
+  leave(): Promise<void> {
+    return answerOf(this.#connection, { Method: "DELETE", Path: "/v1/node" }, Nothing);
+  }
+
+  assignAddresses(network: Id, request: AddressesRequest): Promise<Addresses> {
+    return answerOf(this.#connection, post(`/v1/networks/${network}/addresses`, request), Addresses);
+  }
+
+  reportTasks(reports: TaskReports): Promise<void> {
+    return answerOf(this.#connection, post("/v1/tasks", reports), Nothing);
   }
 
   sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return answerOf(this.#connection, "POST", "/v1/logs", batch);
+    return answerOf(this.#connection, post("/v1/logs", batch), LogReceipt);
   }
 
   /**
@@ -121,7 +139,7 @@ export class ManagerClient {
       const request = { Method: "GET", Path: "/v1/records" } as const;
       const answer = await this.#inTime(this.#connection.send(request, either));
       const chunks = this.#heard(this.#connection.chunks(answer, either));
-      for await (const line of linesOf(chunks)) yield JSON.parse(line);
+      for await (const line of linesOf(chunks)) yield read(line, RecordChanges);
     } finally {
       end.abort();
     }
@@ -149,21 +167,38 @@ export class ManagerClient {
   }
 }
 
-/** Throws MANAGER_UNREACHABLE if the manager is silent, besides the errors of Connection.send(). */
+/** The answer to a request that only has to succeed. */
+const Nothing = z.void();
+
+function post(Path: string, Body: unknown): ApiRequest {
+  return { Method: "POST", Path, Body };
+}
+
+/** Throws MANAGER_UNREACHABLE if the manager is silent for `patienceMs`, besides the errors of Connection.send() and {@link read}. */
 async function answerOf<T>(
   connection: Connection,
-  method: "GET" | "POST" | "DELETE",
-  path: string,
-  body?: unknown,
+  request: ApiRequest,
+  schema: z.ZodType<T>,
+  patienceMs = timeoutMs,
 ): Promise<T> {
-  const signal = AbortSignal.timeout(timeoutMs);
+  const signal = AbortSignal.timeout(patienceMs);
   try {
-    const answer = await connection.send({ Method: method, Path: path, Body: body }, signal);
-    const text = await connection.text(answer, signal);
-    return text === "" ? (undefined as T) : JSON.parse(text); // only answers of type void are empty
+    return read(await connection.text(await connection.send(request, signal), signal), schema);
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
-    const message = `the manager did not answer within ${timeoutMs / 1000} s: the request may have been carried out or not`;
+    const message = `the manager did not answer within ${patienceMs / 1000} s: the request may have been carried out or not`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
+  }
+}
+
+/** Throws BAD_ANSWER. The error has no cause, because the cause would quote the answer, which may have secrets. */
+function read<T>(text: string, schema: z.ZodType<T>): T {
+  try {
+    return schema.parse(text === "" ? undefined : JSON.parse(text));
+  } catch {
+    throw new WeftError(
+      "BAD_ANSWER",
+      "this node cannot read the manager's answer: see whether both have the same version of weft",
+    );
   }
 }

@@ -3,10 +3,12 @@ import { EtcdStore, MovableStore, replaceEntries, type Store } from "../../store
 import { campaign, type Standing } from "../etcd/election.ts";
 import type { EtcdConfig, EtcdProcess } from "../etcd/etcd-process.ts";
 import { keepSeats, peerUrl } from "../etcd/seats.ts";
+import type { HostProbes } from "../host-probes.ts";
 import { createSigningRequest, isSignedBy, serverTls } from "../identity/index.ts";
+import { fabricIn } from "../manager/cluster-records.ts";
 import { Manager } from "../manager/manager.ts";
+import { watchEveryMs } from "../manager/node-watch.ts";
 import type { NodeRecord } from "../manager/records.ts";
-import { votersAmong } from "../manager/records.ts";
 import { anyAddress } from "./first-manager.ts";
 import type { Managers } from "./managers.ts";
 import type { NodeNetwork } from "./node-network.ts";
@@ -22,6 +24,7 @@ export interface ManagerRoleInit {
   readonly managers: Managers;
   readonly network: NodeNetwork;
   readonly problems: Problems;
+  readonly probes: HostProbes;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: NodeLog;
@@ -35,9 +38,9 @@ const lookEveryMs = 1000;
 const retryMs = 200;
 /** How long the first etcd may take to start, in ms. */
 const firstStartMs = 15_000;
-/** How long the nodes may take to find the manager of a restored cluster, in ms. */
-const restoreGraceMs = 60_000;
-/** How long new keys wait for a silent node, in ms. */
+/** How long a manager that ends goes on after its goodbye, in ms, so that the nodes get the last records. */
+const handOverMs = 200;
+/** How long new keys wait for a node that is down, in ms. */
 const keysPatienceMs = 45_000;
 
 /**
@@ -76,7 +79,7 @@ export class ManagerRole {
     this.#term = new AbortController();
     const { signal } = this.#term;
     if (etcd === undefined) {
-      this.#use(localStore);
+      this.#use(localStore, signal);
       this.#stand("leader");
     } else this.#campaign = this.#joinElection(signal);
   }
@@ -120,6 +123,14 @@ export class ManagerRole {
     const renewed = isCurrent ? member.etcd : { ...member.etcd, ...(await this.#newCertificate(own)) };
     if (!isCurrent) await records.putMember({ ...member, etcd: renewed });
     await etcd.run(this.#etcdConfig(own, renewed));
+  }
+
+  /** Acts on this host's own goodbye, if this host is the leader: there may be no other manager to do it. Throws the store's errors. */
+  async handOver(): Promise<void> {
+    const { records, clock } = this.#init;
+    if (this.standing !== "leader" || records.nodes.length === 1) return;
+    await this.manager?.services.decide();
+    await clock.sleep(handOverMs);
   }
 
   /** Stops the manager and its etcd. */
@@ -219,15 +230,16 @@ export class ManagerRole {
     if (this.#open === undefined) {
       const store = await this.#openEtcd(signal).catch(() => undefined); // the term has ended
       if (store === undefined) return;
-      this.#use(store);
+      this.#use(store, signal);
       wake();
     }
     await campaign(etcd.client, clock, (standing) => this.#stand(standing), signal);
   }
 
-  #use(backing: Store): void {
+  #use(backing: Store, signal: AbortSignal): void {
     const store = new MovableStore(backing);
     this.#open = { store, manager: new Manager(store, this.#init.clock, this.#init.random) };
+    this.#watchNodes(this.#open.manager, signal);
   }
 
   /** Begins or ends the leader's loops, and ends the nodes' streams when the quorum is lost. */
@@ -247,13 +259,14 @@ export class ManagerRole {
     const { problems, records, etcd, clock, isAlive } = this.#init;
     void problems.repeat("tasks", lookEveryMs, signal, () => {
       problems.delete("tasks"); // the loop runs until its next failure
-      return manager.services.run((node) => isAlive(node) || this.#isDeaf, signal);
+      return manager.services.run(signal);
     });
-    // A node that is busy or restarts is silent for a while. If the keys went on without it, its containers would lose packets.
+    // If the keys went on without a node that is silent only for a while, its containers would lose packets.
     const heard = new Map<Id, number>();
     void problems.repeat("keys", lookEveryMs, signal, () => {
       const now = clock.monotonic();
-      for (const { id } of records.nodes) if (isAlive(id) || !heard.has(id)) heard.set(id, now);
+      for (const { id } of records.nodes)
+        if (isAlive(id) || !heard.has(id) || manager.statusOf(id).state !== "down") heard.set(id, now);
       return manager.turnKeys((node) => now - (heard.get(node) ?? now) < keysPatienceMs);
     });
     void problems.repeat("CA", lookEveryMs, signal, () => manager.turnCa());
@@ -267,13 +280,30 @@ export class ManagerRole {
     });
   }
 
-  /** Whether the silence of a node says nothing: gossip does not even hear the other managers, or the nodes still lack a restore's keys. */
-  get #isDeaf(): boolean {
-    const { records, clock, isAlive } = this.#init;
-    const voters = votersAmong(records.nodes);
-    const isRestoring =
-      Math.abs(clock.now() - (records.fabric?.restored ?? Number.NEGATIVE_INFINITY)) < restoreGraceMs;
-    return isRestoring || voters.filter(({ id }) => isAlive(id)).length <= voters.length / 2;
+  /** Looks at the nodes' heartbeats until `signal` fires. A node speaks to one manager, so the managers ask each other. */
+  #watchNodes(manager: Manager, signal: AbortSignal): void {
+    const { problems, records, managers, probes } = this.#init;
+    const own = records.joined.node;
+    void problems.repeat("nodes", watchEveryMs, signal, () => {
+      const { gossipPort: port } = fabricIn(manager.records);
+      return manager.watch.look({
+        own,
+        hasQuorum: this.standing !== "no quorum",
+        leads: this.standing === "leader",
+        probe: ({ id, address }) => probes.probe(id, { address, port }),
+      });
+    });
+    void problems.repeat("heartbeats at other managers", lookEveryMs, signal, async () => {
+      for (const { id, role } of records.nodes)
+        if (role === "manager" && id !== own)
+          managers
+            .at(id)
+            .heard()
+            .then(
+              (heard) => manager.watch.hearOf(heard),
+              () => {},
+            ); // its nodes turn to another manager
+    });
   }
 
   async #end(): Promise<void> {

@@ -18,6 +18,7 @@ const patienceMs = 1500;
 /** How long a manager may take to say how it is, in ms. */
 const surveyMs = 3000;
 const workersAtOnce = 8;
+const mostConnections = 64;
 
 /** Whether an error says that a manager cannot answer now. Another manager may answer, or the same manager later. */
 export function isManagerAway(error: unknown): boolean {
@@ -35,6 +36,9 @@ export class Managers {
   #stream = new AbortController();
   /** Counts the choices of workers. */
   #turns = 0;
+  /** The connections by host, and what they were made from. */
+  readonly #connections = new Map<string, ManagerConnection>();
+  #basis = "";
 
   constructor(init: ManagersInit) {
     this.#init = init;
@@ -68,6 +72,11 @@ export class Managers {
     } catch (error) {
       if (!stream.signal.aborted) throw error;
     }
+  }
+
+  /** Whether this node itself has ended the last stream of records. It can connect again at once then. */
+  get hasTurned(): boolean {
+    return this.#stream.signal.aborted;
   }
 
   /** Ends the stream of records, so that the node connects again. */
@@ -179,17 +188,19 @@ export class Managers {
   #hosts(): readonly string[] {
     const { manager, node: own } = this.#init.records.joined;
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
-    const known = this.#nodes("manager")
-      .sort((a, b) => rank(a) - rank(b))
-      .map((node) => this.#hostOf(node));
-    return [...new Set([this.#current ?? [], known, manager.host].flat())];
+    const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
+    const known = managers.map((node) => this.#hostOf(node));
+    // A manager may have moved since its record was written, and gossip knows it first. Gossip can be forged, so it comes last.
+    const moved = managers.flatMap(({ id }) =>
+      id === own ? [] : (this.#init.gossip()?.addressOf(id) ?? []),
+    );
+    return [...new Set([this.#current ?? [], known, manager.host, moved].flat())];
   }
 
-  /** A manager may have moved since its record was written, and gossip knows it first. */
   #hostOf({ id, address }: NodeRecord): string {
     const { node, listen } = this.#init.records.joined;
     if (id === node && listen !== undefined) return localAddressFor(listen.host);
-    return this.#init.gossip()?.addressOf(id) ?? address;
+    return address;
   }
 
   #nodes(role: NodeRecord["role"]): NodeRecord[] {
@@ -203,9 +214,19 @@ export class Managers {
   #connect(host: string): ManagerConnection {
     const { records, network } = this.#init;
     const member = records.joined;
-    return network.connect({ ...member, manager: { ...member.manager, host } }, (id) =>
-      records.isRemoved(id),
-    );
+    // A kept connection must not outlive this node's certificate, the CAs, or the other end's role.
+    const basis = JSON.stringify([
+      member.credentials.certificate,
+      member.credentials.ca,
+      this.#nodes("manager").map(({ id }) => id),
+    ]);
+    if (basis !== this.#basis || this.#connections.size > mostConnections) this.#connections.clear(); // the manager closes idle ones
+    this.#basis = basis;
+    const connection =
+      this.#connections.get(host) ??
+      network.connect({ ...member, manager: { ...member.manager, host } }, (id) => records.isRemoved(id));
+    this.#connections.set(host, connection);
+    return connection;
   }
 }
 

@@ -47,8 +47,6 @@ export async function nodeFacts(
     DataAddress,
     Subnets,
     Mtu: linkMtuOf(facts, DataAddress),
-    KeysRevision: 0,
-    CasRevision: 0,
     HasEtcd: network.hasEtcd(),
   };
 }

@@ -12,6 +12,7 @@ import {
 } from "../../gossip/index.ts";
 import { findPathMtu, type Path } from "../../kernel/index.ts";
 import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
+import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/routes.ts";
 import { type NodeFacts, silenceMs } from "../protocol.ts";
@@ -27,6 +28,8 @@ export interface NodeNetwork {
   openTransport(address: SocketAddress): Promise<Transport>;
   /** See {@link findPathMtu}. */
   pathMtu(path: Path, signal: AbortSignal): Promise<number | undefined>;
+  /** See {@link probeHost}. */
+  probe(to: SocketAddress): Promise<ProbeResult>;
   /** See {@link joinCluster}. */
   join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Membership>;
   /** `isRemoved` says which managers were removed from the cluster. */
@@ -47,6 +50,7 @@ export const socketNetwork: NodeNetwork = {
   openTransport: (bind) =>
     openSocketTransport({ bind, sockets: { ...processSockets, tcp: listenForGossip } }),
   pathMtu: (path, signal) => findPathMtu(path, { clock: systemClock, random: systemRandom }, signal),
+  probe: probeHost,
   join: joinCluster,
   connect: ({ manager, credentials }, isRemoved) => new ManagerClient(manager, credentials, isRemoved),
   serve: serveManager,

@@ -5,7 +5,7 @@ import {
   type InterfaceAddress,
   newId,
   type Random,
-  type WeftError,
+  WeftError,
 } from "../../core/index.ts";
 import {
   type Announcement,
@@ -18,7 +18,8 @@ import {
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
 import { FolderStore, type Store } from "../../store/index.ts";
-import { mtuBetween } from "../manager/records.ts";
+import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
+import { checkAnnouncement } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
 import { isManagerAway } from "./managers.ts";
@@ -40,6 +41,8 @@ export interface NodeOverlayInit extends Pick<ReserveParts, "ask"> {
   readonly controller: () => Controller | undefined;
   /** Returns the error by which a manager refused this host because it was removed from the cluster. */
   readonly removal: () => WeftError | undefined;
+  /** Called when this host has begun to hear of a network. */
+  readonly onJoin: (network: Id) => void;
   /** Called when this host may have left its last encrypted network. */
   readonly onLeave: () => void;
 }
@@ -93,6 +96,7 @@ export class NodeOverlay implements OverlayFacts {
   get announcer(): HeldHandler {
     const tell = async ({ spec }: HeldObject) => {
       const announcement = spec as Announcement; // only announced() makes this type
+      checkAnnouncement(announcement);
       this.#told.set(announcement.id, announcement);
       this.#init.gossip()?.tell(announcement);
     };
@@ -123,6 +127,11 @@ export class NodeOverlay implements OverlayFacts {
     return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keys.members, peers };
   }
 
+  /** Whether this host takes part in an overlay network. */
+  get isOnAnyNetwork(): boolean {
+    return this.#heard.size + this.#told.size > 0;
+  }
+
   /** Whether this host takes part in an encrypted network. */
   get isEncrypting(): boolean {
     const { encrypted } = this.#init.records;
@@ -131,15 +140,20 @@ export class NodeOverlay implements OverlayFacts {
 
   /**
    * Gets this host's own addresses in a network, and hears of the network's other endpoints. Throws NODE_REMOVED if the other
-   * nodes would not answer.
+   * nodes would not answer, and NETWORK_NOT_FOUND if the cluster no longer has the network.
    */
   async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
     const removal = this.#init.removal();
     if (removal !== undefined) throw removal;
+    if (!this.#init.records.overlays.some((overlay) => overlay.id === id))
+      throw new WeftError(
+        "NETWORK_NOT_FOUND",
+        "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
+      );
     this.#heard.set(endpoint, id);
     const [addresses] = await Promise.all([
       Promise.all(pools.map(({ pool }) => this.reserve.hostAddress(poolIdOf(id, pool)))),
-      this.#init.gossip()?.joinNetwork(id),
+      this.#hear(id),
     ]);
     return addresses;
   }
@@ -158,8 +172,14 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** Gives a network's spare addresses back. The routing mesh needs the host's own address, even without endpoints. */
-  recall(network: Id): Promise<void> {
-    return this.reserve.recall(network, { keepsHost: this.#networksInUse().includes(network) });
+  recall({ id, subnets }: OverlayRecord): Promise<void> {
+    const { own, addresses } = this.#init.records;
+    // If the manager's answer was lost, this node has addresses without a record of them.
+    const held =
+      own !== undefined && addresses.holds(own.id, id)
+        ? subnets.map(({ subnet }) => poolIdOf(id, subnet))
+        : [];
+    return this.reserve.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
   }
 
   /** Hears of a network's endpoints on other nodes until `work` has returned. */
@@ -167,11 +187,18 @@ export class NodeOverlay implements OverlayFacts {
     const call = newId(this.#init.random);
     this.#heard.set(call, network);
     try {
-      await this.#init.gossip()?.joinNetwork(network);
+      await this.#hear(network);
       return work();
     } finally {
       this.leaveNetwork({ id: network }, call);
     }
+  }
+
+  async #hear(network: Id): Promise<void> {
+    const gossip = this.#init.gossip();
+    const isNew = gossip?.isOn(network) === false;
+    await gossip?.joinNetwork(network);
+    if (isNew) this.#init.onJoin(network);
   }
 
   /** Returns the networks that this host hears of, also for endpoints from before a restart. */

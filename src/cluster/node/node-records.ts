@@ -1,23 +1,28 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { Events, type Id, type IpAddress, WeftError } from "../../core/index.ts";
+import { Events, type Id, type IpAddress, KeyedLock, WeftError } from "../../core/index.ts";
 import { isEncrypted } from "../../drivers/index.ts";
-import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
-import { type FabricRecord, fabricKey } from "../manager/manager.ts";
+import { FolderStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
+import { assignedFolder } from "../manager/addresses.ts";
+import { type FabricRecord, fabricKey } from "../manager/cluster-records.ts";
+import { goodbyeOf } from "../manager/node-status.ts";
 import {
   type NodeRecord,
   nodesIn,
   type OverlayRecord,
   overlaysIn,
   removedManagerKey,
+  retiredIn,
 } from "../manager/records.ts";
 import {
+  backendKey,
   type LogRequest,
   logRequestFolder,
   type TaskRecord,
   tasksIn,
   virtualsIn,
 } from "../manager/services/service-records.ts";
-import type { RecordChanges } from "../protocol.ts";
+import type { Goodbye, RecordChanges } from "../protocol.ts";
+import { AddressHolders } from "./address-holders.ts";
 import type { ManagerAddress, Membership } from "./manager-client.ts";
 
 /** What a node has to know to take part in its cluster after a restart. */
@@ -28,6 +33,8 @@ export interface MemberRecord extends Membership {
   readonly advertise?: string | undefined;
   /** The address or interface that the user chose with `--data-path-addr`. */
   readonly dataPath?: string | undefined;
+  /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
+  readonly renewal?: { readonly key: string; readonly request: string } | undefined;
   /** Set on a manager: where it answers the nodes. */
   readonly listen?: ManagerAddress | undefined;
   /** Set on a manager whose records are in etcd. */
@@ -54,14 +61,21 @@ const memberKey = "member";
 export class NodeRecords {
   /** Tells of each change of the copies. */
   readonly changes = new Events<void>();
+  readonly addresses = new AddressHolders();
   readonly #store: Store;
-  readonly #copies: Store;
+  readonly #saved: Store;
+  /** The copies are in memory too, so the node follows the managers even while its disk is full. */
+  #copies: ReadonlyMap<string, unknown>;
+  /** Whether the store lacks changes of the copies. */
+  #isUnsaved = false;
+  readonly #lock = new KeyedLock();
   /** What was read of the copies since they changed. Every check of the host needs all of it. */
   #read: ReturnType<typeof readAll> | undefined;
 
   constructor(store: Store) {
     this.#store = store;
-    this.#copies = new FolderStore(store, "copies/");
+    this.#saved = new FolderStore(store, "copies/");
+    this.#copies = new Map(Array.from(this.#saved.range(""), ({ key, value }) => [key, value]));
   }
 
   /** Undefined if this host is in no cluster. */
@@ -100,7 +114,22 @@ export class NodeRecords {
   }
 
   get logRequests(): readonly LogRequest[] {
-    return Array.from(this.#copies.range(logRequestFolder), ({ value }) => value as LogRequest); // a manager wrote it
+    return this.#all.logRequests;
+  }
+
+  /** The last words of the nodes whose daemons have ended in order, and have not returned yet. */
+  get goodbyes(): ReadonlyMap<Id, Goodbye> {
+    return this.#all.goodbyes;
+  }
+
+  /** The networks that were removed although a node that did not answer may have used them. */
+  get retired(): ReadonlySet<Id> {
+    return this.#all.retired;
+  }
+
+  /** Returns how many tasks of a service a node has. */
+  taskCount(service: Id, node: Id): number {
+    return Number(this.#copies.get(backendKey(service, node)) ?? 0);
   }
 
   get #all() {
@@ -123,7 +152,7 @@ export class NodeRecords {
     return this.#all.encrypted;
   }
 
-  /** Whether a manager with a valid certificate was demoted or removed. */
+  /** Whether a manager with a valid certificate was demoted or removed. Never throws, also after the store has closed. */
   isRemoved(id: Id): boolean {
     return this.#copies.get(removedManagerKey(id)) !== undefined;
   }
@@ -132,34 +161,88 @@ export class NodeRecords {
     await this.#store.transact((transaction) => transaction.put(memberKey, member));
   }
 
-  /** Takes changes of the managers' records. */
-  async take({ Complete, Records }: RecordChanges): Promise<void> {
-    await this.#copies.transact((transaction) => {
-      if (Complete)
-        for (const { key } of [...transaction.range("")]) if (!(key in Records)) transaction.delete(key);
+  /** Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether more than addresses changed. */
+  take({ Complete, Records }: RecordChanges): Promise<boolean> {
+    return this.#lock.run("copies", async () => {
+      const changes = Object.entries(Records).filter(([key]) => !key.startsWith(assignedFolder));
+      if (Complete) this.addresses.clear();
       for (const [key, value] of Object.entries(Records))
-        if (value === null) transaction.delete(key);
-        else transaction.put(key, value);
+        if (key.startsWith(assignedFolder)) this.addresses.take(key, value);
+      if (!Complete && changes.length === 0) return false;
+      const copies = new Map(Complete ? [] : this.#copies);
+      for (const [key, value] of changes)
+        if (value === null) copies.delete(key);
+        else copies.set(key, value);
+      // The store comes first: after a crash, a task's container without its record would be removed.
+      await this.#write(copies, Complete || this.#isUnsaved ? undefined : changes).catch(() => {}); // save() reports the error
+      this.#use(copies);
+      return true;
     });
-    this.#read = undefined;
-    this.changes.emit();
+  }
+
+  /** Writes the copies if the store lacks changes. Throws the store's errors. */
+  async save(): Promise<void> {
+    if (this.#isUnsaved) await this.#lock.run("copies", () => this.#write(this.#copies));
   }
 
   /** Forgets the cluster. */
-  async erase(): Promise<void> {
-    await replaceEntries(this.#store, []);
+  erase(): Promise<void> {
+    return this.#lock.run("copies", async () => {
+      await replaceEntries(this.#store, []);
+      this.#isUnsaved = false;
+      this.addresses.clear();
+      this.#use(new Map());
+    });
+  }
+
+  /** Writes `changes`, or without them all copies. */
+  async #write(
+    copies: ReadonlyMap<string, unknown>,
+    changes?: readonly (readonly [string, unknown])[],
+  ): Promise<void> {
+    try {
+      await this.#saved.transact((transaction) => {
+        if (changes === undefined)
+          for (const { key } of [...transaction.range("")]) if (!copies.has(key)) transaction.delete(key);
+        for (const [key, value] of changes ?? copies)
+          if (value === null) transaction.delete(key);
+          else transaction.put(key, value);
+      });
+      this.#isUnsaved = false;
+    } catch (error) {
+      this.#isUnsaved = true;
+      throw error;
+    }
+  }
+
+  #use(copies: ReadonlyMap<string, unknown>): void {
+    this.#copies = copies;
     this.#read = undefined;
     this.changes.emit();
   }
 }
 
-function readAll(copies: Store) {
-  const overlays = overlaysIn(copies);
+function readAll(copies: ReadonlyMap<string, unknown>) {
+  const entries = [...copies.keys()].sort().map((key) => ({ key, value: copies.get(key) }));
+  const reader: StoreReader = {
+    get: (key) => copies.get(key),
+    range: (prefix) => entries.filter(({ key }) => key.startsWith(prefix)),
+  };
+  const overlays = overlaysIn(reader);
+  const nodes = nodesIn(reader);
+  const goodbyes = new Map<Id, Goodbye>();
+  for (const { id } of nodes) {
+    const goodbye = goodbyeOf(reader, id);
+    if (goodbye !== undefined) goodbyes.set(id, goodbye);
+  }
   return {
-    nodes: new Map(nodesIn(copies).map((node) => [node.id, node])),
+    nodes: new Map(nodes.map((node) => [node.id, node])),
+    goodbyes,
     overlays,
-    tasks: new Map(tasksIn(copies).map((task) => [task.id, task])),
-    services: virtualsIn(copies),
+    retired: new Set(retiredIn(reader).map(({ id }) => id)),
+    tasks: new Map(tasksIn(reader).map((task) => [task.id, task])),
+    services: virtualsIn(reader),
+    logRequests: Array.from(reader.range(logRequestFolder), ({ value }) => value as LogRequest), // a manager wrote it
     encrypted: new Set(overlays.filter(isEncrypted).map(({ id }) => id)),
   };
 }

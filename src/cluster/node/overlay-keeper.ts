@@ -2,14 +2,15 @@ import type { NetworkOptions } from "../../cnm/index.ts";
 import { deepEqual, type Id, isId, messageOf } from "../../core/index.ts";
 import { checkOverlayMtu, overlayOption } from "../../drivers/index.ts";
 import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
-import { type ClosedPort, longestMessage, mostReports } from "../protocol.ts";
+import { namingPart } from "../manager/services/put-stack.ts";
+import { type ClosedPort, longestMessage, mostReleased, mostReports } from "../protocol.ts";
 import type { Managers } from "./managers.ts";
 import type { Problems } from "./problems.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
 import { clusterIpam, networkOption } from "./reserve.ts";
 
 /** The parts of a node that {@link OverlayKeeper} uses. */
-export interface OverlayKeeperInit extends RemoteEndpointsInit {
+export interface OverlayKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
   readonly managers: Managers;
   readonly problems: Problems;
 }
@@ -51,20 +52,39 @@ export class OverlayKeeper {
     for (const what of problems.keys()) if (isId(what) && !known.has(what)) problems.delete(what);
     for (const network of controller.networks()) {
       if (network.driver !== "overlay" || wanted.delete(network.id)) continue;
-      await problems.attempt(network.id, () => network.delete());
+      await problems.attempt(network.id, async () => {
+        // The operator has removed the network by force, and another network may wait for its name.
+        for (const endpoint of records.retired.has(network.id) ? network.endpoints() : [])
+          await endpoint.delete({ force: true });
+        await network.delete();
+      });
     }
-    for (const { id, recalls } of records.overlays) {
+    for (const overlay of records.overlays) {
+      const { id, recalls } = overlay;
       const isNew = recalls !== (this.#recalls.get(id) ?? recalls);
       this.#recalls.set(id, recalls);
-      if (isNew) await problems.attempt("spare addresses", () => this.#init.overlay.recall(id));
+      if (isNew) await problems.attempt("spare addresses", () => this.#init.overlay.recall(overlay));
     }
-    const mtu = mtuBetween(records.nodes);
     for (const overlay of records.overlays)
       await problems.attempt(overlay.id, async () => {
-        const options = networkOptions(overlay);
-        if (wanted.has(overlay.id)) await controller.createNetwork("overlay", overlay.name, options);
-        checkOverlayMtu(options, { vtep: own.vtep, mtu });
+        if (wanted.has(overlay.id))
+          await controller.createNetwork("overlay", overlay.name, networkOptions(overlay));
       });
+    // A network on too narrow a path still works for small packets, and wherever the path is wide. So it is created anyway.
+    await problems.attempt("packet sizes", async () => {
+      const underlay = { vtep: own.vtep, mtu: mtuBetween(records.nodes) };
+      for (const overlay of records.overlays)
+        namingPart("network", overlay.name, () => checkOverlayMtu(networkOptions(overlay), underlay));
+    });
+  }
+
+  /** Returns networks that were removed by force, and of which this node has nothing left although the managers do not know it. */
+  released(): Id[] {
+    const { records, controller } = this.#init;
+    const { own, retired, addresses } = records;
+    if (own === undefined || retired.size === 0) return [];
+    const here = new Set(controller.networks().map(({ id }) => id));
+    return [...retired].filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, mostReleased);
   }
 }
 

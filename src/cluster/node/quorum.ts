@@ -2,6 +2,7 @@ import { type Clock, type Id, messageOf, WeftError } from "../../core/index.ts";
 import type { Standing } from "../etcd/election.ts";
 import type { Role } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
+import { answers } from "../manager/node-status.ts";
 import { votersAmong } from "../manager/records.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { Session } from "./session.ts";
@@ -28,8 +29,8 @@ export interface QuorumParts {
 /** How long a new role may take, and how often it is looked at, in ms. */
 const roleTimeoutMs = 60_000;
 const lookEveryMs = 200;
-/** How long gossip may suspect a node that has just returned, in ms. */
-const suspicionMs = 15_000;
+/** How long a node that has just returned may take to be heard, in ms. */
+const returnMs = 5000;
 
 const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
@@ -61,7 +62,7 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
   const silent = others.filter((one) => !answering.includes(one.id)).map(({ hostname }) => hostname);
   const refuse = (why: string) =>
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
-  if (role === "manager" && !(await isHeardSoon(parts, id)))
+  if (role === "manager" && !(await isHeardSoon(parts, manager, id)))
     throw refuse("it does not answer: start weft there");
   // etcd takes a new member only while all members answer.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
@@ -75,10 +76,10 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
   }
 }
 
-async function isHeardSoon({ session, clock }: QuorumParts, id: Id): Promise<boolean> {
+async function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<boolean> {
   for (
-    const end = clock.monotonic() + suspicionMs;
-    session.gossip?.isAlive(id) !== true;
+    const end = clock.monotonic() + returnMs;
+    !answers(manager.statusOf(id));
     await clock.sleep(lookEveryMs)
   )
     if (clock.monotonic() > end) return false;

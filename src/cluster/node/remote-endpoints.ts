@@ -1,8 +1,15 @@
+import { createHash } from "node:crypto";
 import type { Controller, RemoteNews, RemoteRecord } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type Id } from "../../core/index.ts";
+import type { HostProbes } from "../host-probes.ts";
+import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
+import type { DroppedEntries } from "./dropped-entries.ts";
+import { believed, type Claimant } from "./endpoint-claims.ts";
+import { readEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { NodeOverlay } from "./node-overlay.ts";
 import type { NodeRecords } from "./node-records.ts";
+import { SilentHosts } from "./silent-hosts.ts";
 
 /** The parts of a node that {@link RemoteEndpoints} uses. */
 export interface RemoteEndpointsInit {
@@ -10,86 +17,216 @@ export interface RemoteEndpointsInit {
   readonly controller: Controller;
   readonly clock: Clock;
   readonly overlay: NodeOverlay;
+  readonly probes: HostProbes;
+  readonly dropped: DroppedEntries;
+  readonly gossip: () => EndpointGossip | undefined;
 }
 
-/** How long gossip may not know a remote endpoint that this host knows, in ms. */
+/** How long gossip may not know a remote endpoint that this host knows, while it hears the endpoint's node, in ms. */
 const missingMs = 2000;
 
-/** Tells the controller of this host about the endpoints on other nodes. */
+/**
+ * Keeps the controller's remote endpoints as they should be. Gossip says which exist, and the managers' records say which of them
+ * count. The endpoints of a node that gossip does not hear stay, and are found by name as long as its host answers.
+ */
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
-  #news: RemoteNews[] = [];
-  /** Remote endpoints that gossip did not know at the last check, with the time since when, in ms. */
-  #missing: ReadonlyMap<Id, number> = new Map();
+  readonly #hosts: SilentHosts;
+  /** The nodes of each network whose entries have changed, and the endpoints that have ended, since the last comparison. */
+  #changed = new Map<Id, Set<Id>>();
+  #ended = new Set<Id>();
+  /** Remote endpoints that gossip does not know, with the time since when, in ms. */
+  readonly #missing = new Map<Id, number>();
+  /** The ids of {@link localIdOf}, by the entries. Every check needs all of them. */
+  readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
+  /** The nodes of each network with a claim that the records contradict. The records may be a moment late. */
+  #doubted = new Map<Id, Set<Id>>();
 
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
+    this.#hosts = new SilentHosts(init);
   }
 
-  /** Passes on what other nodes tell. Many pieces of news arrive at once. */
-  hear(news: RemoteNews): void {
-    // A removed node may still talk. A new node is heard as soon as its record has arrived.
-    if (news.news === "endpoint" && this.#init.records.node(news.endpoint.node) === undefined) return;
-    this.#news.push(news);
-    if (this.#news.length > 1) return;
-    queueMicrotask(() => {
-      const all = this.#news;
-      this.#news = [];
-      const { controller } = this.#init;
-      const endpoints = all.flatMap((one) => (one.news === "endpoint" ? [one.endpoint] : []));
-      // The host can encrypt before it finds the endpoints. If this fails, the next update tries again.
-      if (this.#meetPeers(endpoints)) controller.planHost().catch(() => {});
-      controller.hear(all).catch(() => {}); // the controller is closed
+  /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
+  hear(network: Id, node: Id, ended?: string): void {
+    if (this.#changed.size === 0) queueMicrotask(() => this.#compareChanged());
+    this.#changed.set(network, (this.#changed.get(network) ?? new Set<Id>()).add(node));
+    if (ended !== undefined) this.#ended.add(localIdOf(network, node, ended));
+  }
+
+  /** Compares everything, or one network. An endpoint can end while this host does not listen, and the records can change. */
+  check(network?: Id): void {
+    this.#compareChanged();
+    const overlays = this.#init.records.overlays.filter(({ id }) => id === (network ?? id));
+    this.#apply(overlays.flatMap((overlay) => this.#compare(overlay)));
+  }
+
+  /** Compares what did not count, because the managers have given out addresses. */
+  checkDoubted(): void {
+    const doubted = this.#doubted;
+    this.#doubted = new Map();
+    for (const [network, nodes] of doubted) for (const node of nodes) this.hear(network, node);
+  }
+
+  /** Probes the hosts of silent nodes, and hides the names of dead ones. Has to be called twice a second. */
+  probe(): void {
+    const { records, gossip, overlay } = this.#init;
+    const silent = overlay.isOnAnyNetwork
+      ? records.nodes.filter(({ id }) => gossip()?.isAlive(id) === false)
+      : [];
+    if (this.#hosts.look(silent)) this.check();
+  }
+
+  /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
+  all(network: Id): readonly RemoteRecord[] {
+    const { records, gossip } = this.#init;
+    const overlay = records.overlays.find(({ id }) => id === network);
+    const heard = byNode(gossip()?.endpoints(network) ?? []);
+    if (overlay === undefined) return [];
+    return records.nodes.flatMap((node) => {
+      const entries =
+        heard.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#leftBehind(network, node.id));
+      return believed(entries, this.#claimant(node, overlay), () => {});
     });
   }
 
-  /**
-   * Compares the remote endpoints that this host knows with what gossip knows. An endpoint can end while this host does not
-   * listen, and its node can be new to this host's records. After a restart, gossip first has to hear of all endpoints again.
-   */
-  check(gossip: EndpointGossip): void {
-    const { records, controller, clock } = this.#init;
-    const now = clock.monotonic();
-    const missing = new Map<Id, number>();
-    for (const { id: network } of records.overlays) {
-      const known = new Map(controller.remotes(network).map((remote) => [remote.id, remote]));
-      for (const endpoint of gossip.endpoints(network)) {
-        if (records.node(endpoint.node) === undefined) continue; // it was removed and still talks
-        const isKnown = deepEqual(known.get(endpoint.id), endpoint);
-        known.delete(endpoint.id);
-        if (!isKnown && endpoint.node !== records.member?.node) this.hear({ news: "endpoint", endpoint });
-      }
-      if (gossip.isWaiting(network)) continue;
-      for (const { id, node } of known.values()) {
-        const since = this.#missing.get(id) ?? now;
-        missing.set(id, since);
-        const isRemoved = records.node(node) === undefined;
-        if (isRemoved || now - since >= missingMs)
-          this.hear({ news: isRemoved || gossip.isAlive(node) ? "end" : "silence", id });
-      }
-    }
-    this.#missing = missing;
-  }
-
-  /** Keeps exactly the peers that this host needs for encrypted networks. */
-  keepPeers(): void {
+  /** Keeps exactly the peers that this host needs for encrypted networks. Returns whether they have changed. */
+  keepPeers(coming: readonly RemoteRecord[] = [], going: ReadonlySet<Id> = new Set()): boolean {
     const { records, controller, overlay } = this.#init;
     const { peers } = overlay;
-    if (!overlay.isEncrypting) peers.end();
-    peers.keepOnly(new Set(records.nodes.map(({ vtep }) => vtep)));
-    this.#meetPeers(records.overlays.flatMap(({ id }) => controller.remotes(id)));
+    const { revision } = peers;
+    if (overlay.isEncrypting) {
+      const staying = [...records.encrypted]
+        .flatMap((id) => controller.remotes(id))
+        .filter(({ id }) => !going.has(id));
+      peers.keepOnly(new Set(records.nodes.map(({ vtep }) => vtep)));
+      peers.meet(
+        [...staying, ...coming].flatMap(({ node, network, vtep, epoch }) =>
+          epoch !== undefined && records.encrypted.has(network) && records.node(node)?.vtep === vtep
+            ? [{ vtep, epoch }]
+            : [],
+        ),
+      );
+    } else peers.end();
+    return peers.revision !== revision;
   }
 
-  /** Remembers the hosts of endpoints on encrypted networks. Returns whether any is new. */
-  #meetPeers(endpoints: readonly RemoteRecord[]): boolean {
-    const { records, overlay } = this.#init;
-    if (!overlay.isEncrypting) return false;
-    return overlay.peers.meet(
-      endpoints.flatMap(({ node, network, vtep, epoch }) =>
-        epoch !== undefined && records.encrypted.has(network) && records.node(node)?.vtep === vtep
-          ? [{ vtep, epoch }]
-          : [],
-      ),
-    );
+  #compareChanged(): void {
+    const [changed, ended] = [this.#changed, this.#ended];
+    this.#changed = new Map();
+    this.#ended = new Set();
+    const overlays = this.#init.records.overlays.filter(({ id }) => changed.has(id));
+    this.#apply(overlays.flatMap((overlay) => this.#compare(overlay, changed.get(overlay.id), ended)));
   }
+
+  /** Returns what the controller has to hear about a network, by default about all nodes there. */
+  #compare(
+    overlay: OverlayRecord,
+    only?: ReadonlySet<Id>,
+    ended: ReadonlySet<Id> = new Set(),
+  ): readonly RemoteNews[] {
+    const { records, controller } = this.#init;
+    const gossip = this.#init.gossip();
+    if (gossip === undefined) return [];
+    const known = byNode(controller.remotes(overlay.id));
+    const heard = byNode(gossip.endpoints(overlay.id));
+    const nodes = only ?? new Set([...known.keys(), ...heard.keys(), ...records.goodbyes.keys()]);
+    return [...nodes].flatMap((id): RemoteNews[] => {
+      const former = new Map(known.get(id)?.map((one) => [one.id, one]));
+      const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
+      const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(overlay.id);
+      const remembered = [...former.values()].filter((one) => !ended.has(one.id));
+      const wanted = isHeard ? this.#wanted(gossip, overlay, node, heard.get(id) ?? [], remembered) : [];
+      const news = wanted.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
+      for (const endpoint of wanted) former.delete(endpoint.id);
+      for (const gone of former.keys()) this.#missing.delete(gone);
+      return [
+        ...Array.from(former.keys(), (gone) => ({ news: "end", id: gone }) as const),
+        ...news.map((endpoint) => ({ news: "endpoint", endpoint }) as const),
+      ];
+    });
+  }
+
+  /** Returns the endpoints of one node that the controller should have. */
+  #wanted(
+    gossip: EndpointGossip,
+    overlay: OverlayRecord,
+    node: NodeRecord,
+    heard: readonly RemoteRecord[],
+    remembered: readonly RemoteRecord[],
+  ): readonly RemoteRecord[] {
+    const entries = heard.length > 0 ? heard : this.#leftBehind(overlay.id, node.id);
+    const told = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
+    for (const id of told.keys()) this.#missing.delete(id);
+    // After a restart, gossip first has to hear of all endpoints again.
+    const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(overlay.id);
+    const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
+    const counted = believed([...told.values(), ...kept], this.#claimant(node, overlay), (endpoint, why) => {
+      if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
+      this.#init.dropped.add(node.id, why, endpoint);
+      this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
+    });
+    const isDead = heard.length === 0 && this.#hosts.isDead(node.id);
+    return isDead ? counted.map((endpoint) => ({ ...endpoint, silent: true })) : counted;
+  }
+
+  #isGone(endpoint: Id, isComplete: boolean): boolean {
+    const now = this.#init.clock.monotonic();
+    const since = isComplete ? (this.#missing.get(endpoint) ?? now) : now;
+    if (isComplete) this.#missing.set(endpoint, since);
+    else this.#missing.delete(endpoint);
+    return now - since >= missingMs;
+  }
+
+  /** Returns the endpoints that a node has named in its goodbye. This host may not have listened before. */
+  #leftBehind(network: Id, node: Id): readonly RemoteRecord[] {
+    return (this.#init.records.goodbyes.get(node)?.Endpoints ?? [])
+      .filter(({ Network }) => Network === network)
+      .map(({ Key, Value }) => readEntry(network, node, Key, Value))
+      .filter((read) => typeof read !== "string");
+  }
+
+  #claimant(node: NodeRecord, overlay: OverlayRecord): Claimant {
+    const { records } = this.#init;
+    return {
+      node,
+      overlay,
+      holderOf: (address) => records.addresses.holderOf(overlay.id, address),
+      tasksOf: (service) =>
+        service.endsWith(overlay.id.slice(0, 32)) ? records.taskCount(service, node.id) : 0, // see virtualIdOf()
+      isShuttingDown: records.goodbyes.get(node.id)?.Reason === "shutdown",
+    };
+  }
+
+  #withLocalId(entry: RemoteRecord): RemoteRecord {
+    const local = this.#local.get(entry) ?? { ...entry, id: localIdOf(entry.network, entry.node, entry.id) };
+    this.#local.set(entry, local);
+    return local;
+  }
+
+  #apply(news: readonly RemoteNews[]): void {
+    if (news.length === 0) return;
+    const { controller, records } = this.#init;
+    const coming = news.flatMap((one) => (one.news === "endpoint" ? [one.endpoint] : []));
+    const going = new Set(news.map((one) => (one.news === "endpoint" ? one.endpoint.id : one.id)));
+    // The host can encrypt before it finds the endpoints.
+    if (coming.some(({ network }) => records.encrypted.has(network)) && this.keepPeers(coming, going))
+      controller.planHost().catch(() => {}); // the next update tries again, and reports the error
+    controller.hear(news).catch(() => {}); // the controller is closed
+  }
+}
+
+/** Returns the id that a remote endpoint has on this host. Its node chooses the key, and must not meet the id of anything else. */
+function localIdOf(network: Id, node: Id, key: string): Id {
+  return createHash("sha256").update(`${network} ${node} ${key}`).digest("hex") as Id; // 64 hexadecimal digits
+}
+
+function byNode(endpoints: readonly RemoteRecord[]): ReadonlyMap<Id, readonly RemoteRecord[]> {
+  const groups = new Map<Id, RemoteRecord[]>();
+  for (const endpoint of endpoints) {
+    const group = groups.get(endpoint.node) ?? [];
+    group.push(endpoint);
+    groups.set(endpoint.node, group);
+  }
+  return groups;
 }

@@ -125,10 +125,20 @@ export class Reserve implements IpamDriver {
       await this.#giveBack(pool, this.#spare(pool).slice(enoughSpare));
   }
 
-  /** Gives back all addresses of a network that no endpoint needs, because other nodes lack some. */
-  async recall(network: Id, { keepsHost = false } = {}): Promise<void> {
-    for (const [pool, { all }] of [...this.#pools]) {
+  /**
+   * Gives back all addresses of a network that no endpoint needs, because other nodes lack some or the network shall go. `held` are
+   * pools in which the manager knows of addresses of this node.
+   */
+  async recall(
+    network: Id,
+    {
+      keepsHost = false,
+      held = [],
+    }: { readonly keepsHost?: boolean; readonly held?: readonly PoolId[] } = {},
+  ): Promise<void> {
+    for (const pool of new Set([...this.#pools.keys(), ...held])) {
       if (partsOf(pool).network !== network) continue;
+      const { all } = this.#recordOf(pool);
       const isIdle = !keepsHost && !all.some((address) => this.#used.has(keyOf(pool, address)));
       await this.#giveBack(pool, isIdle ? all : this.#spare(pool)); // without endpoints, the host needs no address either
     }

@@ -1,19 +1,27 @@
 import { hkdfSync } from "node:crypto";
 import { setMaxListeners } from "node:events";
-import { deepEqual, type Id, type IpAddress, isWeftError, KeyedLock, type Random } from "../../core/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
 import {
-  createSigningRequest,
-  isSignedBy,
-  type NodeCredentials,
-  renewalTime,
-  roleIn,
-} from "../identity/index.ts";
+  deepEqual,
+  type Id,
+  type IpAddress,
+  isId,
+  isWeftError,
+  KeyedLock,
+  type Random,
+} from "../../core/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+import { freeBytes } from "../../store/index.ts";
+import { HostProbes, probeEveryMs } from "../host-probes.ts";
+import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
 import { mtuBetween, type NodeRecord } from "../manager/records.ts";
-import type { NodeFacts } from "../protocol.ts";
+import type { Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import { writeEntry } from "./endpoint-entry.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
+import { Heartbeats } from "./heartbeats.ts";
+import { hindranceOf } from "./hindrance.ts";
 import { ManagerRole, type ManagerRoleInit } from "./manager-role.ts";
 import { Managers } from "./managers.ts";
+import { NodeCertificate } from "./node-certificate.ts";
 import { nodeFacts } from "./node-facts.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import { OverlayKeeper } from "./overlay-keeper.ts";
@@ -31,7 +39,11 @@ const reconnectMs = 1000;
 const maxContacts = 3;
 
 /** The input of {@link Session}. */
-export interface SessionInit extends RemoteEndpointsInit, Pick<ManagerRoleInit, "localStore" | "etcd"> {
+export interface SessionInit
+  extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
+    Pick<ManagerRoleInit, "localStore" | "etcd"> {
+  /** The folder of the daemon's data. */
+  readonly root: string;
   readonly facts: HostFacts;
   readonly random: Random;
   readonly log: NodeLog;
@@ -54,24 +66,20 @@ export class Session {
   readonly #overlays: OverlayKeeper;
   /** The ways to the other nodes. */
   readonly paths: Paths;
-  readonly #remotes: RemoteEndpoints;
+  readonly remotes: RemoteEndpoints;
+  readonly #certificate: NodeCertificate;
+  readonly #heartbeats: Heartbeats;
   /** Resolves when this host has the cluster's networks, and the session knows the other nodes. */
   readonly ready: Promise<void>;
   #markReady = () => {};
   #gossip: EndpointGossip | undefined;
   /** The last revision of the cluster's keys that this node follows. */
   #keysRevision = 0;
-  /** The epoch that this host has told the others, and what the host's encryption was last made from. */
-  #epoch: string;
+  /** What the host's encryption was last made from. */
   #encryption = "";
-  #casRevision = 0;
   #isTellingPlugins = false;
-  /** When this node needs a new certificate, in ms since 1970. */
-  #renewal = 0;
-  /** What this node's certificates were last compared with. */
-  #certified = "";
-  /** What this node has told the managers and does not find in its record. Undefined if they may have forgotten it. */
-  #told: Pick<NodeFacts, "KeysRevision" | "CasRevision" | "HasEtcd"> | undefined;
+  /** Since when this node gets no records, in ms of the monotonic clock. Undefined while it does. */
+  #unfollowedSince: number | undefined;
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
@@ -81,16 +89,18 @@ export class Session {
     setMaxListeners(0, this.#stop.signal); // many checks of paths listen at once
     this.problems = new Problems(init, this.#stop.signal);
     this.managers = new Managers({ ...init, gossip: () => this.#gossip });
-    const parts = { ...init, problems: this.problems, managers: this.managers };
+    const probes = new HostProbes(init.clock, (to) => init.network.probe(to));
+    const parts = { ...init, probes, problems: this.problems, managers: this.managers };
     this.role = new ManagerRole({
       ...parts,
       isAlive: (node) => this.#isAlive(node),
       wake: () => void this.update(),
     });
     this.#overlays = new OverlayKeeper(parts);
-    this.#epoch = init.overlay.peers.epoch;
     this.paths = new Paths(init);
-    this.#remotes = new RemoteEndpoints(init);
+    this.remotes = new RemoteEndpoints({ ...parts, gossip: () => this.#gossip });
+    this.#certificate = new NodeCertificate({ ...parts, role: this.role });
+    this.#heartbeats = new Heartbeats({ ...parts, words: () => this.#words() });
     this.ready = new Promise((resolve) => {
       this.#markReady = resolve;
     });
@@ -114,7 +124,9 @@ export class Session {
       signal,
       async () => this.#init.records.joined.listen && managers.followRestore(),
     );
+    void problems.repeat("silent hosts", probeEveryMs, signal, async () => this.remotes.probe());
     void this.#followRecords();
+    void this.#heartbeats.run(signal);
   }
 
   /** Makes the host match the records. Calls during one update share the next one. Never rejects. */
@@ -123,13 +135,15 @@ export class Session {
       await Promise.resolve(); // until #next is set
       this.#next = undefined;
       const isKnown = this.#init.records.own !== undefined; // the records may arrive meanwhile
+      await this.problems.attempt("records", () => this.#init.records.save());
       await this.problems.attempt("manager's server", () => this.role.keep());
-      await this.problems.attempt("certificate", () => this.#renewCertificate());
+      await this.problems.attempt("certificate", () => this.#certificate.keep());
       await this.problems.attempt("gossip", () => this.#keepGossip());
       await this.problems.attempt("facts about this node", () => this.#tellFacts());
       await this.#overlays.keepNetworks();
       await this.problems.attempt("services", () => this.#overlays.keepServices());
-      if (this.#gossip !== undefined) this.#remotes.check(this.#gossip);
+      this.remotes.check();
+      this.#heartbeats.hurry();
       void this.checkPaths();
       void this.#tellPlugins();
       if (isKnown) this.#markReady();
@@ -149,7 +163,40 @@ export class Session {
     });
   }
 
-  /** Stops at once. The other nodes hide this node's endpoints until it is back. With `leaves`, they forget them. */
+  /** Returns the nodes that take no tasks, and why. A worker knows only of itself. */
+  unready(): readonly (NodeStatus & { readonly hostname: string })[] {
+    const { manager } = this.role;
+    const { nodes, own } = this.#init.records;
+    const all =
+      manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
+    const { Hindrance: reason } = this.#words();
+    if (manager === undefined && own !== undefined && reason !== "")
+      return [{ hostname: own.hostname, state: "unready", reason }];
+    return all.filter(({ state }) => state !== "ready");
+  }
+
+  /** Tells a manager that this node's daemon ends, and why. Afterwards call {@link close}. Never rejects. */
+  async sayGoodbye(reason: Goodbye["Reason"]): Promise<void> {
+    const { records, overlay, log } = this.#init;
+    const { own } = records;
+    if (own === undefined || this.#stop.signal.aborted) return;
+    const author = { vtep: own.vtep, epoch: overlay.peers.epoch };
+    const endpoints = reason === "shutdown" ? [] : [...overlay.told.values()];
+    const entries = endpoints.map((one) => ({
+      Network: one.network,
+      Key: one.id,
+      Value: writeEntry(one, author),
+    }));
+    const unheard = "no manager knows that this daemon ends in order: its tasks may move to other nodes";
+    try {
+      if (await this.#heartbeats.goodbye(reason, entries)) await this.role.handOver();
+      else log.warn({}, unheard);
+    } catch (error) {
+      log.warn({ err: error }, unheard);
+    }
+  }
+
+  /** Stops at once. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */
   async close({ leaves = false } = {}): Promise<void> {
     this.#stop.abort();
     this.#markReady();
@@ -181,14 +228,18 @@ export class Session {
     const tunnels = () => records.own && `${records.own.vtep} ${mtuBetween(records.nodes)}`;
     while (!signal.aborted) {
       try {
+        this.#unfollowedSince ??= clock.monotonic();
         for await (const changes of this.managers.records(signal)) {
-          if (changes.Complete) this.#told = undefined; // the manager may have lost its last records
+          this.#unfollowedSince = undefined;
           const former = tunnels();
-          await records.take(changes);
+          const isMoreThanAddresses = await records.take(changes);
+          this.remotes.checkDoubted();
+          if (!isMoreThanAddresses) continue;
           if (this.problems.delete("manager")) log.info({}, "this node follows a manager again");
           if (former !== undefined && former !== tunnels()) await controller.repair(); // they have a new address or MTU
           void this.update(); // further changes may arrive before it begins
         }
+        if (this.managers.hasTurned) continue;
       } catch (error) {
         this.problems.report("manager", error);
         if (isWeftError(error, "NODE_REMOVED")) return this.close(); // a removed node never returns
@@ -197,34 +248,21 @@ export class Session {
     }
   }
 
-  /** Trusts the CAs that the cluster has now. Gets a new certificate if the node's certificate is old, or of a former CA or role. */
-  async #renewCertificate(): Promise<void> {
-    const { clock, records } = this.#init;
-    const { own, fabric, joined: member } = records;
-    const cas = fabric?.cas;
-    const basis = `${cas?.revision} ${own?.role} ${own?.address} ${member.etcd?.member}`;
-    if (basis === this.#certified && clock.now() < this.#renewal) return;
-    const ca = cas?.members.join("\n") ?? member.credentials.ca;
-    const { certificate } = member.credentials;
-    const isCurrent =
-      clock.now() < renewalTime(certificate) &&
-      (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
-    const credentials = { ...(isCurrent ? member.credentials : await this.#newCertificate()), ca };
-    if (!deepEqual(credentials, member.credentials)) await records.putMember({ ...member, credentials });
-    await this.role.renew();
-    this.#certified = basis;
-    this.#casRevision = cas?.revision ?? 0;
-    this.#renewal = renewalTime(credentials.certificate);
-  }
-
-  async #newCertificate(): Promise<Omit<NodeCredentials, "ca">> {
-    const { key, request } = await createSigningRequest();
-    // A manager signs its own. If it has expired, because the host was off for long, no connection works any more.
-    const { Certificate } = await (this.role.manager?.renew(
-      { id: this.#init.records.joined.node },
-      request,
-    ) ?? this.managers.ask((manager) => manager.renew(request)));
-    return { certificate: Certificate, key };
+  /** Returns what this node's next heartbeat says. */
+  #words(): Omit<Heartbeat, "Run"> {
+    const { root, clock, records } = this.#init;
+    const now = clock.monotonic();
+    return {
+      KeysRevision: this.#keysRevision,
+      CasRevision: this.#certificate.casRevision,
+      Released: this.#overlays.released(),
+      Hindrance: hindranceOf({
+        freeBytes: freeBytes(root),
+        problems: this.problems,
+        unfollowedMs: now - (this.#unfollowedSince ?? now),
+        patienceMs: (records.fabric?.times ?? defaultTimes).heartbeatTimeout,
+      }),
+    };
   }
 
   /** Tells the managers when this host has another address or other subnets than before. */
@@ -232,12 +270,7 @@ export class Session {
     const { own } = this.#init.records;
     if (own === undefined) return;
     const found = await this.#factsNow(own);
-    const followed = {
-      KeysRevision: this.#keysRevision,
-      CasRevision: this.#casRevision,
-      HasEtcd: found.HasEtcd,
-    };
-    const now = { ...found, Mtu: this.paths.mtu(found.Mtu, own.mtu), ...followed };
+    const now = { ...found, Hostname: own.hostname, Mtu: this.paths.mtu(found.Mtu, own.mtu) };
     const known = {
       Hostname: own.hostname,
       Version: own.version,
@@ -245,11 +278,10 @@ export class Session {
       DataAddress: own.vtep,
       Subnets: own.subnets,
       Mtu: own.mtu,
-      ...this.#told,
+      HasEtcd: own.hasEtcd,
     };
     if (deepEqual(now, known)) return;
     await this.managers.ask((manager) => manager.update(now));
-    this.#told = followed;
     // No answer arrives at the former address.
     if (now.Address !== own.address) this.managers.reconnect();
   }
@@ -282,7 +314,9 @@ export class Session {
         transport,
         environment: { timers: network.timers, random, log: gossipLog(log) },
         keys,
-        onNews: (news) => this.#remotes.hear(news),
+        isNode: (name) => isId(name) && records.node(name) !== undefined,
+        onChange: (...change) => this.remotes.hear(...change),
+        onInvalid: (node, why) => this.#init.dropped.add(node, why),
       });
       gossip.start();
       for (const one of overlay.told.values()) gossip.tell(one);
@@ -306,9 +340,8 @@ export class Session {
   async #keepEncryption(keysRevision: number, vtep: IpAddress): Promise<void> {
     const { controller, overlay } = this.#init;
     const { peers, told } = overlay;
-    this.#remotes.keepPeers();
-    if (this.#epoch !== peers.epoch) for (const one of told.values()) this.#gossip?.tell(one);
-    this.#epoch = peers.epoch;
+    this.remotes.keepPeers();
+    for (const one of told.values()) this.#gossip?.tell(one); // for a new epoch, or if another node has overwritten the entry
     const encryption = [peers.revision, keysRevision, vtep].join(" ");
     if (encryption !== this.#encryption) await controller.planHost();
     this.#encryption = encryption;

@@ -97,10 +97,12 @@ export class HostNetworks implements NetworkOperations {
     };
   }
 
-  async removeNetwork(reference: string): Promise<void> {
+  async removeNetwork(reference: string, options = { force: false }): Promise<void> {
     const network = this.#init.controller.network(reference);
     refuseShortId("network", reference, network.name);
-    await (network.driver === "overlay" ? this.#init.cluster.removeNetwork(network.id) : network.delete());
+    await (network.driver === "overlay"
+      ? this.#init.cluster.removeNetwork(network.id, options)
+      : network.delete());
     this.#emit("destroy", network);
   }
 

@@ -10,7 +10,13 @@ import type {
   Task,
   TaskOutput,
 } from "../../api/index.ts";
-import { type ClusterNode, namingPart, type ServiceRecord, type TaskRecord } from "../../cluster/index.ts";
+import {
+  type ClusterNode,
+  hasEnded,
+  namingPart,
+  type ServiceRecord,
+  type TaskRecord,
+} from "../../cluster/index.ts";
 import { type Clock, compact, type Id } from "../../core/index.ts";
 import { checkRequest } from "../containers/container-request.ts";
 import { filterBy, hasLabel, identityKeys } from "../listing-filters.ts";
@@ -59,6 +65,13 @@ export class HostServices implements ServiceOperations {
     const service = services.find(reference);
     const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
     const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? node));
+    const trouble = (task: TaskRecord) => {
+      const status =
+        task.node === undefined || hasEnded(task) ? undefined : this.#node.manager.statusOf(task.node);
+      return status === undefined || status.state === "ready"
+        ? ""
+        : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
+    };
     return services
       .tasks()
       .filter((task) => task.service === service.id)
@@ -74,7 +87,7 @@ export class HostServices implements ServiceOperations {
         Node: hostname(task),
         Wanted: task.wanted,
         State: task.state,
-        Message: task.message,
+        Message: task.message || trouble(task),
         Created: timeText(task.created),
         Changed: timeText(task.changed),
       }));
@@ -94,7 +107,7 @@ export class HostServices implements ServiceOperations {
         since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
       }),
     };
-    yield* services.logs.read(request, (node) => this.#node.isAlive(node), signal);
+    yield* services.logs.read(request, signal);
   }
 
   async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {
@@ -128,26 +141,24 @@ export class HostServices implements ServiceOperations {
   #views(services: readonly ServiceRecord[]): readonly Service[] {
     const { manager } = this.#node;
     const networks = new Map(manager.overlays().map(({ id, name }) => [id, name]));
-    return manager.services
-      .status(services, (node) => this.#node.isAlive(node))
-      .map(({ update, ...service }) => ({
-        Id: service.id,
-        Created: timeText(service.created),
-        Updated: timeText(service.updated),
-        Version: service.version,
-        Spec: service.spec,
-        Running: service.running,
-        Wanted: service.wanted,
-        VirtualIPs: Object.fromEntries(
-          service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
-        ),
-        Settled: service.isSettled,
-        ClosedPorts: [...service.closedPorts],
-        Problems: [...service.problems],
-        ...(update && {
-          UpdateStatus: { State: update.state, Message: update.message, Changed: timeText(update.changed) },
-        }),
-      }));
+    return manager.services.status(services).map(({ update, ...service }) => ({
+      Id: service.id,
+      Created: timeText(service.created),
+      Updated: timeText(service.updated),
+      Version: service.version,
+      Spec: service.spec,
+      Running: service.running,
+      Wanted: service.wanted,
+      VirtualIPs: Object.fromEntries(
+        service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
+      ),
+      Settled: service.isSettled,
+      ClosedPorts: [...service.closedPorts],
+      Problems: [...service.problems],
+      ...(update && {
+        UpdateStatus: { State: update.state, Message: update.message, Changed: timeText(update.changed) },
+      }),
+    }));
   }
 }
 

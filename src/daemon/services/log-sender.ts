@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import type { ClusterNode, LogRequest, TaskRecord } from "../../cluster/index.ts";
+import { type ClusterNode, type LogRequest, longestLine, type TaskRecord } from "../../cluster/index.ts";
 import { type Clock, messageOf } from "../../core/index.ts";
 import { type Executors, executorFor, type OutputLine } from "./executor.ts";
 
@@ -12,9 +12,8 @@ export interface LogSenderInit {
   readonly clock: Clock;
 }
 
-/** The size of a batch in bytes, and of a line in characters. Even with every character escaped, a batch fits into a request to a manager. */
+/** The size of a batch in bytes. Even with every character escaped, a batch fits into a request to a manager, and has fewer than 1000 lines. */
 const batchSize = 32_768;
-const lineSize = 8192;
 /** How long to wait when the reader is behind, in ms. */
 const pauseMs = 200;
 
@@ -80,8 +79,8 @@ export class LogSender {
     try {
       const container = await executorFor(executors, task).find(task.id);
       for await (const line of container?.output(request, signal) ?? [])
-        for (let at = 0; at === 0 || at < line.Text.length; at += lineSize)
-          yield { ...line, Text: line.Text.slice(at, at + lineSize) };
+        for (let at = 0; at === 0 || at < line.Text.length; at += longestLine)
+          yield { ...line, Text: line.Text.slice(at, at + longestLine) };
     } catch (error) {
       yield {
         Time: new Date(clock.now()).toISOString(),

@@ -1,5 +1,5 @@
 import type { StackChange } from "../../api/index.ts";
-import type { ClusterNode } from "../../cluster/index.ts";
+import { answers, type ClusterNode, refuseUsedByServices } from "../../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../../core/index.ts";
 
 /** How often the tasks and networks are looked at, in ms. */
@@ -27,6 +27,7 @@ export async function removeStack(
     const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
     return services
       .tasks()
+      .filter((task) => task.node === undefined || answers(node.manager.statusOf(task.node))) // the others end when their node returns
       .some(({ sandbox, service }) => sandbox.Labels[stackLabel] === name && !existing.has(service));
   };
   while (hasEndingTasks()) await clock.sleep(lookEveryMs, signal);
@@ -41,7 +42,7 @@ export async function removeStack(
 }
 
 async function removeNetwork(node: ClusterNode, clock: Clock, id: Id, signal: AbortSignal): Promise<void> {
-  node.manager.refuseUsedOverlay(id);
+  refuseUsedByServices(node.manager.records, id);
   for (const end = clock.monotonic() + patienceMs; ; await clock.sleep(lookEveryMs, signal)) {
     try {
       return await node.removeNetwork(id);

@@ -4,10 +4,11 @@ import {
   hasEnded,
   isManagerAway,
   longestMessage,
+  mayReturn,
   mostReports,
   type TaskReport,
 } from "../../cluster/index.ts";
-import { type Clock, ConcurrencyLimit, KeyedLock, messageOf } from "../../core/index.ts";
+import { type Clock, ConcurrencyLimit, isId, KeyedLock, messageOf } from "../../core/index.ts";
 import type { DaemonLog } from "../log.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { LogSender } from "./log-sender.ts";
@@ -78,7 +79,8 @@ export class TaskAgent {
     this.#tasks.set(Task, undefined);
     const report = ({ State, Message }: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
-      if (last === undefined || !hasEnded({ state: last.State }))
+      // Anybody can give a container the label of a task, with any text.
+      if (isId(Task) && (last === undefined || !hasEnded({ state: last.State })))
         this.#report({ Task, State, Message: Message.slice(0, longestMessage) });
     };
     const context = { ...this.#init, executor, report, starts: this.#starts, signal: this.#closing.signal };
@@ -99,7 +101,10 @@ export class TaskAgent {
     const known = this.#init.node.records.tasks.get(report.Task);
     if (known === undefined) return;
     this.#tasks.set(report.Task, report);
-    if (hasEnded(known) || known.state === report.State || this.#unsent.get(report.Task) === report) return;
+    const isKnown = mayReturn(known)
+      ? known.stillRuns && report.State === "running"
+      : hasEnded(known) || known.state === report.State;
+    if (isKnown || this.#unsent.get(report.Task) === report) return;
     this.#unsent.set(report.Task, report);
     void this.#lock.run("reports", () => this.#persist("reports of tasks", () => this.#sendReports()));
   }

@@ -3,12 +3,13 @@ import {
   type ClusterNode,
   hasEnded,
   isManagerAway,
+  mayReturn,
   type TaskRecord,
   type TaskReport,
   virtualIdOf,
   weightOf,
 } from "../../cluster/index.ts";
-import { type Clock, type ConcurrencyLimit, messageOf } from "../../core/index.ts";
+import { type Clock, type ConcurrencyLimit, isWeftError, messageOf } from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { Health, isListening } from "./health.ts";
@@ -42,7 +43,7 @@ const patienceMs = 30_000;
 export async function liveTask(context: TaskContext, id: string): Promise<void> {
   const { node, executor, signal } = context;
   const record = () => node.records.tasks.get(id);
-  const isWanted = (task = record()) => task?.wanted === "running" && !hasEnded(task);
+  const isWanted = (task = record()) => task?.wanted === "running" && (!hasEnded(task) || mayReturn(task));
 
   const task = record();
   const unwanted = new AbortController();
@@ -84,7 +85,8 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
         await executor.start(task, signal);
       });
     } catch (error) {
-      if (isManagerAway(error) || signal.aborted) throw error;
+      // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.
+      if (isManagerAway(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
     }
   }
@@ -115,7 +117,7 @@ async function whileHealthy(
 ): Promise<string> {
   const check = task.health ?? container.health;
   const health = check?.Args.length ? new Health(container, check, context.clock) : undefined;
-  if (task.state !== "running") {
+  if (task.state !== "running" && !mayReturn(task)) {
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>
       container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=

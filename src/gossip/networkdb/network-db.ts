@@ -228,6 +228,11 @@ export class NetworkDb implements ClusterDelegate {
     return [...this.#parts.state.nodes.all()].map(({ name, state }) => ({ name, state }));
   }
 
+  /** Returns the state of one node, or undefined if the database does not know it. */
+  stateOf(node: string): DatabaseNode["state"] | undefined {
+    return this.#parts.state.nodes.get(node)?.state;
+  }
+
   /** Returns the state of each network that this node is on. */
   status(): readonly NetworkStatus[] {
     return [...this.#parts.state.networks.values()].map(({ id, tables, queued, hasSynced }) => ({

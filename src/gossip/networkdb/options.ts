@@ -43,6 +43,11 @@ export interface NetworkDbOptions {
   readonly maxValueBytes: number;
   /** Largest number of entries of one network, including tombstones. */
   readonly maxEntries: number;
+  /**
+   * Whether another node may add an entry to a network. It has `owned` of the network's `all` entries, tombstones included.
+   * Without such a quota, one node can take the room of all others.
+   */
+  readonly hasRoomFor: (node: string, owned: number, all: number) => boolean;
   /** Limit on the networks that the database remembers for each other node. Networks that the node left count too. */
   readonly maxNetworks: number;
   /** Capacity of each queue of messages that wait to be gossiped. */
@@ -70,6 +75,7 @@ export const defaultOptions: NetworkDbOptions = {
   maxKeyLength: 1024,
   maxValueBytes: 65_536,
   maxEntries: 1_000_000,
+  hasRoomFor: () => true,
   maxNetworks: 16_384,
   maxQueued: 16_384,
 };

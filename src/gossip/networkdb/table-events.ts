@@ -115,7 +115,10 @@ export class TableEvents {
         if (isTie && known.owner === this.#state.self) this.#rewrite(network, event, known);
         return false;
       }
-    } else if (network.tables.size >= options.maxEntries) {
+    } else if (
+      network.tables.size >= options.maxEntries ||
+      !options.hasRoomFor(entry.owner, network.tables.countOf(entry.owner), network.tables.size)
+    ) {
       counters.refuse("tables-full", { network: network.id, entries: network.tables.size });
       return false;
     }

@@ -77,6 +77,11 @@ export class Tables {
     return this.#owned.has(node);
   }
 
+  /** Returns how many entries and tombstones a node owns. */
+  countOf(node: string): number {
+    return this.#owned.get(node) ?? 0;
+  }
+
   /** Returns the names of the tables that hold an entry or a tombstone. */
   names(): readonly string[] {
     return [...this.#tables.keys()];

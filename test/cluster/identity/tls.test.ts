@@ -14,6 +14,7 @@ import {
   fetchCa,
   type NodeCredentials,
   peerOf,
+  roleIn,
   roleOfToken,
   serverTls,
   signRequest,
@@ -49,14 +50,13 @@ async function listen(server: Server): Promise<number> {
 }
 
 /**
- * Starts a manager's server. The path is the role that a request needs, and the answer is the peer's id or the error.
+ * Starts a manager's server. The answer is the peer's id or the error.
  * The path /join takes a token and a signing request, and answers the certificate.
  */
 function startManager(credentials: NodeCredentials): Promise<number> {
   const answer = async (request: IncomingMessage): Promise<string> => {
     const socket = request.socket as TLSSocket; // the server has TLS
-    if (request.url !== "/join")
-      return peerOf(socket, request.url === "/manager" ? "manager" : "worker", isRemoved).id;
+    if (request.url !== "/join") return peerOf(socket, ca.certificate).id;
     const joining = JSON.parse(await text(request));
     const node = { id: newId(systemRandom), role: roleOfToken(joining.token, tokens) };
     return signRequest(ca, joining.request, node, systemClock);
@@ -88,16 +88,13 @@ const port = await startManager(manager);
 test("a manager knows which node sends a request", async () => {
   assert.equal(await ask(port, worker, "/worker"), worker.id);
   assert.equal(await ask(port, manager, "/worker"), manager.id);
-  assert.equal(await ask(port, manager, "/manager"), manager.id);
 });
 
 test("a manager refuses everybody else, and says why", async () => {
   const trusting = { ca: ca.certificate };
   const signed = await newNode(worker, "manager");
   const signedByNode = { ...signed, certificate: `${signed.certificate}\n${worker.certificate}` };
-  assert.match(await ask(port, worker, "/manager"), /^NOT_A_MANAGER: node .* is a worker/);
   const cases = [
-    [removed, /^NODE_REMOVED: /],
     [trusting, /^CERTIFICATE_REFUSED: .* join the cluster first/],
     [await newNode(foreignCa, "manager"), /^CERTIFICATE_REFUSED: .* not of this cluster/],
     [await newNode(otherCa, "manager"), /^CERTIFICATE_REFUSED: .* not of this cluster/],
@@ -108,16 +105,15 @@ test("a manager refuses everybody else, and says why", async () => {
   for (const [client, answer] of cases) assert.match(await ask(port, { ...client, ...trusting }), answer);
 });
 
-test("a node whose certificate expires is refused on a connection that is already open", async (t) => {
+test("a node whose certificate expires, or whose CA is replaced, is refused on a connection that is already open", async (t) => {
   const server = createTlsServer(serverTls(manager));
   const node = connect({ ...clientTls(worker, isRemoved), host, port: await listen(server) });
   t.after(() => node.destroy());
   const [socket] = await once(server, "secureConnection");
-  assert.equal(peerOf(socket, "worker", isRemoved, clockIn(89)).id, worker.id);
-  assert.throws(
-    () => peerOf(socket, "worker", isRemoved, clockIn(91)),
-    /has expired: join the cluster again/,
-  );
+  assert.equal(peerOf(socket, ca.certificate, clockIn(89)).id, worker.id);
+  assert.throws(() => peerOf(socket, ca.certificate, clockIn(91)), /has expired: join the cluster again/);
+  assert.equal(peerOf(socket, `${foreignCa.certificate}\n${ca.certificate}`).id, worker.id);
+  assert.throws(() => peerOf(socket, foreignCa.certificate), /its CA was replaced/);
 });
 
 test("a node sends nothing to a server that is no manager of its cluster", async () => {
@@ -142,7 +138,7 @@ test("a node joins with a token, and then has the token's role", async () => {
   assert.match(await join(createJoinToken(ca.certificate, systemRandom)), /^JOIN_TOKEN_REFUSED/);
   const node = { key, certificate: await join(tokens.worker), ca: trusted };
   assert.match(await ask(port, node), /^[0-9a-f]{64}$/);
-  assert.match(await ask(port, node, "/manager"), /^NOT_A_MANAGER/);
+  assert.equal(roleIn(node.certificate), "worker");
 });
 
 test("a joining node finds out that it talks to another cluster, or to no manager", async () => {

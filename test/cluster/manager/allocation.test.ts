@@ -84,12 +84,33 @@ test("no overlay network has a subnet that a node is connected to", async () => 
     create(store, 2, { subnets: [{ subnet: "10.0.1.0/24" }] }),
     /which node one is connected to/,
   );
-  const greedy = { hostname: "two", subnets: [parsePrefix("10.9.0.0/24"), parsePrefix("10.0.0.0/8")] };
+  const greedy = {
+    hostname: "two",
+    role: "manager",
+    subnets: [parsePrefix("10.9.0.0/24"), parsePrefix("10.0.0.0/8")],
+  };
   await store.transact((transaction) => transaction.put(nodeKey(id(2)), { ...node, ...greedy }));
   await assert.rejects(
     create(store, 2),
     /no free subnet, also because node two is connected to 10\.0\.0\.0\/8/,
   );
+});
+
+test("a worker prevents no network by what it says about its subnets or its MTU", async () => {
+  const store = new MemoryStore();
+  const put = (number: number, subnets: readonly string[]) =>
+    store.transact((transaction) =>
+      transaction.put(nodeKey(id(number)), { role: "worker", mtu: 1280, subnets: subnets.map(parsePrefix) }),
+    );
+  await put(1, ["10.0.0.0/23"]);
+  const lies = [["0.0.0.0/0", "::/0"], Array.from({ length: 256 }, (_, i) => `10.${i}.0.0/16`)];
+  for (const [i, lie] of lies.entries()) {
+    await put(2, lie);
+    const { subnets } = await create(store, i + 1, { ipv6: true });
+    assert.equal(subnets[0]?.subnet, `10.0.${i + 2}.0/24`, "the honest worker's subnet is still avoided");
+  }
+  await put(2, ["0.0.0.0/0"]);
+  await create(store, 3, { subnets: [{ subnet: "172.30.0.0/24" }] });
 });
 
 test("a lost answer loses no address, and addresses that a node gives up are free for others", async () => {

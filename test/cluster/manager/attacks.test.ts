@@ -55,7 +55,7 @@ const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/networks/ID/addresses", { ...addresses, Kept: many(20_000) }, "BODY_TOO_LARGE"],
   ["/v1/certificate", { SigningRequest: "x".repeat(10_000) }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Subnets: many(2000) }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Hostname: "\u001b[2J" }, "INVALID_REQUEST"],
+  ["/v1/node", { ...facts(1), Version: "\u001b[2J" }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Hostname: "x".repeat(65) }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Address: "127.0.0.1" }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Address: "224.0.0.1" }, "INVALID_REQUEST"],

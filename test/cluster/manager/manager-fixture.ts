@@ -4,7 +4,7 @@ import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { Ring } from "../../../src/cluster/manager/rings.ts";
 import { type ManagerServerOptions, serveManager } from "../../../src/cluster/manager/routes.ts";
 import { joinCluster, type ManagerAddress, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
-import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import type { TestNetns } from "../../netns-fixture.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
@@ -30,8 +30,7 @@ export const facts = (number: number) => ({
   Address: `192.0.2.${number}`,
   DataAddress: `192.0.2.${number}`,
   Mtu: 1500,
-  KeysRevision: 0,
-  CasRevision: 0,
+  HasEtcd: false,
   Subnets: ["192.0.2.0/24"],
 });
 
@@ -77,3 +76,12 @@ export async function join({ manager, address }: TestManager, number: number) {
 }
 
 export const isRemoved = (_id: Id) => false;
+
+/** The heartbeat of a node that is well. */
+export const heartbeat = {
+  Run: newId(systemRandom),
+  KeysRevision: 0,
+  CasRevision: 0,
+  Released: [],
+  Hindrance: "",
+};

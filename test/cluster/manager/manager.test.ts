@@ -9,7 +9,7 @@ import type { NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts"
 import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
-import { facts, front, isRemoved, join, withManager } from "./manager-fixture.ts";
+import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;
 
@@ -49,12 +49,18 @@ test("nodes join by a token, follow the records, and get addresses that no other
     const given = await Promise.all([one, two].map(({ client }) => client.assignAddresses(id, request)));
     assert.equal(new Set(given.flatMap(({ Addresses }) => Addresses)).size, 4);
 
+    const assigned = new Set<string>();
+    while (assigned.size < 2) for (const key of Object.keys((await next()).Records)) assigned.add(key);
+    assert.ok([...assigned].every((key) => key.startsWith(`assigned/${id}/`)));
+
     await two.client.update(facts(2)); // nothing new, so nobody is told
-    await two.client.update({ ...facts(2), KeysRevision: 1 }); // only the managers need to know
+    await two.client.heartbeat({ ...heartbeat, KeysRevision: 1 }); // only the managers need to know
     await two.client.update({ ...facts(2), Address: "192.0.2.22" });
     assert.deepEqual(Object.keys((await next()).Records), [`nodes/${two.node}`]);
+    for (const [i, { client }] of [one, two].entries())
+      await client.assignAddresses(id, { ...request, Count: 0, Revision: given[i]?.Revision ?? 0 });
     await manager.removeOverlay(id);
-    assert.deepEqual((await next()).Records, { [`overlays/${id}`]: null });
+    while ((await next()).Records[`overlays/${id}`] !== null);
     await assert.rejects(one.client.assignAddresses(id, request), { code: "NETWORK_NOT_FOUND" });
     stop.abort();
   }));
@@ -101,7 +107,7 @@ test("a replaced token is refused, and so is every request of a machine that has
     const { address, manager } = server;
     const token = manager.joinToken("worker");
     const { request } = await createSigningRequest();
-    const early = manager.join({ Token: token, SigningRequest: request, Node: facts(1) }); // is not ready in time
+    const early = manager.join(token, { SigningRequest: request, Node: facts(1) }); // is not ready in time
     await manager.rotateToken("worker");
     await assert.rejects(early, { code: "JOIN_TOKEN_REFUSED" });
     await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REFUSED" });
@@ -173,13 +179,13 @@ test("what a node says and what users set about it do not replace each other", (
   withManager(async ({ manager, ...server }) => {
     const { node, client } = await join({ manager, ...server }, 1);
     await Promise.all([
-      client.update({ ...facts(1), Hostname: "renamed" }),
+      client.update({ ...facts(1), Version: "renamed" }),
       manager.updateNode(node, { availability: "drain", labels: { rack: "1", disk: "ssd" } }),
-      client.update({ ...facts(1), Hostname: "again" }),
+      client.update({ ...facts(1), Version: "again" }),
       manager.updateNode(node, { labels: { rack: "2" }, removedLabels: ["disk"] }),
     ]);
-    const [{ hostname, availability, labels } = assert.fail()] = manager.nodes();
-    assert.match(hostname, /^(renamed|again)$/);
+    const [{ version, availability, labels } = assert.fail()] = manager.nodes();
+    assert.match(version, /^(renamed|again)$/);
     assert.deepEqual([availability, labels], ["drain", { rack: "2" }]);
     await assert.rejects(manager.updateNode(node, { availability: "active", removedLabels: ["disk"] }), {
       message: "key disk doesn't exist in node's labels",

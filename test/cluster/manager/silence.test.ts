@@ -48,8 +48,8 @@ test("a manager closes the connection of a node that has vanished without a word
     await withManager(
       async ({ manager, address }) => {
         const { key, request } = await createSigningRequest();
-        const joining = { Token: manager.joinToken("worker"), SigningRequest: request, Node: facts(1) };
-        const { Certificate: certificate } = await manager.join(joining);
+        const joining = { SigningRequest: request, Node: facts(1) };
+        const { Certificate: certificate } = await manager.join(manager.joinToken("worker"), joining);
         const fd = host.run(() => sys.socket(sys.AF_INET, sys.SOCK_STREAM, 0));
         sys.connect(fd, socketAddress(parseAddress(address.host), address.port), "the manager");
         const tls = clientTls({ certificate, key, ca: manager.cluster.ca }, isRemoved);

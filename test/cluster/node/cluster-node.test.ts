@@ -99,7 +99,7 @@ test("a removed node is forgotten, and stops to look for a manager", () =>
     cluster.breakConnections();
     await cluster.time.run(30_000);
     assert.deepEqual(heard(), new Set([two.address]));
-    assert.equal(cluster.log.filter((line) => line.includes("was removed")).length, 1);
+    assert.equal(cluster.log.filter((line) => /again manager .* was removed/.test(line)).length, 1);
   }));
 
 test("while a daemon restarts, and afterwards, its host reaches the containers of all others", () =>
@@ -197,9 +197,9 @@ test("the CA is replaced when every node has a certificate of the new one, also 
     await settled(cluster, () => manager.nodesWithOldCa().length === 1);
     await assert.rejects(manager.turnCa(true), /waits for/);
     await cluster.during(three.start());
-    await settled(cluster, () => manager.nodesWithOldCa().length === 0);
+    await settled(cluster, () => !manager.cluster.ca.includes(old));
+    await cluster.time.run(1000);
     const { ca } = manager.cluster;
-    assert.ok(!ca.includes(old));
     for (const { node } of [one, two, three]) {
       assert.equal(node.member?.credentials.ca, ca);
       assert.ok(isSignedBy(node.member?.credentials.certificate ?? "", ca));
@@ -236,22 +236,17 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
     assert.deepEqual(await after(10_000), [1250], "a user who asks for the health need not wait");
 
     const both = { ...front, name: "both", ipv6: true };
-    await assert.rejects(
-      cluster.during(one.node.createNetwork(both)),
-      /with IPv6 needs an MTU of at least 1330/,
-    );
-    cluster.mtus.delete(between);
-    assert.deepEqual(await after(minutes), [1450]);
     await cluster.during(one.node.createNetwork(both));
-    cluster.mtus.set(between, 1300);
-    assert.deepEqual(await after(minutes), [1250]);
+    await cluster.time.run(1000);
     for (const { node } of hosts) {
       const health = await cluster.during(node.health());
       assert.match(
         String(health?.problems.map(({ what, message }) => `${what}: ${message}`)),
-        /^network both: .* not 1300$/,
+        /^packet sizes: network both: .* at least 1330 between the hosts, not 1300$/,
       );
     }
+    cluster.mtus.delete(between);
+    assert.deepEqual(await after(minutes), [1450]);
   }));
 
 test("a manager that was off until its certificate had expired gets a new one", () =>
@@ -282,8 +277,8 @@ test("a host whose disk is full says so once, keeps its containers connected, an
     await cluster.time.run(60_000);
     assert.deepEqual(heard(), ["box1", "young"]);
     const health = await cluster.during(three.node.health());
-    assert.deepEqual(health?.problems, [{ what: "manager", message: "the disk is full" }]);
-    assert.equal(cluster.log.filter((line) => line.includes("trying again manager")).length, 1);
+    assert.deepEqual(health?.problems, [{ what: "records", message: "the disk is full" }]);
+    assert.equal(cluster.log.filter((line) => line.includes("trying again records")).length, 1);
 
     three.isDiskFull = false;
     await cluster.time.run(15_000);

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
-import type { RemoteNews } from "../../../src/cnm/index.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
 import { MemoryNetwork, seededRandom } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
@@ -30,14 +29,21 @@ class Nodes {
   async start(node: number): Promise<EndpointGossip> {
     const heard: string[] = [];
     this.heard.set(node, heard);
-    const gossip = new EndpointGossip({
+    const gossip: EndpointGossip = new EndpointGossip({
       node: id(node),
       vtep: socket(node).address,
-      epoch: () => "e",
+      epoch: () => "e".repeat(28),
       transport: this.network.transport(socket(node)),
       environment: { timers: this.time, random: this.#random, log: { warn: () => {}, info: () => {} } },
       keys,
-      onNews: (one) => heard.push(lineOf(one)),
+      isNode: () => true,
+      onChange: (_network, owner, ended) => {
+        const shown = gossip.endpoints(network).filter((one) => one.node === owner);
+        if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);
+        else if (shown.length === 0) heard.push(`silence of ${owner === id(1) ? "web" : "db"}`);
+        else heard.push(...shown.map(({ names, addresses, vtep }) => `${names} at ${addresses} on ${vtep}`));
+      },
+      onInvalid: (_owner, why) => assert.fail(why),
     });
     gossip.start();
     const joined = node === 1 ? undefined : gossip.join([socket(1)]);
@@ -50,12 +56,6 @@ class Nodes {
   news(node: number): readonly string[] {
     return this.heard.get(node)?.splice(0) ?? [];
   }
-}
-
-function lineOf(news: RemoteNews): string {
-  if (news.news !== "endpoint") return `${news.news} of ${news.id === web ? "web" : "db"}`;
-  const { names, addresses, vtep } = news.endpoint;
-  return `${names} at ${addresses} on ${vtep}`;
 }
 
 test("nodes hear of endpoints on their networks, of their end, and of a node that falls silent and returns", async () => {

@@ -14,17 +14,35 @@ test("a host keeps its epoch as long as it keeps its peers, also over a restart"
   const clock = { now: () => 1_000_000 };
   const peers = new IpsecPeers(store, clock, random);
   const { epoch } = peers;
-  assert.deepEqual([peers.meet([one, two]), peers.meet([two])], [true, false]);
+  peers.meet([one, two]);
+  peers.meet([two]);
+  assert.deepEqual([peers.revision, peers.all], [1, [one, two]]);
   peers.keepOnly(new Set([two.vtep]));
   await store.transact(() => {}); // the changes before are written
   const again = new IpsecPeers(store, clock, random);
   assert.deepEqual([again.epoch, again.all], [epoch, [two]]);
-  assert.ok(again.meet([{ ...two, epoch: "b" }, two]));
-  assert.ok(!again.meet([two]), "old news");
+  again.meet([{ ...two, epoch: "b" }, two]); // one of its entries is older
+  assert.equal(again.epoch, epoch);
   again.renew();
   assert.deepEqual(again.all, [{ ...two, epoch: "b" }]);
   const renewed = again.epoch;
   again.end();
   assert.deepEqual(again.all, []);
   assert.ok(epoch < renewed && renewed < again.epoch, "although the clock stands still");
+});
+
+test("an honest epoch wins again when a forged one is gone, but a host cannot force one new epoch after the other", () => {
+  assert.ok(one !== undefined);
+  let now = 1_000_000;
+  const peers = new IpsecPeers(new MemoryStore(), { now: () => now }, seededRandom("peers"));
+  const isRenewed = () => {
+    const before = peers.epoch;
+    peers.meet([{ ...one, epoch: "f" }]);
+    peers.meet([one]);
+    assert.deepEqual(peers.all, [one]);
+    return peers.epoch > before;
+  };
+  assert.deepEqual([isRenewed(), isRenewed()], [true, false]);
+  now += 600_000;
+  assert.ok(isRenewed());
 });

@@ -1,12 +1,14 @@
+import assert from "node:assert/strict";
 import {
   clientTls,
   createSigningRequest,
   type NodeCredentials,
 } from "../../../src/cluster/identity/index.ts";
 import type { NodeSession } from "../../../src/cluster/manager/node-session.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import type { Membership } from "../../../src/cluster/node/manager-client.ts";
 import type { ManagerConnection } from "../../../src/cluster/node/node-network.ts";
-import type { NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
+import type { Joined, NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
 import type { Id } from "../../../src/core/index.ts";
 import { type Caller, MemoryLine, timeoutMs, unreachable } from "./memory-line.ts";
 import type { MemoryServer } from "./memory-server.ts";
@@ -25,45 +27,68 @@ export interface Call extends Caller {
 export function memoryConnection(call: Call): ManagerConnection {
   return {
     records: (signal) => records(call, signal),
-    assignAddresses: (network, wanted) =>
-      request(call, (session) => session.assignAddresses(network, wanted)),
-    status: () => request(call, (session) => session.status()),
-    certifyEtcd: (signingRequest) => request(call, (session) => session.certifyEtcd(signingRequest)),
-    sendLogs: (batch) => request(call, (session) => session.sendLogs(batch)),
-    reportTasks: (reports) => request(call, (session) => session.reportTasks(reports)),
-    update: (facts) => request(call, (session) => session.update(facts)),
-    renew: (signingRequest) => request(call, (session) => session.renew(signingRequest)),
-    leave: () => request(call, (session) => session.leave()),
+    assignAddresses: (reference, body) => request(call, { operation: "assignAddresses", reference, body }),
+    status: () => request(call, { operation: "status" }),
+    heartbeat: (body) => request(call, { operation: "heartbeat", body }, quickMs),
+    goodbye: (body) => request(call, { operation: "goodbye", body }, quickMs),
+    heard: () => request(call, { operation: "heard" }, quickMs),
+    certifyEtcd: (SigningRequest) => request(call, { operation: "certifyEtcd", body: { SigningRequest } }),
+    sendLogs: (body) => request(call, { operation: "sendLogs", body }),
+    reportTasks: (body) => request(call, { operation: "reportTasks", body }),
+    update: (body) => request(call, { operation: "update", body }),
+    renew: (SigningRequest) => request(call, { operation: "renew", body: { SigningRequest } }),
+    leave: () => request(call, { operation: "leave" }),
   };
 }
 
 /** Lets a node join a cluster in memory, as joinCluster() does. */
-export async function joinInMemory(call: Call, Token: string, Node: NodeFacts): Promise<Membership> {
+export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Membership> {
   const { key, request: SigningRequest } = await createSigningRequest();
-  return request(call, async (session, { ca }) => {
-    const joined = await session.join({ Token, SigningRequest, Node });
-    return {
-      cluster: joined.Cluster as Id, // ids of newId()
-      node: joined.Node as Id,
-      credentials: { certificate: joined.Certificate, key, ca },
-    };
-  });
+  const joined = await request<Joined>(call, { operation: "join", token, body: { SigningRequest, Node } });
+  const ca = call.cluster.hostAt(call.address)?.server?.ca ?? "";
+  return {
+    cluster: joined.Cluster,
+    node: joined.Node,
+    credentials: { certificate: joined.Certificate, key, ca },
+  };
+}
+
+/** A request, by the name of its route. */
+interface Request {
+  readonly operation: string;
+  readonly reference?: string;
+  readonly token?: string;
+  readonly body?: unknown;
+  readonly signal?: AbortSignal;
+}
+
+/** How long a node waits for the answer to a heartbeat, in ms, as in manager-client.ts. */
+const quickMs = 3000;
+const never = new AbortController().signal;
+
+/** Lets the manager's real route admit, check and answer a request. */
+async function answer<T>(
+  session: NodeSession,
+  { operation, reference = "", token = "", body, signal = never }: Request,
+): Promise<T> {
+  const route = managerRoutes.find((one) => one.operation === operation) ?? assert.fail(operation);
+  await route.admit?.(session, { token, bodyBytes: JSON.stringify(body)?.length ?? 0 });
+  return route.run(session, { reference, query: undefined, body: route.body?.parse(body), signal }) as T; // each caller names its route's answer
 }
 
 /** Every request goes through this function. Throws the manager's errors, those of {@link MemoryLine}, and NOT_A_MANAGER. */
-async function request<T>(
-  call: Call,
-  work: (session: NodeSession, server: MemoryServer) => Promise<T>,
-): Promise<T> {
+function request<T>(call: Call, sent: Request, patienceMs = timeoutMs): Promise<T> {
+  return new Promise<T>((resolve, reject) => {
+    const cancel = call.life.timers.after(patienceMs, () => reject(unreachable(call.address)));
+    send<T>(call, sent).then(resolve, reject).finally(cancel);
+  });
+}
+
+async function send<T>(call: Call, sent: Request): Promise<T> {
   const line = await MemoryLine.open(call, call.address);
-  let cancel = () => {};
   try {
-    return await new Promise<T>((resolve, reject) => {
-      cancel = call.life.timers.after(timeoutMs, () => reject(unreachable(call.address)));
-      line.carry(work(shakeHands(call, line.server), line.server)).then(resolve, reject);
-    });
+    return await line.carry(answer<T>(shakeHands(call, line.server), sent));
   } finally {
-    cancel();
     line.close();
   }
 }
@@ -76,7 +101,11 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
   let stream: AsyncIterator<RecordChanges> | undefined;
   try {
     signal.throwIfAborted();
-    stream = shakeHands(call, line.server).records(ended.signal)[Symbol.asyncIterator]();
+    const opened = answer<AsyncIterable<RecordChanges>>(shakeHands(call, line.server), {
+      operation: "records",
+      signal: ended.signal,
+    });
+    stream = (await line.carry(opened))[Symbol.asyncIterator]();
     for (;;) {
       const next = await line.carry(stream.next());
       signal.throwIfAborted();

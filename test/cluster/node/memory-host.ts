@@ -31,6 +31,7 @@ interface Daemon {
   readonly life: DaemonLife;
   readonly node: ClusterNode;
   readonly controller: Controller;
+  readonly agent?: TaskAgent;
 }
 
 /** A host in memory. */
@@ -122,7 +123,7 @@ export class MemoryHost {
     const controller = await this.#openController(parts, node, life);
     node.start(controller);
     this.#daemon = { life, node, controller };
-    await this.#runTasks(this.#daemon);
+    this.#daemon = { ...this.#daemon, agent: await this.#runTasks(this.#daemon) };
   }
 
   /**
@@ -135,6 +136,14 @@ export class MemoryHost {
     this.#server = undefined;
     this.#cluster.breakConnections();
     await ended;
+  }
+
+  /** Ends the daemon in order, as `weft down` does. The time passes meanwhile. */
+  async stop(reason: "restart" | "shutdown" = "restart"): Promise<void> {
+    const { node, agent } = this.#running;
+    agent?.close();
+    await this.#cluster.during(node.close(reason));
+    await this.kill();
   }
 
   /** Cuts the power. The daemon dies, the containers end without a status, the kernel forgets everything, and no packet passes. */
@@ -182,7 +191,7 @@ export class MemoryHost {
     );
   }
 
-  async #runTasks({ life, node, controller }: Daemon): Promise<void> {
+  async #runTasks({ life, node, controller }: Daemon): Promise<TaskAgent> {
     const onError = (error: unknown) => this.#log(life, "failed", "sandbox of a task", error);
     const executor = new MemoryExecutor({ containers: this.containers, controller, life, onError });
     await executor.restore();
@@ -191,7 +200,9 @@ export class MemoryHost {
       this.#log(life, msg, what, err?.message);
     };
     const executors = { runtime: executor, engine: executor };
-    new TaskAgent({ node, executors, clock: life.clock, log: pino({}, { write }) }).start();
+    const agent = new TaskAgent({ node, executors, clock: life.clock, log: pino({}, { write }) });
+    agent.start();
+    return agent;
   }
 
   #network(life: DaemonLife): NodeNetwork {
@@ -205,6 +216,11 @@ export class MemoryHost {
       pathMtu: async (path) => {
         await life.clock.sleep(1);
         return this.#cluster.pathMtu(path);
+      },
+      probe: async ({ address }) => {
+        await life.clock.sleep(2);
+        if (this.#cluster.isCut(this.address, address)) return "silent";
+        return this.#cluster.hostAt(address)?.isUp === true ? "accepted" : "refused";
       },
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
       join: ({ host }, token, facts) =>

@@ -1,21 +1,23 @@
 import { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
-import { NodeSession, type SessionParts } from "../../../src/cluster/manager/node-session.ts";
-import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
+import { peerOf } from "../../../src/cluster/identity/index.ts";
+import { NodeSession, type SessionParts, sessionParts } from "../../../src/cluster/manager/node-session.ts";
 import type { ManagerServerOptions } from "../../../src/cluster/manager/routes.ts";
 import type { Clock } from "../../../src/core/index.ts";
 
-/** A manager's server in memory. The real NodeSession answers. It reads the nodes' certificates, but nobody checks who signed them. */
+/** A manager's server in memory. The real NodeSession answers. */
 export class MemoryServer {
   readonly #parts: SessionParts;
   /** The certificates that were read, by their PEM. Reading one takes longer than most requests. */
   readonly #read = new Map<string, PeerCertificate>();
+  /** One socket for each certificate, so that its signature is checked once. */
+  readonly #sockets = new Map<string | undefined, TLSSocket>();
   /** The server's own certificate (PEM). */
   certificate: string;
 
   constructor({ manager, credentials, quorum }: ManagerServerOptions, clock: Clock) {
-    const refusals = new RefusalLog({ warn: () => {} }, clock); // the refused node logs the same error
-    this.#parts = { manager, clock, refusals, quorum: quorum ?? (() => new AbortController().signal) };
+    const log = { warn: () => {} }; // the refused node logs the same error
+    this.#parts = sessionParts(manager, clock, log, quorum ?? (() => new AbortController().signal));
     this.certificate = credentials.certificate;
   }
 
@@ -30,13 +32,14 @@ export class MemoryServer {
   }
 
   /** Returns the session of a new connection. A node that joins has no certificate. */
-  accept(remoteAddress: string, certificate: string | undefined): NodeSession {
-    const socket = {
-      remoteAddress,
+  accept(source: string, certificate: string | undefined): NodeSession {
+    const fake = {
       authorized: certificate !== undefined,
       getPeerCertificate: () => (certificate === undefined ? {} : this.#parse(certificate)),
     };
-    return new NodeSession(this.#parts, socket as TLSSocket); // a session reads nothing else of its socket
+    const socket = this.#sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket
+    this.#sockets.set(certificate, socket);
+    return new NodeSession(this.#parts, { source, peer: (ca) => peerOf(socket, ca, this.#parts.clock) });
   }
 
   #parse(certificate: string): PeerCertificate {

@@ -54,8 +54,11 @@ export const networkRoutes: readonly AnyRoute[] = [
     path: "/v1/networks/{network}",
     operation: "removeNetwork",
     summary: "Removes a network that no sandbox uses.",
+    query: z.strictObject({
+      force: flag("Remove an overlay network also if a node that does not answer may use it."),
+    }),
     answer: { kind: "nothing" },
-    run: ({ networks }, { reference }) => networks.removeNetwork(reference),
+    run: ({ networks }, { reference, query }) => networks.removeNetwork(reference, query),
   }),
   route({
     method: "POST",

@@ -4,14 +4,15 @@ import type { ServiceRecord } from "./service-records.ts";
 
 /** A condition for the nodes of a service, such as `node.labels.zone==a`. */
 interface Constraint {
-  readonly read: (node: NodeRecord) => string | undefined;
+  readonly read: (node: NodeRecord, isEqual: boolean) => string | undefined;
   readonly isEqual: boolean;
   readonly value: string;
 }
 
 const fields = new Map<string, Constraint["read"]>([
   ["node.id", ({ id }) => id],
-  ["node.hostname", ({ hostname }) => hostname],
+  // A host that joins with the name of another node must not get the tasks that are meant for that node.
+  ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
   ["node.role", ({ role }) => role],
 ]);
 const labelPrefix = "node.labels.";
@@ -34,7 +35,7 @@ export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
   return (
     node.availability !== "drain" &&
     spec.Constraints.map(parseConstraint).every(
-      ({ read, isEqual, value }) => (read(node) === value) === isEqual,
+      ({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual,
     )
   );
 }

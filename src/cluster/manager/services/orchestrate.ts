@@ -1,9 +1,11 @@
+import type { Id } from "../../../core/index.ts";
 import type { StoreReader } from "../../../store/index.ts";
 import { type NodeRecord, nodesIn } from "../records.ts";
 import { mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
 import { hasEnded, type ServiceRecord, servicesIn, type TaskRecord } from "./service-records.ts";
 import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
+import { giveUpLost, moveWaiting, settleOrphans } from "./silent-nodes.ts";
 import { TaskBoard } from "./task-board.ts";
 import { continueUpdate } from "./update.ts";
 
@@ -21,36 +23,26 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
   const board = new TaskBoard(reader, facts.now);
   const nodes = nodesIn(reader);
   const services = servicesIn(reader);
-  giveUpLost(board, nodes, facts);
+  const known = new Map(nodes.map((node) => [node.id, node]));
+  giveUpLost(board, known);
   for (const service of services) {
     const tasks = new ServiceTasks(board, service, facts);
-    moveFromDrained(tasks, nodes);
+    settleOrphans(tasks, known);
+    moveWaiting(tasks, known);
+    moveFromDrained(tasks, known);
     replaceEnded(tasks);
-    fillSlots(tasks, nodes, facts);
+    fillSlots(tasks, nodes);
     continueUpdate(tasks);
     stopReplaced(tasks);
   }
   endRemoved(board, services);
-  place(board, nodes, services, facts);
+  place(board, nodes, services);
   forgetOld(board, nodes, services);
   return board;
 }
 
-/** Marks the tasks of nodes that are gone. The next steps replace them. */
-function giveUpLost(board: TaskBoard, nodes: readonly NodeRecord[], { isLost }: OrchestratorFacts): void {
-  const known = new Map(nodes.map((node) => [node.id, node]));
-  for (const task of board.all) {
-    if (task.node === undefined || hasEnded(task)) continue;
-    const node = known.get(task.node);
-    if (node !== undefined && !isLost(node.id)) continue;
-    const message = node === undefined ? "its node was removed" : `node ${node.hostname} does not answer`;
-    board.change(task, { state: "orphaned", message });
-  }
-}
-
 /** Starts tasks elsewhere, or stops them if they cannot run elsewhere, when their node should have none or no longer fits. */
-function moveFromDrained(tasks: ServiceTasks, nodes: readonly NodeRecord[]): void {
-  const known = new Map(nodes.map((node) => [node.id, node]));
+function moveFromDrained(tasks: ServiceTasks, known: ReadonlyMap<Id, NodeRecord>): void {
   for (const slot of tasks.slots().values()) {
     const [task, successor] = slot;
     const node = task?.node === undefined ? undefined : known.get(task.node);
@@ -68,7 +60,7 @@ function replaceEnded(tasks: ServiceTasks): void {
   for (const slot of tasks.slots().values()) {
     const task = slot.at(-1);
     if (task === undefined || !hasEnded(task)) continue;
-    if (task.state === "orphaned" || task.state === "shutdown") {
+    if (task.state === "shutdown") {
       tasks.stop(task);
       if (task.onlyNode === undefined) tasks.add(task);
       continue;
@@ -89,13 +81,17 @@ function replaceEnded(tasks: ServiceTasks): void {
 }
 
 /** Adds the tasks that are missing, and stops those that are too many. */
-function fillSlots(tasks: ServiceTasks, nodes: readonly NodeRecord[], { isLost }: OrchestratorFacts): void {
-  const { service } = tasks;
+function fillSlots(tasks: ServiceTasks, nodes: readonly NodeRecord[]): void {
+  const { service, board } = tasks;
   const { Mode, Replicas } = service.spec;
   const slots = tasks.slots();
   const hasTask = ({ id }: NodeRecord) => slots.get(id)?.some(({ node }) => node !== undefined) === true;
-  const needsTask = (node: NodeRecord) =>
-    !isLost(node.id) && (hasTask(node) ? mayRunOn : takesTasks)(service, node);
+  const needsTask = (node: NodeRecord) => {
+    const { state } = board.statusOf(node.id);
+    return hasTask(node)
+      ? state !== "down" && mayRunOn(service, node)
+      : state === "ready" && takesTasks(service, node);
+  };
   const wanted =
     Mode === "global"
       ? nodes.filter(needsTask).map(({ id }) => ({ slot: 0, onlyNode: id }))

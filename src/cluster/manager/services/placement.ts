@@ -2,8 +2,9 @@ import type { Id } from "../../../core/index.ts";
 import type { NodeRecord } from "../records.ts";
 import { takesTasks } from "./constraints.ts";
 import { filledSandbox } from "./placeholders.ts";
-import { hasEnded, type ServiceRecord, type TaskRecord } from "./service-records.ts";
-import type { OrchestratorFacts } from "./service-tasks.ts";
+import { hasEnded, mayReturn, type ServiceRecord, type TaskRecord } from "./service-records.ts";
+import { slotKey } from "./service-tasks.ts";
+import { isIgnored } from "./silent-nodes.ts";
 import type { TaskBoard } from "./task-board.ts";
 
 /** How long a node that has rejected a task comes last for the same service, in ms. */
@@ -14,24 +15,29 @@ export function place(
   board: TaskBoard,
   nodes: readonly NodeRecord[],
   services: readonly ServiceRecord[],
-  { isLost }: Pick<OrchestratorFacts, "isLost">,
 ): void {
   const known = new Map(services.map((service) => [service.id, service]));
   const load = new NodeLoad(board);
-  const open = nodes.filter(({ id }) => !isLost(id));
+  const isReady = (node: Id | undefined) => node !== undefined && board.statusOf(node).state === "ready";
+  // A node that has just returned says in a moment whether its orphans still run.
+  const slotOf = (task: TaskRecord) => `${task.service} ${slotKey(task)}`;
+  const undecided = new Set(board.all.filter((task) => mayReturn(task) && isReady(task.node)).map(slotOf));
   for (const task of board.all) {
     const service = known.get(task.service);
     if (service === undefined || task.state !== "pending" || task.wanted !== "running") continue;
     const former = task.after === undefined ? undefined : board.get(task.after);
-    if (former !== undefined && !hasEnded(former)) continue;
+    const isEnding =
+      former !== undefined && !hasEnded(former) && isReady(former.node) && !isIgnored(former, board.now);
+    if (isEnding || undecided.has(slotOf(task))) continue;
     if (task.notBefore > board.now) {
       board.lookAgainAt(task.notBefore);
       continue;
     }
-    const fitting = open.filter(
+    const fitting = nodes.filter(
       (node) => (task.onlyNode ?? node.id) === node.id && takesTasks(service, node),
     );
-    const free = fitting.filter(({ id }) => load.hasPortsFor(id, task));
+    const ready = fitting.filter(({ id }) => isReady(id));
+    const free = ready.filter(({ id }) => load.hasPortsFor(id, task));
     const [best] = free.toSorted(
       (a, b) =>
         load.rejectedAt(a.id, task) - load.rejectedAt(b.id, task) ||
@@ -40,8 +46,7 @@ export function place(
         a.number - b.number,
     );
     if (best === undefined) {
-      const reason = fitting.length === 0 ? "fulfils its constraints" : "has its published ports free";
-      board.change(task, { message: `no node that takes tasks ${reason}` });
+      board.change(task, { message: whyUnplaced(board, fitting, ready) });
       continue;
     }
     board.change(task, {
@@ -54,6 +59,13 @@ export function place(
   }
 }
 
+function whyUnplaced(board: TaskBoard, [first]: readonly NodeRecord[], ready: readonly NodeRecord[]): string {
+  if (first === undefined) return "no node that takes tasks fulfils its constraints";
+  if (ready.length > 0) return "no node that takes tasks has its published ports free";
+  const { state, reason } = board.statusOf(first.id);
+  return `no node that fulfils its constraints is ready: node ${first.hostname} is ${state}: ${reason}`;
+}
+
 /** Counts what runs on each node. */
 class NodeLoad {
   readonly #counts = new Map<string, number>();
@@ -62,9 +74,11 @@ class NodeLoad {
 
   constructor(board: TaskBoard) {
     for (const task of board.all) if (task.node !== undefined && !hasEnded(task)) this.add(task.node, task);
-    for (const { state, node, service, version, changed } of board.all)
-      if (state === "rejected" && board.now - changed < avoidMs)
+    for (const task of board.all) {
+      const { state, node, service, version, changed } = task;
+      if ((state === "rejected" && board.now - changed < avoidMs) || isIgnored(task, board.now))
         this.#rejections.set(`${node} ${service} ${version}`, changed);
+    }
   }
 
   /** Returns when a node has lately rejected such a task, in ms since 1970, or 0. The node may lack the program or the port. */

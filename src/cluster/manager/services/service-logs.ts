@@ -2,6 +2,7 @@ import type { TaskOutput } from "../../../api/index.ts";
 import type { Id } from "../../../core/index.ts";
 import type { Store } from "../../../store/index.ts";
 import type { LogBatch, LogReceipt } from "../../protocol.ts";
+import { answers, statusOf } from "../node-status.ts";
 import { nodesIn } from "../records.ts";
 import type { ServiceParts } from "./put-service.ts";
 import {
@@ -43,11 +44,7 @@ export class ServiceLogs {
   }
 
   /** Yields the lines as they arrive, until all nodes have sent theirs. With `follow`, until `signal` fires. */
-  async *read(
-    request: Omit<LogRequest, "id">,
-    isAlive: (node: Id) => boolean,
-    signal: AbortSignal,
-  ): AsyncIterable<TaskOutput> {
+  async *read(request: Omit<LogRequest, "id">, signal: AbortSignal): AsyncIterable<TaskOutput> {
     const { clock, newId } = this.#parts;
     const { service, follow } = request;
     const id = newId();
@@ -60,7 +57,9 @@ export class ServiceLogs {
     };
     const isComing = () =>
       clock.monotonic() - inbox.heard < patienceMs &&
-      [...inbox.awaited.values()].some(({ node }) => node !== undefined && isAlive(node));
+      [...inbox.awaited.values()].some(
+        ({ node }) => node !== undefined && answers(statusOf(this.#store, node)),
+      );
     this.#inboxes.set(id, inbox);
     try {
       await this.#store.transact((transaction) => transaction.put(logRequestFolder + id, { ...request, id }));

@@ -87,6 +87,10 @@ export interface TaskRecord extends TaskTemplate {
   readonly after?: Id;
   /** How many tasks of the slot have failed one after the other before this one. */
   readonly failures: number;
+  /** Set on an orphaned task whose node has said since then that it still runs. */
+  readonly stillRuns?: true | undefined;
+  /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
+  readonly isDoubtful?: true | undefined;
 }
 
 /** Asks the nodes for the output of a service's tasks, as long as somebody reads it. */
@@ -105,6 +109,13 @@ export interface LogRequest {
 /** Folders that all nodes get. They have no commands and no variables, which may be secret. */
 export const virtualFolder = "virtual-services/";
 export const logRequestFolder = "log-requests/";
+/** The number of a service's tasks on a node: `backends/SERVICE/NODE`. A node's gossip cannot announce more backends. */
+export const backendFolder = "backends/";
+
+/** Returns the key of the number of a service's tasks on a node. `service` may be the id of a {@link VirtualService}. */
+export function backendKey(service: Id, node: Id): StoreKey {
+  return `${backendFolder}${service.slice(0, 32)}/${node}`; // the half that virtualIdOf() keeps
+}
 
 /** Returns the id that a service has on one of its networks. */
 export function virtualIdOf(service: Id, network: Id): Id {
@@ -154,6 +165,11 @@ export function tasksIn(reader: StoreReader, node?: Id): readonly TaskRecord[] {
 /** Whether nothing of a task runs any more. */
 export function hasEnded({ state }: Pick<TaskRecord, "state">): boolean {
   return !["pending", "assigned", "preparing", "starting", "running"].includes(state);
+}
+
+/** Whether a task's node is down, and the task may stay if the node returns with it. */
+export function mayReturn({ state, wanted }: Pick<TaskRecord, "state" | "wanted">): boolean {
+  return state === "orphaned" && wanted === "running";
 }
 
 /** Whether a task could not start, or has ended with an error. */

@@ -2,6 +2,7 @@ import type { VirtualService } from "../../../balancer/index.ts";
 import type { Id } from "../../../core/index.ts";
 import type { StoreReader } from "../../../store/index.ts";
 import type { ClosedPort } from "../../protocol.ts";
+import { statusOf as nodeStatusOf } from "../node-status.ts";
 import { closedPortsKey, nodesIn } from "../records.ts";
 import { takesTasks } from "./constraints.ts";
 import {
@@ -32,7 +33,9 @@ export interface ServiceStatus extends ServiceRecord {
 function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly string[] {
   const ended = new Map(tasks.filter(hasEnded).map((task) => [slotKey(task), task]));
   const newest = new Map(
-    tasks.filter(({ wanted }) => wanted === "running").map((task) => [slotKey(task), task]),
+    tasks
+      .filter(({ wanted, state }) => wanted === "running" && state !== "orphaned")
+      .map((task) => [slotKey(task), task]),
   );
   const culpritOf = (task: TaskRecord) => {
     if (task.state === "pending" && task.message !== "") return task;
@@ -45,14 +48,12 @@ function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly
     .map(({ name, message }) => `task ${name} does not run: ${message}`);
 }
 
-/** Returns how services are. `isAlive` says which nodes answer. */
-export function statusOf(
-  reader: StoreReader,
-  services: readonly ServiceRecord[],
-  isAlive: (node: Id) => boolean,
-): readonly ServiceStatus[] {
+/** Returns how services are. */
+export function statusOf(reader: StoreReader, services: readonly ServiceRecord[]): readonly ServiceStatus[] {
   const all = tasksIn(reader).toSorted((a, b) => a.created - b.created);
-  const nodes = nodesIn(reader).filter(({ id }) => isAlive(id));
+  const states = new Map(nodesIn(reader).map(({ id }) => [id, nodeStatusOf(reader, id).state]));
+  const isReady = (node: Id | undefined) => node !== undefined && states.get(node) === "ready";
+  const nodes = nodesIn(reader).filter(({ id }) => states.get(id) !== "down");
   const closed = nodes.flatMap(({ id, hostname }) => {
     const ports = (reader.get(closedPortsKey(id)) ?? []) as readonly ClosedPort[]; // Services.report() wrote it
     return ports.map(({ Service, Message }) => ({
@@ -72,10 +73,13 @@ export function statusOf(
     );
     const wanted =
       spec.Mode === "global"
-        ? nodes.filter((node) => takesTasks(service, node) || served.has(node.id)).length
+        ? nodes.filter((node) => (isReady(node.id) && takesTasks(service, node)) || served.has(node.id))
+            .length
         : spec.Replicas;
     const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
-    const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task));
+    // Nobody waits for a node that cannot stop its tasks now.
+    const isAwaited = (task: TaskRecord) => task.node === undefined || isReady(task.node);
+    const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task) && isAwaited(task));
     const ports = closed
       .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
       .map(({ text }) => text);

@@ -1,13 +1,17 @@
 import type { Id } from "../../../core/index.ts";
-import { type ServiceRecord, type TaskRecord, taskLabel, taskTemplate } from "./service-records.ts";
+import {
+  mayReturn,
+  type ServiceRecord,
+  type TaskRecord,
+  taskLabel,
+  taskTemplate,
+} from "./service-records.ts";
 import type { TaskBoard } from "./task-board.ts";
 
 /** What the manager has to know besides its records. */
 export interface OrchestratorFacts {
   /** Time in ms since 1970. */
   readonly now: number;
-  /** Whether a node has not answered for so long that its tasks have to run elsewhere. */
-  readonly isLost: (node: Id) => boolean;
   readonly newId: () => Id;
 }
 
@@ -23,9 +27,18 @@ export class ServiceTasks {
     this.#facts = facts;
   }
 
-  /** The tasks that should run, the oldest first, by {@link slotKey}. Ended ones are there until they are replaced. */
+  /** The tasks that should run, the oldest first, by {@link slotKey}. Ended ones are there until they are replaced, but no orphans. */
   slots(): ReadonlyMap<string, readonly TaskRecord[]> {
-    return bySlot(this.board.of(this.service.id).filter(({ wanted }) => wanted === "running"));
+    return bySlot(
+      this.board
+        .of(this.service.id)
+        .filter(({ wanted, state }) => wanted === "running" && state !== "orphaned"),
+    );
+  }
+
+  /** The tasks of nodes that are down, as long as they may return. */
+  orphans(): readonly TaskRecord[] {
+    return this.board.of(this.service.id).filter(mayReturn);
   }
 
   /** Adds a task as the service now describes it. */

@@ -1,14 +1,16 @@
 import { type ServiceSpec, type StackChange, TaskState } from "../../../api/index.ts";
 import { deepEqual, findByPrefix, type Id, refuseShortId, WeftError } from "../../../core/index.ts";
 import type { Store, StoreReader } from "../../../store/index.ts";
-import type { TaskReports } from "../../protocol.ts";
-import { closedPortsKey, nodeFolder, nodesIn } from "../records.ts";
+import type { TaskReport, TaskReports } from "../../protocol.ts";
+import { statusFolders } from "../node-status.ts";
+import { closedPortsKey, nodeFolder } from "../records.ts";
 import { orchestrate } from "./orchestrate.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { ServiceLogs } from "./service-logs.ts";
 import {
   hasEnded,
+  mayReturn,
   type ServiceRecord,
   serviceFolder,
   servicesIn,
@@ -19,13 +21,10 @@ import {
   tasksOfNode,
 } from "./service-records.ts";
 import { type ServiceStatus, statusOf } from "./service-status.ts";
+import type { TaskBoard } from "./task-board.ts";
 
-/** How often the manager looks for nodes that no longer answer, in ms. */
-const lookEveryMs = 500;
-/** How long a node has been silent when its tasks are started elsewhere, in ms. */
-const lostAfterMs = 7000;
-/** How long after its start the manager takes no node for lost, in ms: it has to find them first. */
-const graceMs = 15_000;
+/** The longest pause of the orchestrator, in ms. Its due times are those of the wall clock, which may jump. */
+const longestPauseMs = 5000;
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
 export class Services {
@@ -54,9 +53,9 @@ export class Services {
     return findIn(this.#store, reference);
   }
 
-  /** Returns how services are. `isAlive` says which nodes answer. */
-  status(services: readonly ServiceRecord[], isAlive: (node: Id) => boolean): readonly ServiceStatus[] {
-    return statusOf(this.#store, services, isAlive);
+  /** Returns how services are. */
+  status(services: readonly ServiceRecord[]): readonly ServiceStatus[] {
+    return statusOf(this.#store, services);
   }
 
   /** Creates a service. Its tasks start soon after. Throws the errors of {@link putService}. */
@@ -106,54 +105,37 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, transaction.get(closedPortsKey(node)) ?? []))
         transaction.put(closedPortsKey(node), ClosedPorts);
-      for (const { Task, State, Message } of Tasks) {
-        const task = transaction.get(tasksOfNode(node) + Task) as TaskRecord | undefined; // only managers write this folder
-        // A report that was under way for long must not take a task back to an earlier state.
-        if (
-          task === undefined ||
-          hasEnded(task) ||
-          TaskState.options.indexOf(State) <= TaskState.options.indexOf(task.state)
-        )
-          continue;
-        transaction.put(taskKey(task), {
-          ...task,
-          state: State,
-          message: Message,
-          changed: this.#parts.clock.now(),
-        });
+      for (const report of Tasks) {
+        const task = transaction.get(tasksOfNode(node) + report.Task) as TaskRecord | undefined; // only managers write this folder
+        const changed = task && afterReport(task, report, this.#parts.clock.now());
+        if (changed !== undefined) transaction.put(taskKey(changed), changed);
       }
     });
   }
 
-  /** Makes the tasks match the services, until `signal` fires. `isAlive` says which nodes answer. Throws the store's errors. */
-  async run(isAlive: (node: Id) => boolean, signal: AbortSignal): Promise<void> {
-    const { clock, newId } = this.#parts;
-    const findLost = this.#lostNodes(isAlive);
-    let lost: readonly Id[] = [];
+  /** Makes the tasks match the services and the nodes, until `signal` fires. Throws the store's errors. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#parts;
     let due = 0;
     let pause = new AbortController();
     const wake = () => {
       due = 0;
       pause.abort();
     };
-    const stops = [serviceFolder, taskFolder, nodeFolder].map((folder) => this.#store.watch(folder, wake));
+    const stops = [serviceFolder, taskFolder, nodeFolder, ...statusFolders].map((folder) =>
+      this.#store.watch(folder, wake),
+    );
     signal.addEventListener("abort", wake);
     try {
       while (!signal.aborted) {
         pause = new AbortController();
-        const former = lost;
-        lost = findLost();
-        if (due <= clock.now() || !deepEqual(lost, former)) {
-          const facts = { now: clock.now(), isLost: (node: Id) => lost.includes(node), newId };
-          const board = orchestrate(this.#store, facts);
+        if (due <= clock.now()) {
+          const board = this.#decide(this.#store);
           due = board.due;
-          if (board.hasChanges)
-            await this.#store.transact((transaction) =>
-              orchestrate(transaction, { ...facts, now: clock.now() }).write(transaction, this.#parts),
-            );
+          if (board.hasChanges) await this.decide();
         }
         await clock
-          .sleep(Math.max(0, Math.min(lookEveryMs, due - clock.now())), pause.signal)
+          .sleep(Math.max(0, Math.min(longestPauseMs, due - clock.now())), pause.signal)
           .catch(() => {}); // wake() was called
       }
     } finally {
@@ -162,21 +144,27 @@ export class Services {
     }
   }
 
-  /** Returns a function that finds the nodes whose tasks have to run elsewhere. It has to be called regularly. */
-  #lostNodes(isAlive: (node: Id) => boolean): () => readonly Id[] {
-    const { clock } = this.#parts;
-    let deadlines = new Map<Id, number>();
-    return () => {
-      const now = clock.monotonic();
-      deadlines = new Map(
-        nodesIn(this.#store).map(({ id }) => [
-          id,
-          isAlive(id) ? now + lostAfterMs : (deadlines.get(id) ?? now + graceMs),
-        ]),
-      );
-      return [...deadlines].filter(([, deadline]) => deadline < now).map(([id]) => id);
-    };
+  /** Makes the tasks match the services and the nodes once. Throws the store's errors. */
+  decide(): Promise<void> {
+    return this.#store.transact((transaction) => this.#decide(transaction).write(transaction, this.#parts));
   }
+
+  #decide(reader: StoreReader): TaskBoard {
+    return orchestrate(reader, { now: this.#parts.clock.now(), newId: this.#parts.newId });
+  }
+}
+
+/** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */
+function afterReport(task: TaskRecord, { State, Message }: TaskReport, now: number): TaskRecord | undefined {
+  if (State === "orphaned") return undefined;
+  const reported = { ...task, state: State, message: Message, changed: now };
+  if (mayReturn(task)) {
+    if (hasEnded(reported)) return { ...reported, wanted: "shutdown" }; // it has a successor already
+    return State === "running" && !task.stillRuns ? { ...task, stillRuns: true } : undefined;
+  }
+  // A report that was under way for long must not take a task back to an earlier state.
+  const isLater = TaskState.options.indexOf(State) > TaskState.options.indexOf(task.state);
+  return isLater && !hasEnded(task) ? reported : undefined;
 }
 
 function findIn(reader: StoreReader, reference: string): ServiceRecord {

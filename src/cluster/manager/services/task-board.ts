@@ -1,7 +1,12 @@
 import { deepEqual, type Id, WeftError } from "../../../core/index.ts";
 import type { StoreReader, Transaction } from "../../../store/index.ts";
+import { type NodeStatus, statusOf } from "../node-status.ts";
 import { rollBackService, type ServiceParts } from "./put-service.ts";
 import {
+  backendFolder,
+  backendKey,
+  hasEnded,
+  mayReturn,
   type ServiceRecord,
   serviceKey,
   type TaskRecord,
@@ -14,6 +19,8 @@ import {
 export class TaskBoard {
   /** The time of the decision, in ms since 1970. */
   readonly now: number;
+  readonly #reader: StoreReader;
+  readonly #statuses = new Map<Id, NodeStatus>();
   readonly #stored: ReadonlyMap<Id, TaskRecord>;
   readonly #tasks = new Map<Id, TaskRecord>();
   readonly #ofService = new Map<Id, Id[]>();
@@ -22,6 +29,7 @@ export class TaskBoard {
 
   constructor(reader: StoreReader, now: number) {
     this.now = now;
+    this.#reader = reader;
     this.#stored = new Map(tasksIn(reader).map((task) => [task.id, task]));
     for (const task of [...this.#stored.values()].sort((a, b) => a.created - b.created)) this.add(task);
   }
@@ -33,6 +41,13 @@ export class TaskBoard {
   /** Returns a service's tasks, the oldest first. */
   of(service: Id): readonly TaskRecord[] {
     return (this.#ofService.get(service) ?? []).flatMap((id) => this.#tasks.get(id) ?? []);
+  }
+
+  /** Returns how a node is. */
+  statusOf(node: Id): NodeStatus {
+    const status = this.#statuses.get(node) ?? statusOf(this.#reader, node);
+    this.#statuses.set(node, status);
+    return status;
   }
 
   get(id: Id): TaskRecord | undefined {
@@ -82,7 +97,8 @@ export class TaskBoard {
     return (
       this.#updates.size > 0 ||
       this.#tasks.size !== this.#stored.size ||
-      this.all.some((task) => !deepEqual(task, this.#stored.get(task.id)))
+      this.all.some((task) => !deepEqual(task, this.#stored.get(task.id))) ||
+      this.#changedBackends().size > 0
     );
   }
 
@@ -95,6 +111,23 @@ export class TaskBoard {
     }
     for (const task of this.#tasks.values())
       if (!deepEqual(task, this.#stored.get(task.id))) transaction.put(taskKey(task), task);
+    for (const [key, count] of this.#changedBackends())
+      if (count === 0) transaction.delete(key);
+      else transaction.put(key, count);
+  }
+
+  /** Returns the entries of {@link backendFolder} that do not match the tasks, with their right values. */
+  #changedBackends(): ReadonlyMap<string, number> {
+    const counts = new Map<string, number>();
+    for (const task of this.#tasks.values()) {
+      if (task.node === undefined || (hasEnded(task) && !mayReturn(task))) continue;
+      const key = backendKey(task.service, task.node);
+      counts.set(key, (counts.get(key) ?? 0) + 1);
+    }
+    for (const { key, value } of this.#reader.range(backendFolder))
+      if (counts.get(key) === value) counts.delete(key);
+      else counts.set(key, counts.get(key) ?? 0);
+    return counts;
   }
 }
 

@@ -178,7 +178,7 @@ test("a mistyped constraint costs one task, and a rollback undoes it even after 
   const kept = world.running;
   assert.equal(kept.length, 2);
   assert.match(
-    world.services.status(world.services.all(), () => true)[0]?.problems.join() ?? "",
+    world.services.status(world.services.all())[0]?.problems.join() ?? "",
     /fulfils its constraints/,
   );
   await world.put({ Replicas: 4 });

@@ -1,11 +1,15 @@
 // A manager's records, and nodes that do what the records ask of them. Time passes only by `run`.
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../../src/api/index.ts";
+import { type NodeStatus, silenceFolder } from "../../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../../src/cluster/manager/records.ts";
 import { nodeKey } from "../../../../src/cluster/manager/records.ts";
-import { orchestrate } from "../../../../src/cluster/manager/services/orchestrate.ts";
 import type { ServiceParts } from "../../../../src/cluster/manager/services/put-service.ts";
-import { hasEnded, type TaskRecord } from "../../../../src/cluster/manager/services/service-records.ts";
+import {
+  hasEnded,
+  mayReturn,
+  type TaskRecord,
+} from "../../../../src/cluster/manager/services/service-records.ts";
 import { Services } from "../../../../src/cluster/manager/services/services.ts";
 import { createOverlay } from "../../../../src/cluster/manager/subnets.ts";
 import { type Id, newId, parseAddress } from "../../../../src/core/index.ts";
@@ -21,6 +25,8 @@ export class ServiceWorld {
   readonly nodes: NodeRecord[] = [];
   /** The nodes that do not answer. */
   readonly silent = new Set<Id>();
+  /** The nodes that do nothing for another reason, with the status that the manager sees. */
+  readonly statuses = new Map<Id, NodeStatus>();
   /** Returns why a task fails as soon as it starts, or undefined if it runs. */
   fault: (task: TaskRecord) => string | undefined = () => undefined;
   faultState: "failed" | "rejected" = "failed";
@@ -85,14 +91,16 @@ export class ServiceWorld {
   /** Lets the manager and the nodes work for some time. */
   async run(ms: number): Promise<void> {
     for (const end = this.now + ms; this.now < end; this.now += stepMs) {
-      const facts = {
-        now: this.now,
-        isLost: (node: Id) => this.silent.has(node),
-        newId: () => newId(this.#random),
-      };
-      await this.store.transact((transaction) =>
-        orchestrate(transaction, facts).write(transaction, this.parts),
-      );
+      await this.store.transact((transaction) => {
+        for (const { id } of this.nodes) {
+          const silence = this.silent.has(id)
+            ? { state: "down", reason: "its host does not answer" }
+            : this.statuses.get(id);
+          if (silence === undefined) transaction.delete(silenceFolder + id);
+          else transaction.put(silenceFolder + id, silence);
+        }
+      });
+      await this.services.decide();
       this.onStep();
       for (const task of this.services.tasks()) await this.#work(task);
     }
@@ -111,7 +119,9 @@ export class ServiceWorld {
   /** Does what a task's node does. */
   async #work(task: TaskRecord): Promise<void> {
     const { node, id, wanted, state } = task;
-    if (node === undefined || this.silent.has(node) || hasEnded(task)) return;
+    if (node === undefined || this.silent.has(node) || this.statuses.has(node)) return;
+    if (mayReturn(task)) return this.#report(node, id, "running");
+    if (hasEnded(task)) return;
     if (wanted === "shutdown") return this.#report(node, id, "shutdown");
     if (state !== "assigned") return;
     const fault = this.fault(task);

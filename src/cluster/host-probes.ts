@@ -1,0 +1,64 @@
+import { connect } from "node:net";
+import type { Clock, Id } from "../core/index.ts";
+import type { SocketAddress } from "../gossip/index.ts";
+
+/** What a host does with a new TCP connection. `refused`: its kernel answers, but no daemon listens. */
+export type ProbeResult = "accepted" | "refused" | "silent";
+
+/** When a host has last answered a probe, and when it has last accepted one, in ms of the monotonic clock. */
+export interface HostSigns {
+  readonly answered: number;
+  readonly accepted: number;
+}
+
+/** The time between two probes of a host, and how long each waits for the answer, in ms. */
+export const probeEveryMs = 500;
+const probeTimeoutMs = 2000;
+
+const never = Number.NEGATIVE_INFINITY;
+
+/**
+ * Asks the kernels of silent nodes whether they answer. A probe is a TCP connection to the port of the gossip. Firewalls between
+ * the nodes have to let it pass anyway, which is not true of ICMP.
+ */
+export class HostProbes {
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #send: (to: SocketAddress) => Promise<ProbeResult>;
+  readonly #hosts = new Map<Id, { sent: number; answered: number; accepted: number }>();
+
+  constructor(clock: Pick<Clock, "monotonic">, send: (to: SocketAddress) => Promise<ProbeResult>) {
+    this.#clock = clock;
+    this.#send = send;
+  }
+
+  /** Sends a probe, unless the host has just got one. Does not wait: returns what earlier probes have found. */
+  probe(node: Id, to: SocketAddress): HostSigns {
+    const host = this.#hosts.get(node) ?? { sent: never, answered: never, accepted: never };
+    this.#hosts.set(node, host);
+    const now = this.#clock.monotonic();
+    if (now - host.sent >= probeEveryMs * 0.8) {
+      host.sent = now;
+      void this.#send(to).then((result) => {
+        if (result !== "silent") host.answered = this.#clock.monotonic();
+        if (result === "accepted") host.accepted = host.answered;
+      });
+    }
+    return host;
+  }
+}
+
+/** Opens a TCP connection and closes it without a byte. Never rejects. */
+export function probeHost({ address, port }: SocketAddress): Promise<ProbeResult> {
+  return new Promise((resolve) => {
+    const socket = connect({ host: address, port, timeout: probeTimeoutMs }).unref();
+    const end = (result: ProbeResult) => {
+      socket.destroy();
+      resolve(result);
+    };
+    socket.once("connect", () => end("accepted"));
+    socket.once("timeout", () => end("silent"));
+    socket.once("error", ({ code }: NodeJS.ErrnoException) =>
+      end(code === "ECONNREFUSED" ? "refused" : "silent"),
+    );
+  });
+}

@@ -1,0 +1,93 @@
+import {
+  type Clock,
+  type Id,
+  isWeftError,
+  type Prefix,
+  parseAddress,
+  parsePrefix,
+  rangeOf,
+  WeftError,
+} from "../../core/index.ts";
+import type { Store, StoreReader, Transaction } from "../../store/index.ts";
+import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
+import { assignAddresses, holdersOf } from "./addresses.ts";
+import { nodeOf } from "./nodes.ts";
+import { type NodeRecord, nodesIn, type OverlayRecord, overlayOf } from "./records.ts";
+import { recallAddresses } from "./remove-overlay.ts";
+import { tasksIn } from "./services/service-records.ts";
+
+/** A node's request for addresses. */
+export interface AddressOrder {
+  readonly node: Id;
+  readonly network: string;
+  readonly request: AddressesRequest;
+  /** Asked before the other nodes have to give back their spare addresses. */
+  readonly mayRecall: () => boolean;
+}
+
+/** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
+const recallAttempts = 5;
+const recallIntervalMs = 200;
+/** A worker may have so many addresses even if they are more than half of a subnet. */
+const smallShare = 16;
+
+/**
+ * Gives a node addresses of a network; see assignAddresses(). If `Recall` is set and other nodes have them, calls their spare
+ * addresses back and tries again. Throws NETWORK_NOT_FOUND and NODE_REMOVED too.
+ */
+export async function giveAddresses(store: Store, clock: Clock, order: AddressOrder): Promise<Addresses> {
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await store.transact((transaction) => give(transaction, order));
+    } catch (error) {
+      const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
+      if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
+      const overlay = overlayOf(store, order.network);
+      const triesAgain = attempt === 0 ? order.request.Recall && order.mayRecall() : attempt < recallAttempts;
+      if (!triesAgain) throw isFull ? withLargestHolder(store, overlay, error) : error;
+      if (attempt === 0) await store.transact((transaction) => recallAddresses(transaction, overlay.id));
+    }
+    await clock.sleep(recallIntervalMs);
+  }
+}
+
+function give(transaction: Transaction, { node, network, request }: AddressOrder): Addresses {
+  const asker = nodeOf(transaction, node);
+  const overlay = overlayOf(transaction, network);
+  const subnet = parsePrefix(request.Subnet);
+  const { addresses, revision } = assignAddresses(transaction, overlay, node, {
+    subnet,
+    kept: request.Kept.map(parseAddress),
+    chosen: request.Chosen.map(parseAddress),
+    count: request.Count,
+    revision: request.Revision,
+    quota: quotaOf(transaction, asker, overlay, subnet),
+  });
+  return { Addresses: [...addresses], Revision: revision };
+}
+
+/** A worker may have half of a subnet, and an address for each task that a manager has given it. The rest is for the other nodes. */
+function quotaOf(
+  reader: StoreReader,
+  { id, role }: NodeRecord,
+  overlay: OverlayRecord,
+  prefix: Prefix,
+): number {
+  if (role === "manager") return mostAddresses;
+  const { first, last } = rangeOf(overlay.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
+  const share = Math.max(smallShare, Number((last - first + 1n) / 2n));
+  const tasks = tasksIn(reader, id).filter(({ sandbox }) =>
+    sandbox.Networks.some(({ Network }) => Network === overlay.name),
+  );
+  return Math.min(mostAddresses, share + tasks.length);
+}
+
+function withLargestHolder(reader: StoreReader, { id }: OverlayRecord, cause: WeftError): WeftError {
+  const counts = holdersOf(reader, id);
+  const [largest] = nodesIn(reader).toSorted((a, b) => (counts.get(b.id) ?? 0) - (counts.get(a.id) ?? 0));
+  const count = largest && counts.get(largest.id);
+  if (count === undefined) return cause;
+  return new WeftError(cause.code, `${cause.message}: node ${largest?.hostname} has the most, ${count}`, {
+    cause,
+  });
+}

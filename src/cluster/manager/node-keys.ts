@@ -1,0 +1,72 @@
+// A signature of the CA is not enough to act as a node: the managers record each node's public key, and accept only that key. So a
+// stolen key ends when the node gets a new certificate, and a stolen key of the CA cannot make a node's certificate.
+import { type Id, WeftError } from "../../core/index.ts";
+import type { StoreKey, StoreReader, Transaction } from "../../store/index.ts";
+import type { Peer } from "../identity/index.ts";
+
+/** A public key for which a node has got a certificate. */
+export interface CertifiedKey {
+  /** See keyOf(). */
+  readonly key: string;
+  /** The address from which the request came. Empty for a manager's own. */
+  readonly source: string;
+  /** Times of the signature and of the certificate's end, in ms since 1970. */
+  readonly signed: number;
+  readonly expires: number;
+}
+
+/** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
+const overlapMs = 10_000;
+/** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
+const mostKeys = 100;
+
+/** The folder with each node's keys, the oldest first. */
+export const nodeKeysFolder = "node-keys/";
+
+/** Returns the store's key of a node's keys. */
+export function nodeKeysKey(node: Id): StoreKey {
+  return nodeKeysFolder + node;
+}
+
+function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
+  return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only recordKey() writes it
+}
+
+/** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
+export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): void {
+  const [latest, former] = keysOf(reader, id).toReversed();
+  if (latest === undefined || latest.key === key) return;
+  if (former?.key === key && Math.abs(now - latest.signed) < overlapMs) return;
+  throw replaced();
+}
+
+/**
+ * Records a node's new key. `proved` is the key with which the node asks, or undefined if it joins or is this manager itself.
+ * Throws CERTIFICATE_REPLACED and QUOTA_EXCEEDED.
+ *
+ * If two machines have a node's key, the first to ask gets the next certificate. But the machine that got the stolen key takes the
+ * identity back, and everything that the thief has got since then ends.
+ */
+export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey, proved?: string): void {
+  const keys = keysOf(transaction, node);
+  const latest = keys.at(-1);
+  if (latest?.key === next.key) return; // the answer was lost
+  const at = keys.findLastIndex(({ key }) => key === proved);
+  const isLatest = proved === undefined || latest === undefined || latest.key === proved;
+  const isOwner = keys[at]?.source === next.source && latest?.source !== next.source;
+  if (!isLatest && !isOwner) throw replaced();
+  const kept = (isLatest ? keys : keys.slice(0, at + 1)).filter(({ expires }) => expires > next.signed);
+  if (kept.length >= mostKeys && proved !== undefined)
+    throw new WeftError(
+      "QUOTA_EXCEEDED",
+      `this node has got ${mostKeys} certificates that are still valid: remove the node, and let it join again`,
+    );
+  transaction.put(nodeKeysKey(node), [...kept, next].slice(-mostKeys));
+}
+
+function replaced(): WeftError {
+  return new WeftError(
+    "CERTIFICATE_REPLACED",
+    "another machine has renewed this node's certificate, so it has a copy of the node's key: run weft node rm --force on a manager, and join again",
+  );
+}

@@ -1,0 +1,167 @@
+import { type Clock, deepEqual, type Id } from "../../core/index.ts";
+import type { Store } from "../../store/index.ts";
+import type { HostSigns } from "../host-probes.ts";
+import type { HeardNodes } from "../protocol.ts";
+import { fabricIn } from "./cluster-records.ts";
+import {
+  goodbyeFolder,
+  goodbyeOf,
+  type LivenessTimes,
+  type NodeStatus,
+  silenceFolder,
+  silenceOf,
+  statusOf,
+} from "./node-status.ts";
+import { type NodeRecord, nodeKey, nodesIn } from "./records.ts";
+
+/** What one look at the nodes needs besides the records. */
+export interface WatchFacts {
+  /** This manager's node. */
+  readonly own: Id;
+  readonly hasQuorum: boolean;
+  /** Only the leader records what it finds. The others look too, so that a new leader need not begin anew. */
+  readonly leads: boolean;
+  /** See HostProbes.probe(). */
+  readonly probe: (node: NodeRecord) => HostSigns;
+}
+
+/** A node without recent heartbeats. Times are in ms of the monotonic clock. */
+interface SilentNode extends HostSigns {
+  readonly id: Id;
+  readonly heard: number;
+  /** Whether its daemon has said goodbye. */
+  readonly isAway: boolean;
+}
+
+/** The time between two looks, in ms. */
+export const watchEveryMs = 500;
+/** After a longer time between two looks, in ms, this manager itself has stood still. */
+const stalledMs = 2500;
+
+/** Knows when a manager last heard each node, and decides which nodes are disconnected or down. */
+export class NodeWatch {
+  readonly #store: Store;
+  readonly #clock: Pick<Clock, "monotonic">;
+  /** When each node was last heard by this manager, and by any manager. All times are in ms of the monotonic clock. */
+  readonly #heardHere = new Map<Id, number>();
+  readonly #heard = new Map<Id, number>();
+  /** When each node was last away or down. */
+  readonly #excused = new Map<Id, number>();
+  readonly #firstSeen = new Map<Id, number>();
+  /** When the silence of the nodes last said nothing about them, because this manager could not hear. */
+  #deaf = Number.NEGATIVE_INFINITY;
+  #lastLook = Number.NEGATIVE_INFINITY;
+  /** When this manager could last hear others. */
+  #lastHearing = Number.NEGATIVE_INFINITY;
+
+  constructor(store: Store, clock: Pick<Clock, "monotonic">) {
+    this.#store = store;
+    this.#clock = clock;
+  }
+
+  /** Notes that a node has spoken to this manager. */
+  hear(node: Id): void {
+    const now = this.#clock.monotonic();
+    this.#heardHere.set(node, now);
+    this.#heard.set(node, now);
+  }
+
+  /** Returns what the other managers need to know of the heartbeats that come here. */
+  heardHere(): HeardNodes {
+    const now = this.#clock.monotonic();
+    return Array.from(this.#heardHere, ([Node, time]) => ({ Node, Ago: now - time }));
+  }
+
+  /** Takes the {@link heardHere} of another manager. */
+  hearOf(nodes: HeardNodes): void {
+    const now = this.#clock.monotonic();
+    for (const { Node, Ago } of nodes) this.#heard.set(Node, Math.max(now - Ago, this.#lastHeard(Node)));
+  }
+
+  /** Looks at all nodes, and records the changes. It has to be called every {@link watchEveryMs}. Throws the store's errors. */
+  async look(facts: WatchFacts): Promise<void> {
+    const changes = [...this.#judgeAll(facts)].filter(
+      ([id, status]) => !deepEqual(status, silenceOf(this.#store, id)),
+    );
+    if (!facts.leads || changes.length === 0) return;
+    await this.#store.transact((transaction) => {
+      for (const [id, status] of changes) {
+        if (status === undefined || transaction.get(nodeKey(id)) === undefined)
+          transaction.delete(silenceFolder + id);
+        else transaction.put(silenceFolder + id, status);
+        // No node shall learn the names of a dead host's containers from its goodbye.
+        if (status?.state === "down" && goodbyeOf(transaction, id)?.Reason === "restart")
+          transaction.delete(goodbyeFolder + id);
+      }
+    });
+  }
+
+  /** Returns the status of each node that is silent, and undefined for each that is heard. Nodes that are down stay so until then. */
+  #judgeAll({ own, hasQuorum, probe }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
+    const now = this.#clock.monotonic();
+    const { times } = fabricIn(this.#store);
+    const nodes = nodesIn(this.#store).filter(({ id }) => id !== own);
+    const verdicts = new Map<Id, NodeStatus | undefined>([[own, undefined]]);
+    const silent: SilentNode[] = [];
+    let hearsOthers = false;
+    for (const node of nodes) {
+      const { id } = node;
+      const { state } = statusOf(this.#store, id);
+      if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
+      if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
+        verdicts.set(id, undefined);
+        hearsOthers = true;
+      } else if (state !== "down") {
+        const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
+        const signs = probe(node);
+        silent.push({
+          id,
+          heard,
+          isAway: state === "away",
+          answered: signs.answered,
+          accepted: signs.accepted,
+        });
+        hearsOthers ||= now - signs.answered < times.heartbeatTimeout / 2;
+      }
+      if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
+    }
+
+    const hasStalled = now - this.#lastLook > stalledMs;
+    this.#lastLook = now;
+    if (hearsOthers || hasStalled) this.#lastHearing = now;
+    // If several nodes fall silent at once and nobody is left, this manager is more likely cut off than they are dead.
+    const doubtsItself = !hearsOthers && silent.length > 1 && now - this.#lastHearing < times.restartGrace;
+    if (doubtsItself || hasStalled || !hasQuorum) this.#deaf = now;
+    for (const node of silent) {
+      const status = this.#judge(node, times, now, doubtsItself);
+      if (status !== undefined) verdicts.set(node.id, hearsOthers ? status : { ...status, isDoubtful: true });
+    }
+    return verdicts;
+  }
+
+  /** Returns a silent node's status, or undefined if it stays as it is. */
+  #judge(
+    node: SilentNode,
+    { heartbeatTimeout, restartGrace }: LivenessTimes,
+    now: number,
+    doubtsItself: boolean,
+  ): NodeStatus | undefined {
+    const { id, heard, isAway, answered, accepted } = node;
+    const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
+    if (!isOverdue()) return undefined;
+    if (doubtsItself)
+      return { state: "disconnected", reason: "the manager hears no node, and may be cut off itself" };
+    const excused = isAway ? this.#deaf : Math.max(this.#deaf, this.#excused.get(id) ?? this.#deaf);
+    if (!isOverdue(excused)) return undefined;
+    if (isOverdue(answered)) return { state: "down", reason: "its host does not answer" };
+    // Nobody has started a crashed daemon again, so nobody will look after its tasks.
+    if (!isAway && isOverdue(accepted))
+      return { state: "down", reason: "its daemon has ended without a word" };
+    if (now - heard > restartGrace) return { state: "down", reason: "its daemon has not returned in time" };
+    return isAway ? undefined : { state: "disconnected", reason: "its daemon runs, but no manager hears it" };
+  }
+
+  #lastHeard(node: Id): number {
+    return this.#heard.get(node) ?? Number.NEGATIVE_INFINITY;
+  }
+}

@@ -1,0 +1,73 @@
+// The steps of orchestrate() for the tasks of nodes that are not ready.
+import type { Id } from "../../../core/index.ts";
+import type { NodeRecord } from "../records.ts";
+import { mayRunOn } from "./constraints.ts";
+import { hasEnded, type TaskRecord } from "./service-records.ts";
+import { type ServiceTasks, slotKey } from "./service-tasks.ts";
+import type { TaskBoard } from "./task-board.ts";
+
+/** How long a ready node may take to say that it has got a task, in ms. */
+const assignedMs = 30_000;
+
+/** Marks the tasks of nodes that are down or removed. The next steps replace them. A task that was running may still return. */
+export function giveUpLost(board: TaskBoard, nodes: ReadonlyMap<Id, NodeRecord>): void {
+  for (const task of board.all) {
+    if (task.node === undefined || hasEnded(task)) continue;
+    const node = nodes.get(task.node);
+    const { state, reason, isDoubtful } = board.statusOf(task.node);
+    if (node !== undefined && state !== "down") continue;
+    board.change(task, {
+      state: "orphaned",
+      message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
+      wanted: task.state === "running" ? task.wanted : "shutdown",
+      isDoubtful,
+    });
+  }
+}
+
+/** Gives an orphaned task its slot back if its node returns with it before a successor runs. Gives the task up otherwise. */
+export function settleOrphans(tasks: ServiceTasks, nodes: ReadonlyMap<Id, NodeRecord>): void {
+  const { board, service } = tasks;
+  for (const orphan of tasks.orphans()) {
+    const node = orphan.node && nodes.get(orphan.node);
+    const successors = tasks.slots().get(slotKey(orphan)) ?? [];
+    const isOutdated = orphan.version !== service.taskVersion && service.update?.state !== "paused";
+    const isReplaced = orphan.isDoubtful !== true && successors.some(({ state }) => state === "running");
+    const hasPlace = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
+    if (!hasPlace || isOutdated || isReplaced) tasks.stop(orphan);
+    else if (orphan.stillRuns && board.statusOf(node.id).state !== "down") {
+      board.change(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
+      for (const successor of successors) tasks.stop(successor);
+    }
+  }
+}
+
+/** Gives a task to another node if its node does not start it. A task of mode `global` has no other node. */
+export function moveWaiting(tasks: ServiceTasks, nodes: ReadonlyMap<Id, NodeRecord>): void {
+  const { board } = tasks;
+  for (const slot of tasks.slots().values()) {
+    const task = slot.at(-1);
+    const node = task?.node && nodes.get(task.node);
+    if (task === undefined || node === undefined || task.onlyNode !== undefined) continue;
+    const why = whyStuck(board, task, node);
+    if (why === undefined) continue;
+    board.change(task, { wanted: "shutdown", message: `node ${node.hostname} ${why}` });
+    tasks.add(task, { failures: task.failures, after: task.id });
+  }
+}
+
+function whyStuck(board: TaskBoard, task: TaskRecord, node: NodeRecord): string | undefined {
+  if (task.state !== "assigned" && task.state !== "preparing") return undefined;
+  const { state, reason } = board.statusOf(node.id);
+  if (state !== "ready") return `is ${state}: ${reason}`;
+  if (task.state !== "assigned") return undefined;
+  board.lookAgainAt(task.changed + assignedMs);
+  return board.now >= task.changed + assignedMs
+    ? `has not taken the task within ${assignedMs / 1000} s`
+    : undefined;
+}
+
+/** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */
+export function isIgnored({ state, wanted, changed }: TaskRecord, now: number): boolean {
+  return state === "assigned" && wanted === "shutdown" && now >= changed + assignedMs;
+}

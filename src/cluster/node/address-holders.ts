@@ -1,0 +1,38 @@
+import type { Id, IpAddress } from "../../core/index.ts";
+import { readAssigned } from "../manager/addresses.ts";
+
+/**
+ * Which node or service has which address of the overlay networks, as the managers' records say. A node keeps this only in memory:
+ * it changes with every few containers anywhere, and the node can do without it.
+ */
+export class AddressHolders {
+  readonly #entries = new Map<string, ReturnType<typeof readAssigned>>();
+  /** The holders by network and address. */
+  readonly #holders = new Map<string, Id>();
+
+  /** Takes a changed entry of assignedFolder. The value null deletes it. */
+  take(key: string, value: unknown): void {
+    const former = this.#entries.get(key);
+    for (const address of former?.addresses ?? [])
+      if (former !== undefined && this.holderOf(former.network, address) === former.holder)
+        this.#holders.delete(`${former.network} ${address}`);
+    const entry = readAssigned(key, value);
+    for (const address of entry.addresses) this.#holders.set(`${entry.network} ${address}`, entry.holder);
+    if (entry.addresses.length === 0) this.#entries.delete(key);
+    else this.#entries.set(key, entry);
+  }
+
+  clear(): void {
+    this.#entries.clear();
+    this.#holders.clear();
+  }
+
+  holderOf(network: Id, address: IpAddress): Id | undefined {
+    return this.#holders.get(`${network} ${address}`);
+  }
+
+  /** Whether a node has addresses of a network. */
+  holds(node: Id, network: Id): boolean {
+    return [...this.#entries.values()].some((entry) => entry.holder === node && entry.network === network);
+  }
+}

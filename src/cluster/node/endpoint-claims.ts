@@ -1,0 +1,81 @@
+// Gossip is fast and needs no manager, but its shared key proves nothing. So the managers' records limit what a node may claim.
+import type { RemoteRecord } from "../../cnm/index.ts";
+import { contains, type Id, type IpAddress, isIpv4, macToBytes, parseAddress } from "../../core/index.ts";
+import { nodeMac } from "../../drivers/index.ts";
+import { type NodeRecord, type OverlayRecord, weightOf } from "../manager/records.ts";
+import { mostEndpoints } from "../protocol.ts";
+
+/** What the managers' records say about one node on one network. */
+export interface Claimant {
+  readonly node: NodeRecord;
+  readonly overlay: OverlayRecord;
+  /** Returns the node or service that has an address of the network. Undefined if the records know of none. */
+  readonly holderOf: (address: IpAddress) => Id | undefined;
+  /** Returns how many tasks of a service the node has. */
+  readonly tasksOf: (service: Id) => number;
+  /** Set if the node has said that its host shuts down. Its backends get no new connections then. */
+  readonly isShuttingDown: boolean;
+}
+
+/**
+ * Returns what counts of a node's endpoints on a network, and calls `refuse` for each claim that does not. An endpoint whose only
+ * false claim is to be a backend stays as a plain endpoint.
+ */
+export function believed(
+  endpoints: readonly RemoteRecord[],
+  claimant: Claimant,
+  refuse: (endpoint: RemoteRecord, why: string) => void,
+): readonly RemoteRecord[] {
+  const kept: RemoteRecord[] = [];
+  const used = new Set<string>();
+  const backends = new Map<Id, number>();
+  for (const endpoint of endpoints) {
+    const keys = [...endpoint.addresses, endpoint.macAddress];
+    const why =
+      kept.length < mostEndpoints
+        ? falseClaim(endpoint, claimant)
+        : `its node has more than ${mostEndpoints} endpoints`;
+    if (why !== undefined) refuse(endpoint, why);
+    // An honest node has two such entries too, while the news of a new endpoint overtakes that of the former one's end.
+    if (why !== undefined || keys.some((key) => used.has(key))) continue;
+    for (const key of keys) used.add(key);
+
+    const { backend, ...plain } = endpoint;
+    if (backend === undefined) {
+      kept.push(endpoint);
+      continue;
+    }
+    const serves = backend.weight > 0;
+    const count = (backends.get(backend.service) ?? 0) + (serves ? 1 : 0);
+    if (claimant.tasksOf(backend.service) < Math.max(1, count)) {
+      refuse(endpoint, "its node has no such task of the service");
+      kept.push(plain);
+      continue;
+    }
+    backends.set(backend.service, count);
+    const weight = serves && !claimant.isShuttingDown ? weightOf(claimant.node) : 0;
+    kept.push({ ...plain, backend: { ...backend, weight } });
+  }
+  return kept;
+}
+
+function falseClaim(
+  { vtep, addresses, macAddress }: RemoteRecord,
+  { node, overlay, holderOf }: Claimant,
+): string | undefined {
+  const isOthers = (address: IpAddress) => (holderOf(address) ?? node.id) !== node.id;
+  if (vtep !== node.vtep) return "its tunnel address is not that of its node";
+  if (addresses.length === 0 || new Set(addresses.map(isIpv4)).size < addresses.length)
+    return "it has no address, or two of one family";
+  if (!addresses.every((address) => overlay.subnets.some(({ subnet }) => contains(subnet, address))))
+    return "its address is outside the network";
+  if (addresses.some(isOthers)) return "another node or a service has its address";
+  // weft makes MAC addresses from a node's number, or from an endpoint's IPv4 address: see nodeMac() and macFromIpv4().
+  const isBridge = macAddress.startsWith(nodeMac(0).slice(0, -5));
+  const origin = macAddress.startsWith("02:42:")
+    ? parseAddress(macToBytes(macAddress).subarray(2).join("."))
+    : undefined;
+  if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isOthers(origin)))
+    return "another node has its MAC address";
+  return undefined;
+}

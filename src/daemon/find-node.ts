@@ -1,0 +1,23 @@
+import type { NodeRecord } from "../cluster/index.ts";
+import { shortId, WeftError } from "../core/index.ts";
+
+/**
+ * Finds a node by its id, the beginning of its id, or its host name. A host chooses its name itself, and may choose the id of another
+ * node. So an id as listings print it always wins, and a shorter one is never passed over. Throws NODE_NOT_FOUND and AMBIGUOUS_ID.
+ */
+export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
+  nodes: readonly Node[],
+  reference: string,
+): Node {
+  const byId = nodes.filter(({ id }) => reference !== "" && id.startsWith(reference));
+  const isPrinted = byId.some(({ id }) => reference.startsWith(shortId(id)));
+  const found = isPrinted ? byId : nodes.filter((node) => byId.includes(node) || node.hostname === reference);
+  const [node] = found;
+  if (node === undefined) throw new WeftError("NODE_NOT_FOUND", `node ${reference} not found`);
+  if (found.length === 1) return node;
+  const choices = found.map(({ id, hostname }) => `${shortId(id)} (${hostname})`).join(", ");
+  throw new WeftError(
+    "AMBIGUOUS_ID",
+    `${found.length} nodes are called ${reference}: use the node's id: ${choices}`,
+  );
+}
