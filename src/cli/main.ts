@@ -1,5 +1,8 @@
 #!/usr/bin/env node
+import { refuseDebugger } from "../core/index.ts";
 import { signalStatus } from "./failures.ts";
+
+refuseDebugger();
 
 process.stdout.on("error", (error) => {
   // The reader is gone, as in `weft ps | head -1`. Other programs end without a message, too.

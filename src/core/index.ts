@@ -1,5 +1,6 @@
 export * from "./address.ts";
 export * from "./clock.ts";
+export * from "./debugger.ts";
 export * from "./error-catalogue.ts";
 export * from "./errors.ts";
 export * from "./events.ts";
