@@ -14,6 +14,7 @@ import {
   closeSync,
   cpSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -64,6 +65,7 @@ function makePackage(architecture) {
   addProgram(root, cpu);
   addTexts(root);
   addControl(root, architecture);
+  setModes(root);
   run("dpkg-deb", ["--root-owner-group", options.fast ? "-Znone" : "-Zxz", "--build", root, deb]);
   if (!options.fast) {
     // A .deb is an ar archive. One of its members has the files, below `/`.
@@ -199,6 +201,17 @@ function addControl(root, architecture) {
   write(join(root, "DEBIAN/control"), fields.join(""));
   for (const script of ["postinst", "prerm", "postrm"])
     copy(`scripts/package/${script}`, join(root, "DEBIAN", script));
+}
+
+/**
+ * Lets only root write, lets everybody read, and clears the special bits. Copies keep the modes of their sources, and new folders
+ * inherit the set-gid bit, so the modes would otherwise depend on the machine that builds.
+ */
+function setModes(path) {
+  const stats = lstatSync(path);
+  if (stats.isSymbolicLink()) return;
+  chmodSync(path, stats.isDirectory() || (stats.mode & 0o100) !== 0 ? 0o755 : 0o644);
+  if (stats.isDirectory()) for (const name of readdirSync(path)) setModes(join(path, name));
 }
 
 function copy(from, to) {

@@ -1,6 +1,14 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, before, test } from "node:test";
@@ -12,6 +20,7 @@ after(() => rmSync(packages, { recursive: true }));
 
 /** Makes new.deb, and old.deb, which differs in its version alone. */
 before(() => {
+  chmodSync(packages, 0o2775); // as a folder that a group shares
   const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
   // Not every machine has micromamba, which the script gets Node by.
   const canGetNode = spawnSync("micromamba", ["--version"]).status === 0;
@@ -34,6 +43,18 @@ test("the manual page has a section for each command", () => {
   const extract = "dpkg-deb --fsys-tarfile new.deb | tar -xO ./usr/share/man/man1/weft.1";
   const page = execFileSync("sh", ["-c", extract], { cwd: packages, encoding: "utf8" });
   assert.match(page, /^\.SH weft run\n\.nf\nweft run \[options\] /m);
+});
+
+test("all files belong to root, only root can change them, and none has a special bit", () => {
+  const listing = execFileSync("dpkg-deb", ["--contents", "new.deb"], { cwd: packages, encoding: "utf8" });
+  const lines = listing.trimEnd().split("\n");
+  const usual = /^(drwxr-xr-x|-rwxr-xr-x|-rw-r--r--|hrw[-x]r-[-x]r-[-x]|lrwxrwxrwx) root\/root /;
+  assert.deepEqual(
+    lines.filter((line) => !usual.test(line)),
+    [],
+  );
+  assert.match(listing, /^-rwxr-xr-x .*\/node\/bin\/node$/m);
+  assert.match(listing, /^-rw-r--r-- .*\/weft\.service$/m);
 });
 
 test("a host without Node installs weft, upgrades it while a container runs, and purges it without a trace", () =>
