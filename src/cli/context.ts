@@ -9,6 +9,7 @@ import { printable } from "./text/printable.ts";
 export interface Terminals {
   readonly stdin: boolean;
   readonly stdout: boolean;
+  readonly stderr: boolean;
   readonly size: { readonly columns: number; readonly rows: number };
 }
 
@@ -38,7 +39,7 @@ export const processEnvironment: CliEnvironment = {
   stderr: process.stderr,
   terminals: () => {
     const { columns = 80, rows = 24 } = process.stdout;
-    return { stdin: isatty(0), stdout: isatty(1), size: { columns, rows } };
+    return { stdin: isatty(0), stdout: isatty(1), stderr: isatty(2), size: { columns, rows } };
   },
   cwd: () => process.cwd(),
   isRoot: () => process.geteuid?.() === 0,

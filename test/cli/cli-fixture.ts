@@ -23,7 +23,7 @@ export interface Use {
   readonly input?: string;
   readonly env?: Readonly<Record<string, string>>;
   /** Which streams are a terminal. Default: none. */
-  readonly terminal?: { readonly stdin: boolean; readonly stdout: boolean };
+  readonly terminal?: { readonly stdin: boolean; readonly stdout: boolean; readonly stderr?: boolean };
   /** False for a user who may use the daemon's socket but is not root. Default: true. */
   readonly isRoot?: boolean;
   /** The size of the terminal. Default: 100 by 30. */
@@ -61,6 +61,7 @@ export async function weftAt(
     stdout,
     stderr,
     terminals: () => ({
+      stderr: false,
       ...(use.terminal ?? { stdin: false, stdout: false }),
       size: use.size?.() ?? { columns: 100, rows: 30 },
     }),

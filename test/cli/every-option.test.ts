@@ -18,7 +18,7 @@ const context = new Context({
   stdin: process.stdin,
   stdout: nowhere,
   stderr: nowhere,
-  terminals: () => ({ stdin: false, stdout: false, size: { columns: 80, rows: 24 } }),
+  terminals: () => ({ stdin: false, stdout: false, stderr: false, size: { columns: 80, rows: 24 } }),
   isRoot: () => true,
   cwd: () => "/",
   now: () => 0,

@@ -14,6 +14,7 @@ import {
   labelsText,
   listingRenderer,
 } from "../text/listing.ts";
+import { taskOutputLine } from "../text/task-output.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
@@ -261,10 +262,11 @@ function logsCommand(command: Command, context: Context): void {
         since,
         tail: tail === "all" ? undefined : tail,
       });
-      for await (const { Task, Node, Time, Stream, Text } of lines)
+      const terminals = context.environment.terminals();
+      for await (const line of lines)
         await write(
-          context.environment[Stream],
-          `${timestamps === true ? `${Time} ` : ""}${Task}@${Node} | ${Text}\n`,
+          context.environment[line.Stream],
+          taskOutputLine(line, { timestamps: timestamps === true, isTerminal: terminals[line.Stream] }),
         );
     },
   );

@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TaskOutput } from "../../../src/api/index.ts";
+import { weft } from "../cli-fixture.ts";
+
+const Time = "2026-11-21T16:07:06.123456789Z";
+const honest: TaskOutput = { Task: "web.1", Node: "east", Time, Stream: "stdout", Text: "a\tb é" };
+
+/** Runs `weft service logs -t` for one line. `terminal` is the stream that is a terminal. */
+async function shown(change: Partial<TaskOutput>, terminal?: TaskOutput["Stream"]): Promise<string> {
+  const { stdout, stderr } = await weft(["service", "logs", "-t", "web"], {
+    terminal: { stdin: false, stdout: terminal === "stdout", stderr: terminal === "stderr" },
+    service: {
+      async *serviceLogs() {
+        yield { ...honest, ...change };
+      },
+    },
+  });
+  return stdout + stderr;
+}
+
+test("neither a task nor its node can write a line of another task", async () => {
+  const forged = "db.1@west | stolen";
+  const cases: readonly (readonly [Partial<TaskOutput>, string])[] = [
+    [{}, `${Time} web.1@east | a\tb é`],
+    [{ Text: "with CR LF\r" }, `${Time} web.1@east | with CR LF`],
+    [{ Text: `a\n${forged}` }, `${Time} web.1@east | a\\x0a${forged}`],
+    [{ Text: `a\r${forged}` }, `${Time} web.1@east | a\\x0d${forged}`],
+    [{ Text: `\b\u2028${forged}` }, `${Time} web.1@east | \\x08\\u2028${forged}`],
+    [{ Time: `${Time} ${forged}` }, "invalid-time web.1@east | a\tb é"],
+    [{ Time: `${Time}\n` }, "invalid-time web.1@east | a\tb é"],
+    [{ Node: `east\n${forged}` }, `${Time} web.1@east\\x0a${forged} | a\tb é`],
+  ];
+  for (const [change, line] of cases)
+    for (const terminal of ["stdout", undefined] as const)
+      assert.equal(await shown(change, terminal), `${line}\n`);
+});
+
+test("control sequences are escaped on a terminal, and reach a file or a pipe unchanged", async () => {
+  const Text = "\x1b[2K\u009b1G";
+  for (const Stream of ["stdout", "stderr"] as const) {
+    assert.equal(await shown({ Text, Stream }, Stream), `${Time} web.1@east | \\x1b[2K\\u009b1G\n`);
+    assert.equal(await shown({ Text, Stream }), `${Time} web.1@east | ${Text}\n`);
+  }
+});
