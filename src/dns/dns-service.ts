@@ -112,8 +112,8 @@ export class DnsService {
    * Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. Names
    * that no DNS message can carry are ignored.
    */
-  publish(network: Id, endpoint: Id, { names, addresses }: Publication): void {
-    this.#thread.notify({ kind: "publish", network, endpoint, publication: { names, addresses } });
+  publish(network: Id, endpoint: Id, { names, addresses, isService }: Publication): void {
+    this.#thread.notify({ kind: "publish", network, endpoint, publication: { names, addresses, isService } });
   }
 
   /** Removes `endpoint` from `network`. Does nothing if the endpoint is not published there. */

@@ -9,6 +9,8 @@ export interface Publication {
    */
   readonly names: readonly string[];
   readonly addresses: readonly IpAddress[];
+  /** Set for the names of a service. They hide the same names of containers, even if the service has no address. */
+  readonly isService?: boolean | undefined;
 }
 
 /** The distinct addresses of one name, 4 or 16 bytes each. */
@@ -22,6 +24,8 @@ interface NameRecord {
 
 /** A published endpoint. It lists the endpoint's table entries, so that {@link NameTable.withdraw} need not search. */
 interface EndpointRecord {
+  /** The map that has the keys: the network's `names` or its `services`. */
+  readonly names: Map<NameKey, NameRecord>;
   readonly keys: readonly NameKey[];
   readonly addresses: readonly IpAddress[];
   /** The name for PTR answers, spelled as it was published. */
@@ -30,6 +34,7 @@ interface EndpointRecord {
 
 interface NetworkRecord {
   readonly names: Map<NameKey, NameRecord>;
+  readonly services: Map<NameKey, NameRecord>;
   /** The endpoints with each address, oldest first. PTR answers name the first endpoint. */
   readonly reverse: Map<IpAddress, Set<Id>>;
   readonly endpoints: Map<Id, EndpointRecord>;
@@ -43,7 +48,7 @@ export class NameTable {
   readonly #networks = new Map<Id, NetworkRecord>();
 
   /** Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. */
-  publish(network: Id, endpoint: Id, { names, addresses }: Publication): void {
+  publish(network: Id, endpoint: Id, { names, addresses, isService }: Publication): void {
     this.withdraw(network, endpoint);
     const record = this.#networks.get(network) ?? this.#add(network);
     const spelled = new Map<NameKey, string>();
@@ -53,8 +58,9 @@ export class NameTable {
     }
     const keys = [...spelled.keys()];
     const [firstName] = spelled.values();
-    record.endpoints.set(endpoint, { keys, addresses, firstName });
-    for (const key of keys) addOwner(record.names, key, endpoint, addresses);
+    const own = isService === true ? record.services : record.names;
+    record.endpoints.set(endpoint, { names: own, keys, addresses, firstName });
+    for (const key of keys) addOwner(own, key, endpoint, addresses);
     for (const address of addresses) addReverse(record.reverse, address, endpoint);
   }
 
@@ -64,7 +70,7 @@ export class NameTable {
     const known = record?.endpoints.get(endpoint);
     if (record === undefined || known === undefined) return;
     record.endpoints.delete(endpoint);
-    for (const key of known.keys) removeOwner(record.names, key, endpoint);
+    for (const key of known.keys) removeOwner(known.names, key, endpoint);
     for (const address of known.addresses) removeReverse(record.reverse, address, endpoint);
     if (record.endpoints.size === 0) this.#networks.delete(network);
   }
@@ -74,10 +80,13 @@ export class NameTable {
    * of `family`, and undefined if the name does not exist.
    */
   addresses(network: Id, name: NameKey, family: Family): readonly Uint8Array[] | undefined {
-    const record = this.#networks.get(network)?.names.get(name);
-    if (record === undefined) return undefined;
-    record.sum ??= addressesByFamily(record.owners.values());
-    return record.sum[family];
+    const record = this.#networks.get(network);
+    return addressesOf(record?.services.get(name) ?? record?.names.get(name), family);
+  }
+
+  /** Like {@link addresses}, but knows only the names of services. */
+  serviceAddresses(network: Id, name: NameKey, family: Family): readonly Uint8Array[] | undefined {
+    return addressesOf(this.#networks.get(network)?.services.get(name), family);
   }
 
   /**
@@ -101,10 +110,21 @@ export class NameTable {
   }
 
   #add(network: Id): NetworkRecord {
-    const record: NetworkRecord = { names: new Map(), reverse: new Map(), endpoints: new Map() };
+    const record: NetworkRecord = {
+      names: new Map(),
+      services: new Map(),
+      reverse: new Map(),
+      endpoints: new Map(),
+    };
     this.#networks.set(network, record);
     return record;
   }
+}
+
+function addressesOf(record: NameRecord | undefined, family: Family): readonly Uint8Array[] | undefined {
+  if (record === undefined) return undefined;
+  record.sum ??= addressesByFamily(record.owners.values());
+  return record.sum[family];
 }
 
 function addOwner(

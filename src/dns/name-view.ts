@@ -66,6 +66,9 @@ interface ScopedNetwork {
  * Each step looks at `links` before the names of the networks. An alias therefore hides the same name in a network, as
  * long as the link's target exists. The target of a link is never another link. An alias for an address comes first, as
  * in C libraries, which read /etc/hosts before they ask a name server.
+ *
+ * The view takes all steps for the names of services before it takes any for links and containers. So no container can
+ * hide a service, whatever name it has and whichever network it is on.
  */
 export function createView(
   table: NameTable,
@@ -75,12 +78,14 @@ export function createView(
   const ids = networks.map(({ id }) => id);
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
-  const lookUp = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
+  const services = inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family));
+  const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
+  const search = (lookUp: LookUp, name: NameKey, family: Family) =>
+    lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
   return {
     addresses(name, family) {
-      const whole = hosts.get(name)?.[family] ?? lookUp(ids, name, family);
-      return whole ?? scopedAddresses(lookUp, scopes, name, family);
+      return hosts.get(name)?.[family] ?? search(services, name, family) ?? search(containers, name, family);
     },
     pointers(address) {
       for (const { id, name: network } of networks) {
@@ -112,10 +117,14 @@ function scopesOf(networks: readonly NetworkRef[]): readonly ScopedNetwork[] {
 type LookUp = (networks: readonly Id[], name: NameKey, family: Family) => readonly Uint8Array[] | undefined;
 
 function namesOf(table: NameTable): LookUp {
+  return inFirstNetwork((id, name, family) => table.addresses(id, name, family));
+}
+
+function inFirstNetwork(addressesIn: NameTable["addresses"]): LookUp {
   return (networks, name, family) => {
     let found: readonly Uint8Array[] | undefined;
     for (const id of networks) {
-      const addresses = table.addresses(id, name, family);
+      const addresses = addressesIn(id, name, family);
       if (addresses === undefined) continue;
       if (addresses.length > 0) return addresses;
       found = addresses;

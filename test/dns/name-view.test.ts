@@ -185,3 +185,23 @@ function plainRule(
   }
   return undefined;
 }
+
+test("a service's name wins over each name of a container, also if the service has no address", () => {
+  const table = new NameTable();
+  const asked = ["api", "api.end", "tasks.api", "tasks.api.end"];
+  const names = [...asked, "API.", "free"];
+  for (const { id } of [front, end])
+    table.publish(id, idOf(11), { names, addresses: addresses("10.6.6.6", "fd66::6") });
+  table.publish(end.id, idOf(21), { names: ["Api"], addresses: addresses("10.3.0.9"), isService: true });
+  table.publish(end.id, idOf(22), { names: ["tasks.Api"], addresses: [], isService: true });
+  const view = createView(table, [front, end], [{ alias: "api", network: front.id, name: "free" }]);
+  const answers = (family: Family) => asked.map((name) => texts(view, name, family));
+  assert.deepEqual(answers(4), [["10.3.0.9"], ["10.3.0.9"], [], []]);
+  assert.deepEqual(answers(6), [[], [], [], []]);
+
+  assert.deepEqual(texts(view, "free", 4), ["10.6.6.6"]);
+  assert.deepEqual(texts(view, "api.front", 4), ["10.6.6.6"], "the service is not on this network");
+  assert.deepEqual(texts(createView(table, [front]), "api", 4), ["10.6.6.6"], "nor is this sandbox");
+  for (const service of [21, 22]) table.withdraw(end.id, idOf(service));
+  assert.deepEqual(answers(4), Array(4).fill(["10.6.6.6"]));
+});

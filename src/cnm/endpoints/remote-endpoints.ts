@@ -124,5 +124,8 @@ export function remotePlan(context: Context, remote: RemoteRecord | undefined): 
   const path = driverOf(context, network.driver).planRemoteEndpoint?.(driverNetwork(network), remote) ?? [];
   if (remote.silent === true || remote.names.length === 0) return path;
   const { id, names, addresses } = remote;
-  return [...path, { object: published({ network: network.id, endpoint: id, names, addresses }) }];
+  return [
+    ...path,
+    { object: published({ of: "remote", network: network.id, endpoint: id, names, addresses }) },
+  ];
 }

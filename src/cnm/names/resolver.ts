@@ -43,8 +43,10 @@ export interface ForwardingSpec {
   readonly search: readonly string[];
 }
 
-/** The names of an endpoint in its network. */
+/** The names of an endpoint or a service in its network. */
 export interface NameSpec {
+  /** Who has the names, if it is no endpoint of this host. `tasks` stands for all tasks of a service. */
+  readonly of?: "remote" | "service" | "tasks";
   readonly network: Id;
   readonly endpoint: Id;
   readonly names: readonly string[];
@@ -146,7 +148,12 @@ export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbo
 
 /** Returns the held object by which sandboxes of this host find an endpoint by name. */
 export function published(spec: NameSpec): HeldObject {
-  return { kind: "held", type: "dns-name", id: spec.endpoint, spec, within: [] };
+  return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
+}
+
+/** Another host chooses the ids of its endpoints. So each sort of owner has keys of its own, and cannot replace the names of another. */
+function keyOf({ of, network, endpoint }: NameSpec): Id {
+  return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // the resolver only compares its keys
 }
 
 /**
@@ -179,8 +186,9 @@ export function nameHandlers(
     dns.view(sandbox, networks, links); // the worker applies messages in order, so the view precedes the names that are published next
   };
   const publish = async ({ spec }: HeldObject) => {
-    const { network, endpoint, names, addresses } = spec as NameSpec; // only published() makes this type
-    dns.publish(network, endpoint, { names, addresses });
+    const named = spec as NameSpec; // only published() makes this type
+    const { of, network, names, addresses } = named;
+    dns.publish(network, keyOf(named), { names, addresses, isService: of === "service" || of === "tasks" });
     await dns.flush();
   };
   return [
@@ -217,8 +225,8 @@ export function nameHandlers(
       acquire: publish,
       change: publish,
       release: async ({ spec }) => {
-        const { network, endpoint } = spec as NameSpec; // as above
-        dns.withdraw(network, endpoint);
+        const named = spec as NameSpec; // as above
+        dns.withdraw(named.network, keyOf(named));
         await dns.flush();
       },
     },

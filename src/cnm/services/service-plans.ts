@@ -115,22 +115,21 @@ export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target
   );
 }
 
+/** The names exist also without addresses. Otherwise a container or an upstream server could answer for the service. */
 function namesPlan(
   { id, network, name, aliases, vips }: VirtualService,
   backends: readonly ServingEndpoint[],
 ): readonly Wanted[] {
   const names = [name, ...aliases];
-  const tasks = {
-    endpoint: `tasks-${id}` as Id, // the resolver only needs a key that no endpoint has
-    names: [...names.map((one) => `tasks.${one}`), ...(vips.length === 0 ? names : [])],
-    addresses: backends
-      .filter(isReady)
-      .flatMap(({ addresses }) => addresses)
-      .sort(),
-  };
-  return [{ endpoint: id, names, addresses: vips }, tasks]
-    .filter(({ addresses }) => addresses.length > 0)
-    .map((spec) => ({ object: published({ network, ...spec }) }));
+  const tasks = backends
+    .filter(isReady)
+    .flatMap(({ addresses }) => addresses)
+    .sort();
+  const specs = [
+    { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
+    { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
+  ] as const;
+  return specs.map((spec) => ({ object: published({ network, endpoint: id, ...spec }) }));
 }
 
 function clientPlan(

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
+import { overlayOption } from "../../../src/drivers/index.ts";
+import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { runProgram } from "../../peers/programs.ts";
+import { withHost } from "../test-host.ts";
+import { vips, webOn } from "./vip-scene.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+test("another host cannot take the names of a service, neither by its endpoints' names nor by their ids", () =>
+  withHost(
+    async (host) => {
+      const { controller } = host;
+      const network = await controller.createNetwork("overlay", "net", {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
+      });
+      const box = await controller.createSandbox("box", {
+        endpoints: [{ network, ipv4Address: "10.88.0.9" }],
+      });
+      const service = { ...webOn(network), vips: [parseAddress(vips.ipv4)] };
+      const names = ["WEB", "web.net.", "tasks.web", "tasks.web.net"];
+      const claim = (id: Id, number: number) => {
+        const address = parseIpv4(`10.88.0.${number}`);
+        const place = {
+          addresses: [address],
+          macAddress: macFromIpv4(address),
+          vtep: parseAddress("192.0.2.2"),
+        };
+        const endpoint = { id, network: network.id, node: id, names: [`far${number}`, ...names], ...place };
+        return controller.hear([{ news: "endpoint", endpoint }]);
+      };
+      await claim(service.id, 66);
+      await claim(box.endpoints()[0]?.id ?? assert.fail(), 67);
+      await controller.setServices([service]);
+
+      const assertNames = async () => {
+        const dig = (name: string) => runProgram(box.key, "dig", ["+short", "@127.0.0.11", name]);
+        const answers = await Promise.all([...names, "box", "far66", "far67"].map(dig));
+        assert.deepEqual(
+          answers.map((answer) => answer.trim()),
+          [vips.ipv4, vips.ipv4, "", "", "10.88.0.9", "10.88.0.66", "10.88.0.67"],
+        );
+      };
+      await assertNames();
+      await controller.close().then(() => host.open());
+      await assertNames();
+    },
+    { overlay: overlayFacts() },
+  ));
