@@ -78,7 +78,7 @@ export type ControllerEvent =
    * be restored after "resolver-crashed". `what` names the part.
    */
   | { readonly event: "restore-failed"; readonly what: string; readonly error: unknown }
-  /** A background write to the store failed. It is retried with the next write. */
+  /** A background write to the store failed. It is retried with the next write, unless the write itself is faulty. */
   | { readonly event: "write-failed"; readonly what: string; readonly error: unknown }
   /** A port could not be published, because another program uses the host's port. `drift()` lists it. */
   | { readonly event: "port-lost"; readonly what: string; readonly error: unknown }

@@ -43,7 +43,7 @@ import {
   withInterfaceName,
 } from "./endpoint-options.ts";
 import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
-import { remotesAfterJoin, remotesAfterLeave } from "./remote-endpoints.ts";
+import { reachRemotes, remotesAfterJoin, remotesAfterLeave } from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
 import { refuseTakenGateway } from "./take-address.ts";
 
@@ -213,8 +213,9 @@ async function attach(
     tables.setEndpoint(joined);
     tables.sandboxes.set(bound);
     await context.reconciler.change(
-      new Map([...planned(), ...remotesAfterJoin(context, joined, isFirst), ...clientPlans(context, joined)]),
+      new Map([...planned(), ...remotesAfterJoin(context, joined), ...clientPlans(context, joined)]),
     );
+    if (isFirst) await reachRemotes(context, network.id);
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));
   } catch (error) {

@@ -1,6 +1,6 @@
 import { addressPart, deepEqual, type Id } from "../../core/index.ts";
 import type { OwnerId, Wanted } from "../../plan/index.ts";
-import { type Context, driverOf, isOnHost, remoteOwner } from "../context.ts";
+import { type Context, driverOf, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
@@ -20,30 +20,47 @@ export type RemoteNews =
  * failures are reported as events.
  */
 export async function hearOfRemotes(context: Context, news: readonly RemoteNews[]): Promise<void> {
-  const { remotes } = context.tables;
   const records = news.flatMap((one) => record(context, one));
   const changed = new Set(records.map(({ id }) => id));
   if (changed.size === 0) return;
-  context.store.transactLater((transaction) => {
-    for (const id of changed) {
-      const now = remotes.get(id);
-      if (now === undefined) remotes.delete(transaction, id);
-      else remotes.put(transaction, now);
-    }
-  });
-  const planOf = (id: Id) => [remoteOwner(id), remotePlan(context, remotes.get(id))] as const;
-  try {
-    await context.reconciler.change(new Map([...changed].map(planOf)));
-  } catch {
-    // One endpoint that the kernel refuses must not keep the others away.
-    for (const id of changed)
-      await context.reconciler
-        .change(new Map([planOf(id)]))
-        .catch((error: unknown) =>
-          context.events.emit({ event: "follow-failed", what: remoteOwner(id), error }),
-        );
-  }
+  saveLater(context, changed);
+  await applyRemotes(context, [...changed]);
   await followBackends(context, records);
+}
+
+/** Each record has a write of its own, so that a record that the store refuses does not keep the others out. */
+function saveLater({ store, tables }: Context, ids: Iterable<Id>): void {
+  for (const id of ids) store.transactLater((transaction) => tables.remotes.save(transaction, id));
+}
+
+/**
+ * Makes this host reach all remote endpoints of a network that it has just joined. This is no part of the join's own change, because
+ * nothing that another host tells may make a join fail. Never rejects: failures are reported as events.
+ */
+export function reachRemotes(context: Context, network: Id): Promise<void> {
+  return applyRemotes(
+    context,
+    context.tables.remotes.of(network).map(({ id }) => id),
+  );
+}
+
+/** Applies the plans of remote endpoints. If the kernel refuses them, it halves the list until it has found the endpoints at fault. */
+async function applyRemotes(context: Context, ids: readonly Id[]): Promise<void> {
+  const [first] = ids;
+  if (first === undefined) return;
+  try {
+    const planOf = (id: Id): Change => [remoteOwner(id), remotePlan(context, context.tables.remotes.get(id))];
+    await context.reconciler.change(new Map(ids.map(planOf)));
+  } catch (error) {
+    if (ids.length === 1) {
+      context.events.emit({ event: "follow-failed", what: remoteOwner(first), error });
+      await takeDown(context, new Map([[remoteOwner(first), []]])); // its former objects could conflict with another endpoint's
+      return;
+    }
+    const half = ids.length >> 1;
+    await applyRemotes(context, ids.slice(0, half));
+    await applyRemotes(context, ids.slice(half));
+  }
 }
 
 /** Changes the records of remote endpoints, and returns the records that came or went. */
@@ -77,11 +94,8 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
   });
 }
 
-/**
- * Returns what changes for remote endpoints when an endpoint of this host has joined. With a network's first endpoint, this
- * host needs paths to all others. No other host can still have the endpoint's addresses.
- */
-export function remotesAfterJoin(context: Context, endpoint: EndpointRecord, isFirst: boolean): Change[] {
+/** Returns what changes for remote endpoints when an endpoint of this host has joined. No other host can still have its addresses. */
+export function remotesAfterJoin(context: Context, endpoint: EndpointRecord): Change[] {
   const { network, addresses, macAddress } = endpoint;
   const { remotes } = context.tables;
   if (macAddress === undefined) return [];
@@ -90,29 +104,18 @@ export function remotesAfterJoin(context: Context, endpoint: EndpointRecord, isF
   const former = replaced.map(({ id }) => id);
   for (const id of former) remotes.remove(id);
   if (former.length > 0) queueMicrotask(() => void followBackends(context, replaced)); // after the caller's change
-  if (former.length > 0)
-    context.store.transactLater((transaction) => {
-      for (const id of former) remotes.delete(transaction, id);
-    });
-  return [
-    ...former.map((id): Change => [remoteOwner(id), []]),
-    ...(isFirst ? remotePlans(context, network) : []),
-  ];
+  saveLater(context, former);
+  return former.map((id): Change => [remoteOwner(id), []]);
 }
 
 /** Returns what changes for remote endpoints when endpoints of this host have left `networks`. */
 export function remotesAfterLeave(context: Context, networks: readonly Id[]): Change[] {
   const left = networks.filter((network) => !isOnHost(context, network));
-  return left.flatMap((network) => remotePlans(context, network));
+  return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);
 }
 
 /** What an owner wants from now on. */
 type Change = readonly [OwnerId, readonly Wanted[]];
-
-/** Returns the plans of all remote endpoints of a network. */
-export function remotePlans(context: Context, network: Id): Change[] {
-  return context.tables.remotes.of(network).map((one) => [remoteOwner(one.id), remotePlan(context, one)]);
-}
 
 /**
  * Returns the objects by which this host reaches an endpoint on another one, and its names. Returns nothing if there is no

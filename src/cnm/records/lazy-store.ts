@@ -1,10 +1,12 @@
-import { type Clock, type Unsubscribe, WeftError } from "../../core/index.ts";
+import { type Clock, isWeftError, type Unsubscribe, WeftError } from "../../core/index.ts";
 import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "../../store/index.ts";
 
 /** How long a deferred write waits for a transaction to join, in ms. */
 const delayMs = 200;
 /** The longest delay before a failed write is retried, in ms. */
 const maxDelayMs = 10_000;
+
+type Write = (transaction: Transaction) => void;
 
 /**
  * A store with deferred writes, which no caller waits for. They are written in the next transaction, before its own
@@ -14,14 +16,15 @@ export class LazyStore implements Store {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #onError: (error: unknown) => void;
-  #pending: ((transaction: Transaction) => void)[] = [];
+  #pending: Write[] = [];
   #timer: AbortController | undefined;
   #delayMs = delayMs;
   #failing = false;
 
   /**
    * `onError` is called when a deferred write fails, but only for the first of several failures in a row. Failed writes
-   * are retried with the next transaction, or after an increasing delay.
+   * are retried with the next transaction, or after an increasing delay. A write that throws by itself would throw
+   * again, so it is reported and dropped.
    */
   constructor(store: Store, clock: Clock, onError: (error: unknown) => void) {
     this.#store = store;
@@ -49,16 +52,19 @@ export class LazyStore implements Store {
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
     const taken = this.#pending;
     this.#pending = [];
+    const faulty = new Map<Write, unknown>();
     try {
       const result = await this.#store.transact((transaction) => {
-        for (const write of taken) write(transaction);
+        writeAll(transaction, taken, faulty);
         return work(transaction);
       });
       this.#delayMs = delayMs;
       this.#failing = false;
       return result;
     } catch (error) {
-      this.#pending.unshift(...taken);
+      this.#pending = [...taken.filter((write) => !faulty.has(write)), ...this.#pending];
+      for (const fault of faulty.values()) this.#onError(fault);
+      if (faulty.size > 0) return this.transact(work);
       this.#startTimer();
       throw error;
     }
@@ -79,7 +85,7 @@ export class LazyStore implements Store {
   }
 
   /** Defers a write. A crash can lose it, so it must only save work that a restart can repeat. */
-  transactLater(write: (transaction: Transaction) => void): void {
+  transactLater(write: Write): void {
     this.#pending.push(write);
     this.#startTimer();
   }
@@ -114,4 +120,17 @@ export class LazyStore implements Store {
     this.#delayMs = Math.min(this.#delayMs * 2, maxDelayMs);
     if (!reported) this.#onError(error);
   }
+}
+
+/** Runs all writes, and adds those that throw by themselves to `faulty`. Then it throws too, because they may have written a part. */
+function writeAll(transaction: Transaction, writes: readonly Write[], faulty: Map<Write, unknown>): void {
+  for (const write of writes) {
+    try {
+      write(transaction);
+    } catch (error) {
+      if (isWeftError(error, "STORE")) throw error; // the store cannot be read, which is not the write's fault
+      faulty.set(write, error);
+    }
+  }
+  if (faulty.size > 0) throw new WeftError("INTERNAL", "a deferred write has failed");
 }

@@ -2,7 +2,7 @@ import type { VirtualService } from "../../balancer/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
 import { type Context, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
-import { remotePlans, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
+import { reachRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
@@ -59,10 +59,8 @@ function record(
   if (gone.length + changed.length === 0) return [];
   for (const { id } of gone) services.remove(id);
   for (const service of changed) services.set(service);
-  store.transactLater((transaction) => {
-    for (const { id } of gone) services.delete(transaction, id);
-    for (const service of changed) services.put(transaction, service);
-  });
+  for (const { id } of [...gone, ...changed])
+    store.transactLater((transaction) => services.save(transaction, id));
   return [...gone, ...changed];
 }
 
@@ -75,9 +73,8 @@ async function enterMesh(context: Context, id: Id): Promise<void> {
     try {
       const meshAddresses = await driverOf(context, former.driver).enterMesh?.(driverNetwork(former));
       const network = await putNetwork(context, { ...former, meshAddresses });
-      await context.reconciler.change(
-        new Map([[networkOwner(id), networkPlan(context, network)], ...remotePlans(context, id)]),
-      );
+      await context.reconciler.change(new Map([[networkOwner(id), networkPlan(context, network)]]));
+      await reachRemotes(context, id);
     } catch (error) {
       await leaveMesh(context, id);
       throw error;

@@ -1,15 +1,22 @@
 import assert from "node:assert/strict";
-import type { RemoteNews } from "../../../src/cnm/index.ts";
+import { test } from "node:test";
+import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns } from "../../../src/kernel/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { onBoth, type World } from "../world.ts";
+import { onBoth, type World, withLinux } from "../world.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
 /** Returns the news of an endpoint with the address 10.7.0.N on the host 192.0.2.HOST. */
-function told(network: Id, number: number, host: number, name: string): RemoteNews {
+function told(
+  network: Id,
+  number: number,
+  host: number,
+  name: string,
+  more: Partial<RemoteRecord> = {},
+): RemoteNews {
   const address = parseAddress(`10.7.0.${number}`);
   const endpoint = {
     id: id(number + 16 * host),
@@ -19,6 +26,7 @@ function told(network: Id, number: number, host: number, name: string): RemoteNe
     addresses: [address],
     macAddress: macFromIpv4(parseIpv4(`10.7.0.${number}`)),
     vtep: parseAddress(`192.0.2.${host}`),
+    ...more,
   };
   return { news: "endpoint", endpoint };
 }
@@ -81,3 +89,55 @@ onBoth(
   },
   { overlay: overlayFacts() },
 );
+
+const lies: Readonly<Record<string, Partial<RemoteRecord>>> = {
+  "a tunnel address of the other family": { vtep: parseAddress("fd18::3") },
+  "an IPv6 address in a network without IPv6": { addresses: [parseAddress("fd07::6")] },
+  "an id that is too long for the store": { id: "f".repeat(600) as Id }, // as a hostile host would send it
+};
+
+for (const [lie, fields] of Object.entries(lies))
+  test(`a remote endpoint with ${lie} hinders no join, no port of the mesh, no restart and no other endpoint`, () =>
+    withLinux(
+      async (world) => {
+        const { id: network } = await world.controller.createNetwork("overlay", "net", {
+          options: { [overlayOption.vni]: "70000" },
+          ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
+        });
+        await world.controller.hear([
+          told(network, 5, 2, "web"),
+          told(network, 6, 3, "liar", fields),
+          told(network, 7, 2, "db"),
+        ]);
+        const assertHonest = async () => {
+          const { tunnels, names } = await known(world);
+          assert.ok(names.includes("web: 10.7.0.5") && names.includes("db: 10.7.0.7"), names.join());
+          assert.equal(tunnels.filter((tunnel) => tunnel.endsWith(" 192.0.2.2")).length, 2);
+        };
+        const run = (name: string, ipv4Address: string) =>
+          world.controller.createSandbox(name, { endpoints: [{ network: { id: network }, ipv4Address }] });
+
+        const first = await run("first", "10.7.0.9");
+        await assertHonest();
+        assert.equal(world.events.length, 1, "the endpoint is reported once");
+        await first.delete();
+        await world.settle();
+
+        const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
+        const service = {
+          id: id(1),
+          network,
+          name: "api",
+          aliases: [],
+          vips: [parseAddress("10.7.0.200")],
+          ports,
+        };
+        assert.deepEqual(await world.controller.setServices([{ ...service, balance: "client" }]), []);
+        await assertHonest();
+
+        await world.restart();
+        await run("second", "10.7.0.10");
+        await assertHonest();
+      },
+      { overlay: overlayFacts() },
+    ));

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LazyStore } from "../../../src/cnm/records/lazy-store.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { TestClock } from "../deterministic.ts";
+
+const keysOf = (store: LazyStore) => Array.from(store.range(""), ({ key }) => key);
+
+test("a deferred write that throws is dropped as a whole, is reported once, and hinders no other write", async () => {
+  const errors: unknown[] = [];
+  const store = new LazyStore(new MemoryStore(), new TestClock(), (error) => errors.push(error));
+  store.transactLater((transaction) => transaction.put("before", 1));
+  store.transactLater((transaction) => {
+    transaction.put("half", 1);
+    transaction.put("x".repeat(600), 1);
+  });
+  store.transactLater((transaction) => transaction.put("later", 1));
+  await store.transact((transaction) => transaction.put("own", 1));
+  await store.transact((transaction) => transaction.put("second", 1));
+  assert.deepEqual(keysOf(store), ["before", "later", "own", "second"]);
+  await store.close();
+  assert.equal(errors.length, 1);
+  assert.match(String(errors[0]), /invalid store key/);
+});
+
+test("a transaction that throws does not lose the deferred writes", async () => {
+  const store = new LazyStore(new MemoryStore(), new TestClock(), assert.ifError);
+  store.transactLater((transaction) => transaction.put("deferred", 1));
+  await assert.rejects(
+    store.transact(() => assert.fail("own")),
+    /own/,
+  );
+  await store.flush();
+  assert.deepEqual(keysOf(store), ["deferred"]);
+});
