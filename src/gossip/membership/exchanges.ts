@@ -15,24 +15,11 @@ import {
   wrapStreamMessage,
 } from "../wire/index.ts";
 import type { Refusal } from "./counters.ts";
+import { IncomingStreams } from "./incoming-streams.ts";
 import { readAddress, stateNumber } from "./member-record.ts";
 import type { MemberStates } from "./member-states.ts";
 import type { NodeContext } from "./node-context.ts";
 import { areCompatible } from "./versions.ts";
-
-/**
- * Limit of incoming streams that are served at a time. memberlist allows as many push/pulls (net.go,
- * maxPushPullRequests).
- */
-const maxStreams = 128;
-/** Limit of bytes that incoming streams hold together while their messages are incomplete. */
-const maxUnfinishedBytes = 32 << 20;
-
-const tooMuchData = {
-  kind: "refused",
-  why: "tooManyRequests",
-  detail: `incomplete messages of more than ${maxUnfinishedBytes} bytes`,
-} as const;
 
 /** Dependencies of {@link Exchanges}. */
 export interface ExchangesParts {
@@ -51,11 +38,11 @@ type Done = (failure?: WeftError) => void;
  */
 export class Exchanges {
   readonly #parts: ExchangesParts;
-  #openStreams = 0;
-  #unfinishedBytes = 0;
+  readonly #incoming: IncomingStreams;
 
   constructor(parts: ExchangesParts) {
     this.#parts = parts;
+    this.#incoming = new IncomingStreams(parts.context, parts.envelope);
   }
 
   /** Sends this node's whole state to the node at `to` and merges the state that it answers with. */
@@ -98,44 +85,8 @@ export class Exchanges {
 
   /** Answers the request on an incoming connection. */
   serve(stream: Stream): void {
-    const { context, envelope } = this.#parts;
-    context.counters.streamsAccepted++;
-    if (this.#openStreams >= maxStreams) {
-      this.#refuse("tooManyRequests", stream);
-      stream.destroy();
-      return;
-    }
-    this.#openStreams++;
-    let isOver = false;
-    let received = 0;
-    const finish = (close: () => void) => {
-      if (isOver) return;
-      isOver = true;
-      this.#openStreams--;
-      this.#unfinishedBytes -= received;
-      cancel();
-      close();
-    };
-    const cancel = context.timers.after(context.profile.tcpTimeout, () => finish(() => stream.destroy()));
-    const reader = new StreamReader(envelope, true);
-    stream.listen({
-      closed: () => finish(() => stream.destroy()),
-      data: (chunk) => {
-        if (isOver) return;
-        context.counters.bytesReceived += chunk.length;
-        received += chunk.length;
-        this.#unfinishedBytes += chunk.length;
-        const progress = this.#unfinishedBytes > maxUnfinishedBytes ? tooMuchData : reader.push(chunk);
-        if (progress.kind === "more") return;
-        finish(() => {
-          if (progress.kind === "message") this.#answer(stream, progress.message);
-          else {
-            this.#refuse(progress.why, stream, progress.detail);
-            stream.destroy();
-          }
-        });
-      },
-    });
+    this.#parts.context.counters.streamsAccepted++;
+    this.#incoming.read(stream, (message) => this.#answer(stream, message));
   }
 
   #answer(stream: Stream, message: StreamMessage): void {

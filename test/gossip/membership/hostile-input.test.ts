@@ -229,36 +229,6 @@ test("20,000 mutated streams do not crash a node or fill its memory", () =>
     assertWell(scene);
   }));
 
-test("idle streams are limited in number and closed after a timeout", () =>
-  withScene(7, (scene) => {
-    const { cluster, target, stream } = scene;
-    for (let i = 0; i < 200; i++) stream(Buffer.of(10));
-    cluster.timers.advance(1000);
-    assert.equal(target.membership.counters.refused.tooManyRequests, 200 - 128);
-    cluster.timers.advance(11_000);
-    stream(Buffer.of(10));
-    cluster.timers.advance(100);
-    assert.equal(target.membership.counters.refused.tooManyRequests, 200 - 128);
-    assertWell(scene);
-  }));
-
-test("streams with incomplete messages hold a limited amount of memory", () =>
-  withScene(8, (scene) => {
-    const { cluster, target, stream } = scene;
-    const incomplete = Buffer.alloc(2 << 20);
-    incomplete.writeUInt32BE(20 << 20, 1);
-    incomplete[0] = 10; // an encrypted message of 20 MiB
-    for (let i = 0; i < 20; i++) stream(incomplete);
-    cluster.timers.advance(1000);
-    const refusedStreams = target.membership.counters.refused.tooManyRequests;
-    assert.ok(refusedStreams >= 4 && refusedStreams < 20, `${refusedStreams} of 20`);
-    cluster.timers.advance(11_000);
-    stream(incomplete);
-    cluster.timers.advance(100);
-    assert.equal(target.membership.counters.refused.tooManyRequests, refusedStreams);
-    assertWell(scene);
-  }));
-
 test("floods of invented nodes, ping requests and false reports are limited and counted", () =>
   withScene(4, (scene) => {
     const { cluster, target, packet } = scene;

@@ -1,0 +1,99 @@
+import type { IpAddress } from "../../core/index.ts";
+import { RateLimit } from "../rate-limit.ts";
+import { type Stream, socketAddressText } from "../transport/index.ts";
+import { type Envelope, type StreamMessage, StreamReader, wireLimits } from "../wire/index.ts";
+import type { Refusal } from "./counters.ts";
+import type { NodeContext } from "./node-context.ts";
+import { type PoolLimits, StreamPool, type UnprovenStream } from "./stream-pool.ts";
+
+/**
+ * memberlist allows as many push/pulls (net.go, maxPushPullRequests). One member may need them all, because it opens a stream for each
+ * network that it joins.
+ */
+const memberLimits: PoolLimits = { streams: 128, streamsOfAddress: 128, bytes: 32 << 20 };
+/** A stranger has only one honest request, which is to join. */
+const strangerLimits: PoolLimits = { streams: 64, streamsOfAddress: 8, bytes: 2 << 20 };
+/** How many streams of strangers may grow larger than a packet in each second. Decrypting them takes time. */
+const largeStreamsPerSecond = 4;
+/** How many addresses are remembered for having proved the key. */
+const mostProven = 4096;
+
+/**
+ * Reads the requests on incoming streams. A stream proves the key only with the last byte of its message. Until then only its address
+ * tells a member from a stranger. Strangers have small limits of their own, so they take nothing from the members.
+ */
+export class IncomingStreams {
+  readonly #context: NodeContext;
+  readonly #envelope: Envelope;
+  readonly #members = new StreamPool(memberLimits);
+  readonly #strangers = new StreamPool(strangerLimits);
+  readonly #largeStreams: RateLimit;
+  /** A member's connections may come from another address than the one that it advertises. */
+  readonly #proven = new Set<IpAddress>();
+
+  constructor(context: NodeContext, envelope: Envelope) {
+    this.#context = context;
+    this.#envelope = envelope;
+    this.#largeStreams = new RateLimit(context.timers, largeStreamsPerSecond);
+  }
+
+  /** Calls `answer` with the stream's request, or closes the stream. */
+  read(stream: Stream, answer: (message: StreamMessage) => void): void {
+    const { counters, timers, profile, peerLog } = this.#context;
+    const { address } = stream.remote;
+    const pool = this.#isStranger(address) ? this.#strangers : this.#members;
+    const reader = new StreamReader(this.#envelope, true);
+    let isOver = false;
+    let received = 0;
+    const finish = () => {
+      isOver = true;
+      pool.remove(unproven);
+      cancelTimeout();
+    };
+    const close = () => {
+      if (isOver) return;
+      finish();
+      stream.destroy();
+    };
+    const refuse = (why: Refusal, detail: string) => {
+      // A connection without a byte may only ask whether this host answers, which deserves no warning.
+      if (received === 0) counters.refused[why]++;
+      else peerLog.refuse("a gossip stream", socketAddressText(stream.remote), why, detail);
+      close();
+    };
+    const evict = (limit: string) => refuse("tooManyRequests", `more than ${limit}`);
+    const data = (chunk: Uint8Array) => {
+      if (isOver) return;
+      const becomesLarge = received <= wireLimits.packet && received + chunk.length > wireLimits.packet;
+      counters.bytesReceived += chunk.length;
+      received += chunk.length;
+      if (becomesLarge && pool === this.#strangers && !this.#largeStreams.take())
+        return evict(`${largeStreamsPerSecond} large streams of strangers in a second`);
+      pool.grow(unproven, chunk.length);
+      if (isOver) return;
+      const progress = reader.push(chunk);
+      if (progress.kind === "refused") refuse(progress.why, progress.detail);
+      if (progress.kind !== "message") return;
+      finish();
+      this.#remember(address);
+      answer(progress.message);
+    };
+    const unproven: UnprovenStream = { address, evict };
+    const cancelTimeout = timers.after(profile.tcpTimeout, close);
+    stream.listen({ data, closed: close });
+    pool.add(unproven);
+  }
+
+  /** Where no key is needed, everybody may be a member. */
+  #isStranger(address: IpAddress): boolean {
+    const { keyring, verifyIncoming } = this.#envelope;
+    if (keyring === undefined || !verifyIncoming || this.#proven.has(address)) return false;
+    for (const member of this.#context.table.all()) if (member.address === address) return false;
+    return true;
+  }
+
+  #remember(address: IpAddress): void {
+    if (this.#proven.size >= mostProven) this.#proven.clear();
+    this.#proven.add(address);
+  }
+}
