@@ -1,3 +1,4 @@
+import { format } from "node:util";
 import { type Logger, pino } from "pino";
 
 /** The daemon's log. Each line is a JSON object with the field `component`. */
@@ -35,4 +36,16 @@ export function openLog(level: string): DaemonLog {
     },
     destination,
   );
+}
+
+/**
+ * Leads what libraries print on the console into the log, which would otherwise have lines that are not JSON. lmdb prints the error of
+ * each commit that fails.
+ */
+export function captureConsole(log: DaemonLog): void {
+  const levels = { error: "error", warn: "warn", log: "info", info: "info", debug: "debug" } as const;
+  for (const [method, level] of Object.entries(levels))
+    Object.assign(console, {
+      [method]: (...values: readonly unknown[]) => log[level]({ component: "library" }, format(...values)),
+    });
 }

@@ -29,7 +29,7 @@ import { HostEngines } from "./docker/host-engines.ts";
 import { EventLog, newRunId, reportControllerEvent } from "./event-log.ts";
 import { Host } from "./host.ts";
 import { HostCluster } from "./host-cluster.ts";
-import { type DaemonLog, openLog } from "./log.ts";
+import { captureConsole, type DaemonLog, openLog } from "./log.ts";
 import { DaemonMetrics } from "./metrics.ts";
 import { HostNetworks } from "./networks/host-networks.ts";
 import { refuseOtherFiles, removeFolder } from "./offline-operations.ts";
@@ -175,6 +175,7 @@ async function openHost(options: HostOptions): Promise<OpenHost> {
   }
   const config = options.config === undefined ? defaultConfig : readConfig(options.config);
   const log = openLog(config["log-level"]);
+  captureConsole(log);
   const undo: Undo = [];
   try {
     return await open(options, config, log, undo);

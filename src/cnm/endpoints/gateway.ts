@@ -178,7 +178,9 @@ function recordGatewayState(context: Context, attachment: Attachment, state: "pr
   const now = tables.endpoints.get(id);
   if (now !== undefined) tables.setEndpoint(withGatewayState(now, state));
   store.transactLater((transaction) =>
-    tables.endpoints.change(transaction, id, (record) => withGatewayState(record, state)),
+    tables.endpoints.change(transaction, id, (record) =>
+      withGatewayState(record, tables.endpoints.get(id)?.join?.gatewayState),
+    ),
   );
 }
 

@@ -50,6 +50,17 @@ export class LazyStore implements Store {
 
   /** Like {@link Store.transact}, but also writes the deferred writes. If the transaction fails, they stay deferred. */
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
+    const isAlone = this.#pending.length === 0;
+    try {
+      return await this.#withDeferred(work);
+    } catch (error) {
+      if (isAlone || !isWeftError(error, "DISK_FULL")) throw error;
+      // A full disk still takes deletions. Deferred additions must not hinder them.
+      return this.#store.transact(work);
+    }
+  }
+
+  async #withDeferred<T>(work: (transaction: Transaction) => T): Promise<T> {
     const taken = this.#pending;
     this.#pending = [];
     const faulty = new Map<Write, unknown>();
@@ -64,7 +75,7 @@ export class LazyStore implements Store {
     } catch (error) {
       this.#pending = [...taken.filter((write) => !faulty.has(write)), ...this.#pending];
       for (const fault of faulty.values()) this.#onError(fault);
-      if (faulty.size > 0) return this.transact(work);
+      if (faulty.size > 0) return this.#withDeferred(work);
       this.#startTimer();
       throw error;
     }
@@ -84,7 +95,10 @@ export class LazyStore implements Store {
     await this.#store.backup(file);
   }
 
-  /** Defers a write. A crash can lose it, so it must only save work that a restart can repeat. */
+  /**
+   * Defers a write. A crash can lose it, so it must only save work that a restart can repeat. On a full disk, later transactions can
+   * overtake it, so it must not write a value that may be out of date by then.
+   */
   transactLater(write: Write): void {
     this.#pending.push(write);
     this.#startTimer();
@@ -92,7 +106,7 @@ export class LazyStore implements Store {
 
   /** Writes the deferred writes. Resolves when they are durable. */
   async flush(): Promise<void> {
-    if (this.#pending.length > 0) await this.transact(() => {});
+    if (this.#pending.length > 0) await this.#withDeferred(() => {});
   }
 
   async close(): Promise<void> {

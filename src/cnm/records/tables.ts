@@ -92,6 +92,12 @@ class LifecycleTable<R extends { readonly id: Id; readonly state: LifeState }> e
       record.state === "creating" ? { ...record, state: "ready" } : undefined,
     );
   }
+
+  /** Writes a record that is being deleted as it is in memory, unless the store has it no longer. */
+  putDeleting(transaction: Transaction, id: Id): void {
+    const record = this.get(id);
+    if (record?.state === "deleting") this.change(transaction, id, () => record);
+  }
 }
 
 class EndpointTable extends LifecycleTable<EndpointRecord> {

@@ -22,6 +22,8 @@ const maxRulesDelayMs = 500;
 const maxLinksDelayMs = 10_000;
 /** The longest delay before a plugin that was not there is told again what it should remove, in ms. */
 const maxRemovalsDelayMs = 300_000;
+/** The longest delay before a removal that a full disk has stopped is tried again, in ms. */
+const maxFullDiskDelayMs = 5000;
 /** The time without repairs after which the delay is reset, in ms. */
 const resetDelayAfterMs = 30_000;
 
@@ -53,6 +55,7 @@ export class SelfRepair {
   readonly #rules: RepairLoop;
   readonly #links: RepairLoop;
   readonly #removals: RepairLoop;
+  readonly #removalsOnFullDisk: RepairLoop;
   /** The program that last changed nftables rules, until that is reported. */
   #lastProgram: string | undefined;
   #repairs = 0;
@@ -64,6 +67,7 @@ export class SelfRepair {
     this.#rules = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#repairRules());
     this.#links = new RepairLoop(context, signal, maxLinksDelayMs, () => this.#repairLinks());
     this.#removals = new RepairLoop(context, signal, maxRemovalsDelayMs, () => this.#endRemovals());
+    this.#removalsOnFullDisk = new RepairLoop(context, signal, maxFullDiskDelayMs, () => this.#endRemovals());
   }
 
   get counters(): RepairCounters {
@@ -78,11 +82,13 @@ export class SelfRepair {
     this.#rules.start();
     this.#links.start();
     this.#removals.start();
+    this.#removalsOnFullDisk.start();
   }
 
-  /** Schedules another attempt if a plugin did not remove its part of a network or endpoint. */
+  /** Schedules another attempt if a removal has failed because of a plugin or a full disk. */
   onEvent(event: ControllerEvent): void {
     if (event.event !== "removal-failed" || !isWeftError(event.error)) return;
+    if (event.error.code === "DISK_FULL") this.#removalsOnFullDisk.schedule();
     if (pluginFailures.has(event.error.code)) this.#removals.schedule();
   }
 

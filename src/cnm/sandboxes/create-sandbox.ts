@@ -141,7 +141,7 @@ async function undoCreation(context: Context, { id, containerId }: SandboxRecord
       tables.sandboxes.remove(id);
       return true;
     });
-    if (!isDone) await deleteSandbox(context, id);
+    if (!isDone) await deleteSandbox(context, id, { isUndo: true });
   } catch (error) {
     context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
   }

@@ -1,4 +1,4 @@
-import type { Id } from "../../core/index.ts";
+import { type Id, isWeftError } from "../../core/index.ts";
 import type { Wanted } from "../../plan/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
 import {
@@ -99,15 +99,21 @@ export class Sandbox {
   }
 }
 
+/** Options of {@link deleteSandbox}. */
+export interface DeletionOptions {
+  /** Set if the sandbox's creation has failed. Nobody would ask again, so a full disk does not stop such a deletion. */
+  readonly isUndo?: boolean;
+}
+
 /**
  * Deletes a sandbox with all its endpoints. When this resolves, users no longer see them; the namespace is removed in
  * the background. Once the deletion is recorded it always completes, if necessary at the next start. Throws
  * SANDBOX_NOT_FOUND.
  */
-export function deleteSandbox(context: Context, id: Id): Promise<void> {
+export function deleteSandbox(context: Context, id: Id, options: DeletionOptions = {}): Promise<void> {
   return withAllLocks(context, id, async (endpoints) => {
     const former = inGatewayOrder(attachmentsOf(context, id));
-    const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints);
+    const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints, options);
     const networks = [...new Set(leaving.map(({ network }) => network))];
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(id), []],
@@ -134,7 +140,9 @@ export async function recordDeletion(
   context: Context,
   { id, ...former }: SandboxRecord,
   endpoints: readonly EndpointRecord[],
+  { isUndo = false }: DeletionOptions = {},
 ): Promise<readonly EndpointRecord[]> {
+  const { store, tables } = context;
   const sandbox: SandboxRecord = { ...former, id, state: "deleting" };
   const leaving = endpoints.map(
     (endpoint): EndpointRecord => ({
@@ -143,16 +151,24 @@ export async function recordDeletion(
       join: endpoint.join === undefined ? undefined : { ...endpoint.join, leaving: true },
     }),
   );
-  await context.store.transact((transaction) => {
-    context.tables.sandboxes.put(transaction, sandbox);
-    for (const endpoint of leaving) context.tables.endpoints.put(transaction, endpoint);
-  });
-  context.tables.sandboxes.set(sandbox);
+  try {
+    await store.transact((transaction) => {
+      tables.sandboxes.put(transaction, sandbox);
+      for (const endpoint of leaving) tables.endpoints.put(transaction, endpoint);
+    });
+  } catch (error) {
+    if (!isUndo || !isWeftError(error, "DISK_FULL")) throw error;
+    store.transactLater((transaction) => {
+      tables.sandboxes.putDeleting(transaction, id);
+      for (const endpoint of leaving) tables.endpoints.putDeleting(transaction, endpoint.id);
+    });
+  }
+  tables.sandboxes.set(sandbox);
   context.lostPorts.delete(id);
-  context.tables.freeContainer(sandbox.containerId, id);
+  tables.freeContainer(sandbox.containerId, id);
   for (const endpoint of leaving) {
-    context.tables.setEndpoint(endpoint);
-    context.tables.freeEndpointName(endpoint.network, endpoint.name);
+    tables.setEndpoint(endpoint);
+    tables.freeEndpointName(endpoint.network, endpoint.name);
   }
   return leaving;
 }

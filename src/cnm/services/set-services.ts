@@ -76,15 +76,37 @@ async function enterMesh(context: Context, id: Id): Promise<void> {
       await context.reconciler.change(new Map([[networkOwner(id), networkPlan(context, network)]]));
       await reachRemotes(context, id);
     } catch (error) {
-      await leaveMesh(context, id);
+      await undoEntry(context, former);
       throw error;
     }
   });
 }
 
+/** Undoes an entry that has failed. It does not wait for the store, because a full disk may be the reason. */
+function undoEntry(context: Context, former: NetworkRecord): Promise<void> {
+  const { networks } = context.tables;
+  const { id } = former;
+  if (networks.get(id)?.meshAddresses !== undefined)
+    context.store.transactLater((transaction) =>
+      networks.change(transaction, id, (record) => ({
+        ...record,
+        meshAddresses: networks.get(id)?.meshAddresses,
+      })),
+    );
+  networks.set(former);
+  return withdrawHost(context, former);
+}
+
 /** Undoes {@link enterMesh}. The caller holds the network's lock. */
 async function leaveMesh(context: Context, id: Id): Promise<void> {
-  const network = await putNetwork(context, { ...networkOf(context, id), meshAddresses: undefined });
+  await withdrawHost(
+    context,
+    await putNetwork(context, { ...networkOf(context, id), meshAddresses: undefined }),
+  );
+}
+
+async function withdrawHost(context: Context, network: NetworkRecord): Promise<void> {
+  const { id } = network;
   await takeDown(
     context,
     new Map([[networkOwner(id), networkPlan(context, network)], ...remotesAfterLeave(context, [id])]),

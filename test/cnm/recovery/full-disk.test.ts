@@ -1,0 +1,167 @@
+// The disk fills up at each transaction of an operation in turn. When there is room again, nothing of a refused operation may be left.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Controller, Network } from "../../../src/cnm/index.ts";
+import {
+  type Id,
+  isWeftError,
+  macFromIpv4,
+  parseAddress,
+  parseIpv4,
+  WeftError,
+} from "../../../src/core/index.ts";
+import { type OverlayFacts, overlayOption } from "../../../src/drivers/index.ts";
+import { FolderStore, type Store, type Transaction } from "../../../src/store/index.ts";
+import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
+import { type World, withTwin } from "../world.ts";
+
+/** A disk that takes `room` more transactions. After them, it takes none, or with `takesChanges` those that add no key. */
+interface Disk {
+  room: number;
+  readonly takesChanges: boolean;
+}
+
+class DiskStore extends FolderStore {
+  readonly #disk: Disk;
+
+  constructor(store: Store, disk: Disk) {
+    super(store, "disk/");
+    this.#disk = disk;
+  }
+
+  override transact<T>(work: (transaction: Transaction) => T): Promise<T> {
+    return super.transact((transaction) => {
+      const before = new Set(Array.from(transaction.range(""), ({ key }) => key));
+      const result = work(transaction);
+      const adds = [...transaction.range("")].some(({ key }) => !before.has(key));
+      if (this.#disk.room-- <= 0 && (adds || !this.#disk.takesChanges))
+        throw new WeftError("DISK_FULL", "the disk is full");
+      return result;
+    });
+  }
+}
+
+const someId = "5".repeat(64) as Id; // 64 hexadecimal digits
+
+function createOverlay(controller: Controller, number: number): Promise<Network> {
+  return controller.createNetwork("overlay", `n${number}`, {
+    options: { [overlayOption.vni]: `7000${number}` },
+    ipam: { subnets: [{ subnet: `10.7.${number}.0/24` }] },
+  });
+}
+
+/** Lets the controller hear of an endpoint on another host. The record is an addition whose write is deferred. */
+function hearOfOne(controller: Controller, network: Id): Promise<void> {
+  const address = parseIpv4("10.7.1.77");
+  const place = { addresses: [address], macAddress: macFromIpv4(address), vtep: parseAddress("192.0.2.2") };
+  return controller.hear([
+    { news: "endpoint", endpoint: { id: someId, network, node: someId, names: [], ...place } },
+  ]);
+}
+
+/** Each operation undoes itself if it succeeds, when the returned function is called. */
+type Operation = (
+  controller: Controller,
+  networks: readonly [Network, Network],
+) => Promise<() => Promise<unknown>>;
+
+const operations: Readonly<Record<string, Operation>> = {
+  "a sandbox on two networks": async (controller, networks) => {
+    const sandbox = await controller.createSandbox("c", {
+      endpoints: networks.map((network) => ({ network })),
+    });
+    return () => sandbox.delete();
+  },
+  "a new network": async (controller) => {
+    const network = await controller.createNetwork("bridge", "more");
+    return () => network.delete();
+  },
+  "a port of the mesh": async (controller, [{ id: network }]) => {
+    const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
+    const vips = [parseAddress("10.7.1.200")];
+    await controller.setServices([
+      { id: someId, network, name: "web", aliases: [], vips, balance: "client", ports },
+    ]);
+    return () => controller.setServices([]);
+  },
+};
+
+/** Lets all timers of the controller run out some times. */
+async function letTimePass(world: World): Promise<void> {
+  for (let round = 0; round < 6; round++) await world.settle();
+}
+
+/** Returns whether the disk has become full during the operation. */
+async function play(operation: Operation, room: number, takesChanges: boolean): Promise<boolean> {
+  const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges };
+  const joined = new Set<Id>();
+  const facts = overlayFacts();
+  const overlay: OverlayFacts = {
+    ...facts,
+    joinNetwork: (network, user) => {
+      joined.add(user);
+      return facts.joinNetwork(network, user);
+    },
+    leaveNetwork: (_network, user) => joined.delete(user),
+  };
+  let wasFull = false;
+  const body = async (world: World) => {
+    const { controller } = world;
+    const networks = [await createOverlay(controller, 1), await createOverlay(controller, 2)] as const;
+    await world.settle();
+    await hearOfOne(controller, networks[0].id);
+    disk.room = room;
+    const undo = await operation(controller, networks).catch((error: unknown) => {
+      assert.ok(isWeftError(error, "DISK_FULL"), String(error));
+    });
+    wasFull = disk.room < 0;
+    await letTimePass(world);
+    disk.room = Number.POSITIVE_INFINITY;
+    await undo?.();
+    await letTimePass(world);
+
+    assert.deepEqual([[...joined], controller.sandboxes()], [[], []], `after ${room} transactions`);
+    await controller.hear([{ news: "end", id: someId }]);
+    for (const network of networks) await network.delete();
+    await letTimePass(world);
+    const left = Array.from(world.bare.store.range("disk/"), ({ key }) => key);
+    assert.deepEqual(
+      left.filter((key) => /network|endpoint|sandbox|lease|service|remote/.test(key)),
+      [],
+    );
+    await createOverlay(controller, 1);
+    assert.deepEqual(await controller.drift(), []);
+  };
+  await withTwin(body, { overlay, selfRepair: true, store: (store) => new DiskStore(store, disk) });
+  return wasFull;
+}
+
+for (const [name, operation] of Object.entries(operations))
+  for (const takesChanges of [true, false])
+    test(`nothing is left of ${name} after the disk has refused ${takesChanges ? "additions" : "all writes"}`, async () => {
+      let room = 0;
+      while (await play(operation, room, takesChanges)) room++;
+      assert.ok(room > 0);
+    });
+
+test("a sandbox can be deleted on a full disk, although a deferred addition waits", () => {
+  const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges: true };
+  return withTwin(
+    async (world) => {
+      const network = await createOverlay(world.controller, 1);
+      const sandbox = await world.controller.createSandbox("c", { endpoints: [{ network }] });
+      disk.room = 0;
+      await hearOfOne(world.controller, network.id);
+      await sandbox.delete();
+      await world.controller.idle();
+      assert.deepEqual(
+        [...world.bare.store.range("disk/sandboxes/"), ...world.bare.store.range("disk/remotes/")],
+        [],
+      );
+      disk.room = Number.POSITIVE_INFINITY;
+      await world.settle();
+      assert.equal([...world.bare.store.range("disk/remotes/")].length, 1);
+    },
+    { overlay: overlayFacts(), store: (store) => new DiskStore(store, disk) },
+  );
+});
