@@ -64,8 +64,8 @@ export interface OtherFirewalls {
 }
 
 /**
- * Published ports that another program took while weft was not running, by sandbox and by host port. They stay
- * unpublished until they are free again.
+ * Published ports whose sockets weft could not open again after a restart, by sandbox or service and by host port. A port that
+ * another program has taken keeps its rules, and weft takes it back when it is free.
  */
 export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
 
@@ -80,7 +80,7 @@ export type ControllerEvent =
   | { readonly event: "restore-failed"; readonly what: string; readonly error: unknown }
   /** A background write to the store failed. It is retried with the next write, unless the write itself is faulty. */
   | { readonly event: "write-failed"; readonly what: string; readonly error: unknown }
-  /** A port could not be published, because another program uses the host's port. `drift()` lists it. */
+  /** Another program has the host's port of a sandbox or a service. `drift()` lists it. */
   | { readonly event: "port-lost"; readonly what: string; readonly error: unknown }
   /**
    * Another program changed weft's objects on the host, and weft repaired them. `what` names the sandbox or

@@ -37,6 +37,7 @@ import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
 import { namesOf, published, resolverPlan } from "./names/resolver.ts";
 import { engineFiles } from "./networks/engine-files.ts";
 import { heldPorts } from "./published-ports/port-holder.ts";
+import { isTaken, planTakenPort, takenPortsOf } from "./published-ports/taken-ports.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-files.ts";
 import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
@@ -210,17 +211,19 @@ function defaultRoutes(netns: string, ordered: readonly Attachment[], metric: nu
 }
 
 /**
- * Returns the sandbox's recorded bindings without the lost ones. The comparison is by object: a port that was lost and
- * allocated again has a new binding.
+ * Returns the sandbox's recorded bindings without those of a family that the host has lost. A port that another program has taken
+ * stays, or any user could get its clients. The comparison is by object: a port that was lost and allocated again has a new binding.
  */
 function activeBindings(
   lostPorts: LostPorts,
   { id, bindings }: Pick<SandboxRecord, "id" | "bindings">,
 ): readonly PortBinding[] {
   const lost = lostPorts.get(id);
-  return lost === undefined
-    ? bindings
-    : bindings.filter((binding) => lost.get(formatHostPort(binding))?.binding !== binding);
+  if (lost === undefined) return bindings;
+  return bindings.filter((binding) => {
+    const one = lost.get(formatHostPort(binding));
+    return one?.binding !== binding || isTaken(one);
+  });
 }
 
 /**
@@ -282,7 +285,13 @@ export function portsPlan(
     const driver = context.drivers.get(network.driver);
     return driver?.planPorts?.(driverNetwork(network), publication) ?? [];
   });
-  const forwards = published.flatMap(({ publication }) => publication.translated);
+  const taken = takenPortsOf(context.lostPorts, sandbox.id)
+    .map(({ binding }) => binding)
+    .filter((binding) => bindings.includes(binding));
+  wanted.push(...taken.flatMap(planTakenPort));
+  const withoutSocket = new Set(taken.map(formatHostPort));
+  const all = published.flatMap(({ publication }) => publication.translated);
+  const forwards = taken.length === 0 ? all : all.filter((one) => !withoutSocket.has(formatHostPort(one)));
   return forwards.length === 0
     ? wanted
     : [{ object: heldPorts({ sandbox: sandbox.id, forwards }) }, ...wanted];
@@ -340,7 +349,7 @@ function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: Ingres
 }
 
 /**
- * Returns where a sandbox's published ports are open: on the host, except for lost ports, and on networks with gateway
+ * Returns where a sandbox's published ports are open: on the host, and on networks with gateway
  * mode `routed` at the sandbox's own address.
  */
 export function reachablePorts(context: Context, sandbox: SandboxRecord): readonly PortBinding[] {

@@ -235,8 +235,8 @@ function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
       ({ identity, usedBy }): Finding => ({
         Check: `port ${identity}`,
         Level: "problem",
-        Found: `another program has the port of ${usedBy.join(", ")}`,
-        Advice: "stop that program, which `ss -ltunp` names; then `weft drift --repair` publishes the port",
+        Found: `another program has the port of ${usedBy.join(", ")}: it gets no clients, but those that need weft's proxy are refused`,
+        Advice: "stop that program, which `ss -ltunp` names; weft then takes the port back",
       }),
     ),
     others === 0

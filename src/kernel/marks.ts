@@ -27,6 +27,8 @@ export const encryptionTableName = "weft-encryption";
 export const serviceTableName = "weft-services";
 /** Name of the tables by which a task answers the clients of the routing mesh. */
 export const meshTableName = "weft-mesh";
+/** Name of the host's table that exists only while another program has taken a published port. */
+export const takenPortsTableName = "weft-taken-ports";
 
 const ownTables = new Set([
   tableName,
@@ -34,6 +36,7 @@ const ownTables = new Set([
   encryptionTableName,
   serviceTableName,
   meshTableName,
+  takenPortsTableName,
 ]);
 
 /** Whether an nftables table with this name is weft's. */

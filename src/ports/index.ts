@@ -16,6 +16,7 @@ export {
   type PortProtocol,
   type PortRange,
   type PublishedPort,
+  refusalError,
 } from "./port-binding.ts";
 export { hostPortsConflict } from "./port-book.ts";
 export type { PortProxies, PortProxy, ProxyStats } from "./port-proxies.ts";

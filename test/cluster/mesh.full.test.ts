@@ -121,7 +121,7 @@ clusterTest(
     await one.ok(...create, ...webServer);
     const warning = async () => (await one.weft("service", "ps", "frontend")).stderr;
     await until("the port is reported", async () =>
-      /a port is closed on node node2: .*8080/.test(await warning()),
+      /a port is not fully open on node node2: .*8080/.test(await warning()),
     );
     assert.match(await fetched(outside, `${url}passwd`), /^root/);
     assert.match(await one.refusal("run", "-p", "8080:80", "true"), /8080/);

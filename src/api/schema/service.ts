@@ -181,7 +181,7 @@ export const Service = z
     Problems: z.array(z.string()).meta({ description: "Why tasks are missing." }),
     ClosedPorts: z
       .array(z.string())
-      .meta({ description: "Why ports of the routing mesh are closed on some nodes." }),
+      .meta({ description: "Why ports of the routing mesh are closed, or not fully open, on some nodes." }),
     UpdateStatus: UpdateStatus.optional(),
   })
   .meta({ id: "Service" });

@@ -63,8 +63,8 @@ export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: Sandb
   else lostPorts.set(id, new Map(remaining));
 }
 
-/** Whether another sandbox than `taker` has lost this port. The port stays reserved for that sandbox. */
-function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostPort): boolean {
+/** Whether another sandbox or service than `taker` has lost this port. The port stays reserved for it. */
+export function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostPort): boolean {
   for (const [sandbox, lost] of lostPorts)
     if (sandbox !== taker && [...lost.values()].some(({ binding }) => hostPortsConflict(binding, hostPort)))
       return true;

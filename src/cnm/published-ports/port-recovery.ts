@@ -1,7 +1,8 @@
 import { formatHostPort, type TakenPort } from "../../ports/index.ts";
-import { type Context, sandboxOwner } from "../context.ts";
+import { type Context, sandboxOwner, serviceOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
+import { takeLostMeshPorts } from "../services/set-services.ts";
 
 /** A port that could not be reserved. */
 interface UnavailablePort {
@@ -39,10 +40,14 @@ function reservePortsOf(context: Context, sandbox: SandboxRecord): readonly Unav
   }
 }
 
-/** Publishes the lost ports that are free again. Returns the others. */
+/** Takes back the lost ports that are free again. Returns the others. */
 export async function takeLostPorts(context: Context): Promise<readonly UnavailablePort[]> {
-  const unavailable: UnavailablePort[] = [];
+  const unavailable: UnavailablePort[] = (await takeLostMeshPorts(context)).map(({ service, error }) => ({
+    what: serviceOwner(service.id),
+    error,
+  }));
   for (const id of [...context.lostPorts.keys()]) {
+    if (context.tables.services.get(id) !== undefined) continue;
     await context.locks.run(sandboxOwner(id), async () => {
       const before = context.lostPorts.get(id);
       const sandbox = context.tables.sandboxes.get(id);

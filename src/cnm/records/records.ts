@@ -1,4 +1,4 @@
-import type { Backend } from "../../balancer/index.ts";
+import type { Backend, MeshPort, VirtualService } from "../../balancer/index.ts";
 import type { Id, InterfaceAddress, IpAddress, MacAddress } from "../../core/index.ts";
 import type { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "../../drivers/index.ts";
 import type { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
@@ -125,6 +125,12 @@ export interface RemoteRecord extends RemoteEndpoint {
   readonly backend?: Backend | undefined;
   /** Set while the endpoint's host does not answer. Nobody finds the endpoint by name then. */
   readonly silent?: true | undefined;
+}
+
+/** A service on one network, with what this host has done for it. */
+export interface ServiceRecord extends VirtualService {
+  /** Those of the ports that this host has opened. They stay the service's, even if another program takes them during a restart. */
+  readonly open: readonly MeshPort[];
 }
 
 /** A line in a sandbox's hosts file. */

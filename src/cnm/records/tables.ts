@@ -1,4 +1,3 @@
-import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ErrorCode,
   findByPrefix,
@@ -9,7 +8,14 @@ import {
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { sameName } from "../names.ts";
-import type { EndpointRecord, LifeState, NetworkRecord, RemoteRecord, SandboxRecord } from "./records.ts";
+import type {
+  EndpointRecord,
+  LifeState,
+  NetworkRecord,
+  RemoteRecord,
+  SandboxRecord,
+  ServiceRecord,
+} from "./records.ts";
 
 /**
  * The records of one kind. They are kept in memory and in a folder of the store. If they differ, the store is right.
@@ -166,7 +172,7 @@ export class Tables {
   readonly endpoints = new EndpointTable("endpoints/");
   readonly sandboxes = new LifecycleTable<SandboxRecord>("sandboxes/");
   readonly remotes = new RemoteTable("remotes/");
-  readonly services = new Table<VirtualService>("services/");
+  readonly services = new Table<ServiceRecord>("services/");
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();

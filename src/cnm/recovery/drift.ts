@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { alsoProvides, containersOf, hostNetns, type Identity, type LinkObject } from "../../kernel/index.ts";
 import type { Drift, PlannedObject, Reconciler, Synced } from "../../plan/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
-import { type Context, nameOfOwner, sandboxOwner } from "../context.ts";
+import { type Context, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
 
 /** A difference between the host and the records. */
 export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
@@ -43,13 +43,13 @@ export function hostDrifts(context: Context, drifts: readonly Drift[]): readonly
 
 /** Returns the lost ports as drift. */
 export function lostPortDrifts(context: Context): readonly HostDrift[] {
-  return [...context.lostPorts].flatMap(([sandbox, lost]) =>
+  return [...context.lostPorts].flatMap(([id, lost]) =>
     [...lost].map(
       ([identity, { binding }]): HostDrift => ({
         drift: "port taken",
         identity,
         wanted: binding,
-        usedBy: [nameOfOwner(context, sandboxOwner(sandbox))],
+        usedBy: [nameOfOwner(context, context.tables.services.get(id) ? serviceOwner(id) : sandboxOwner(id))],
       }),
     ),
   );

@@ -3,6 +3,8 @@ import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
 import type { Drift, Synced } from "../../plan/index.ts";
 import { type Context, type ControllerEvent, reportLostStates } from "../context.ts";
+import { takeLostPorts } from "../published-ports/port-recovery.ts";
+import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
@@ -24,6 +26,8 @@ const maxLinksDelayMs = 10_000;
 const maxRemovalsDelayMs = 300_000;
 /** The longest delay before a removal that a full disk has stopped is tried again, in ms. */
 const maxFullDiskDelayMs = 5000;
+/** The longest delay before weft tries again to take back a port, in ms. The kernel does not tell when a port becomes free. */
+const maxPortsDelayMs = 2000;
 /** The time without repairs after which the delay is reset, in ms. */
 const resetDelayAfterMs = 30_000;
 
@@ -46,7 +50,7 @@ export interface RepairCounters {
 
 /**
  * Repairs weft's objects when another program changes them, and adapts to other firewalls that appear. It acts on
- * notifications and does not poll. If another program keeps undoing the repairs, the delay before the next repair
+ * notifications, and polls only for what has failed. If another program keeps undoing the repairs, the delay before the next repair
  * grows. Rules and links have separate delays, so that a conflict over one does not delay the other.
  */
 export class SelfRepair {
@@ -56,6 +60,7 @@ export class SelfRepair {
   readonly #links: RepairLoop;
   readonly #removals: RepairLoop;
   readonly #removalsOnFullDisk: RepairLoop;
+  readonly #ports: RepairLoop;
   /** The program that last changed nftables rules, until that is reported. */
   #lastProgram: string | undefined;
   #repairs = 0;
@@ -68,6 +73,7 @@ export class SelfRepair {
     this.#links = new RepairLoop(context, signal, maxLinksDelayMs, () => this.#repairLinks());
     this.#removals = new RepairLoop(context, signal, maxRemovalsDelayMs, () => this.#endRemovals());
     this.#removalsOnFullDisk = new RepairLoop(context, signal, maxFullDiskDelayMs, () => this.#endRemovals());
+    this.#ports = new RepairLoop(context, signal, maxPortsDelayMs, () => this.#takePorts());
   }
 
   get counters(): RepairCounters {
@@ -83,10 +89,12 @@ export class SelfRepair {
     this.#links.start();
     this.#removals.start();
     this.#removalsOnFullDisk.start();
+    this.#ports.start();
   }
 
-  /** Schedules another attempt if a removal has failed because of a plugin or a full disk. */
+  /** Schedules another attempt if a port is lost, or if a removal has failed because of a plugin or a full disk. */
   onEvent(event: ControllerEvent): void {
+    if (event.event === "port-lost") this.#ports.schedule();
     if (event.event !== "removal-failed" || !isWeftError(event.error)) return;
     if (event.error.code === "DISK_FULL") this.#removalsOnFullDisk.schedule();
     if (pluginFailures.has(event.error.code)) this.#removals.schedule();
@@ -161,6 +169,15 @@ export class SelfRepair {
     const { ending } = await locks.run(hostLock, () => resume(this.#context));
     for (const key of ending) await background.settled(key);
     return ending.some((key) => background.failureOf(key) !== undefined);
+  }
+
+  /** Takes back the lost ports that are free. Returns whether other programs still have some. */
+  async #takePorts(): Promise<boolean> {
+    const { lostPorts, locks } = this.#context;
+    await locks.run(hostLock, () => takeLostPorts(this.#context));
+    const areSomeTaken = [...lostPorts.keys()].some((owner) => takenPortsOf(lostPorts, owner).length > 0);
+    if (areSomeTaken) this.#ports.schedule();
+    return areSomeTaken;
   }
 
   /** Reports a repair as events. Returns whether anything had to be repaired. */

@@ -1,15 +1,15 @@
-import type { VirtualService } from "../../balancer/index.ts";
+import type { MeshPort, VirtualService } from "../../balancer/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
 import { type Context, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { reachRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { networkPlan } from "../plans.ts";
-import type { NetworkRecord } from "../records/records.ts";
+import type { NetworkRecord, ServiceRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { applyServices } from "./follow-backends.ts";
-import { reserveMeshPorts } from "./mesh.ts";
+import { isSameHostPort, putService, reserveMeshPorts } from "./mesh.ts";
 
-/** Why a service's port of the routing mesh is closed on this host. */
+/** Why a service's port of the routing mesh is closed on this host, or is open only by its rules. */
 export interface MeshProblem {
   readonly service: VirtualService;
   readonly error: unknown;
@@ -20,7 +20,7 @@ export function setServices(
   context: Context,
   wanted: readonly VirtualService[],
 ): Promise<readonly MeshProblem[]> {
-  const { tables, hostPorts, locks } = context;
+  const { tables, locks } = context;
   return locks.run("services", async () => {
     // This step comes first, because it frees ports that may have moved to another service.
     await applyServices(context, record(context, wanted));
@@ -33,13 +33,7 @@ export function setServices(
         for (const service of published) if (service.network === network) problems.push({ service, error });
       });
 
-    const opened: VirtualService[] = [];
-    for (const service of published) {
-      const before = hostPorts.size;
-      for (const error of reserveMeshPorts(context, service)) problems.push({ service, error });
-      if (hostPorts.size !== before) opened.push(service);
-    }
-    await applyServices(context, opened);
+    problems.push(...(await openPorts(context)));
 
     for (const { id, meshAddresses } of [...tables.networks.all()])
       if (meshAddresses !== undefined && !entries.has(id))
@@ -48,19 +42,46 @@ export function setServices(
   });
 }
 
+/** Takes back the ports of services that other programs have given up. Returns those that they still have. */
+export function takeLostMeshPorts(context: Context): Promise<readonly MeshProblem[]> {
+  const { tables, lostPorts, locks } = context;
+  return locks.run("services", () =>
+    openPorts(
+      context,
+      [...tables.services.all()].filter(({ id }) => lostPorts.has(id)),
+    ),
+  );
+}
+
+async function openPorts(
+  context: Context,
+  services: readonly ServiceRecord[] = [...context.tables.services.all()],
+): Promise<readonly MeshProblem[]> {
+  const results = services.map((service) => ({ service, ...reserveMeshPorts(context, service) }));
+  await applyServices(
+    context,
+    results.flatMap(({ service, isChanged }) => (isChanged ? [service] : [])),
+  );
+  return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
+}
+
 /** Replaces the records of services. Returns the services that are new, changed or gone. */
-function record(
-  { tables: { services }, store }: Context,
-  wanted: readonly VirtualService[],
-): readonly VirtualService[] {
+function record(context: Context, wanted: readonly VirtualService[]): readonly VirtualService[] {
+  const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
-  const changed = wanted.filter((service) => !deepEqual(services.get(service.id), service));
-  if (gone.length + changed.length === 0) return [];
-  for (const { id } of gone) services.remove(id);
-  for (const service of changed) services.set(service);
-  for (const { id } of [...gone, ...changed])
-    store.transactLater((transaction) => services.save(transaction, id));
+  // A port also stays open if it moves to another service, so that no program gets it in between.
+  const open = [...services.all()].flatMap((service) => service.open);
+  const wasOpen = (port: MeshPort) => open.some((one) => isSameHostPort(one, port));
+  const changed = wanted
+    .map((service) => ({ ...service, open: service.ports.filter(wasOpen) }))
+    .filter((service) => !deepEqual(services.get(service.id), service));
+  for (const { id } of gone) {
+    services.remove(id);
+    context.lostPorts.delete(id);
+    context.store.transactLater((transaction) => services.save(transaction, id));
+  }
+  for (const service of changed) putService(context, service);
   return [...gone, ...changed];
 }
 

@@ -26,6 +26,7 @@ export async function withTaskServers(
       );
     }
     const fd = openSocket(place, address, protocol);
+    if (address === "::") sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, 1);
     sys.bind(fd, socketAddress(parseAddress(address), taskPort), address);
     // Node takes a stream socket of SCTP for a socket of TCP.
     return createServer((socket) => {

@@ -58,7 +58,7 @@ export function statusOf(reader: StoreReader, services: readonly ServiceRecord[]
     const ports = (reader.get(closedPortsKey(id)) ?? []) as readonly ClosedPort[]; // Services.report() wrote it
     return ports.map(({ Service, Message }) => ({
       virtual: Service,
-      text: `a port is closed on node ${hostname}: ${Message}`,
+      text: `a port is not fully open on node ${hostname}: ${Message}`,
     }));
   });
   return services.map((service) => {

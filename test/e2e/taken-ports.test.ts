@@ -1,0 +1,133 @@
+// A user of the host binds a published port while weft is away, and waits for the port's clients.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../src/core/index.ts";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { type Place, placeAt } from "../place.ts";
+import { uplink } from "./lan.ts";
+import { ask, taskPort } from "./services/conversation.ts";
+import { taskOf, withTaskServers } from "./services/task-servers.ts";
+import { vips, webOn, weigh } from "./services/vip-scene.ts";
+import { type TestHost, withHost } from "./test-host.ts";
+import { until } from "./until.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const protocols = ["tcp", "udp"] as const;
+const everywhere = { ipv4: "0.0.0.0", ipv6: "::" };
+const wire = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
+
+/** Connects the host with its neighbour. */
+async function prepare({ netns, outside }: TestHost): Promise<void> {
+  netns.exec("ip", "link", "add", uplink, "type", "veth", "peer", uplink, "netns", outside.path);
+  for (const [index, one] of [netns, outside].entries()) {
+    one.exec("ip", "address", "add", `192.0.2.${index + 1}/24`, "dev", uplink);
+    one.exec("ip", "address", "add", `fd57::${index + 1}/64`, "dev", uplink, "nodad");
+    for (const link of ["lo", uplink]) one.exec("ip", "link", "set", link, "up");
+  }
+}
+
+/** Returns who answers at the host's port, by NAT and by the proxy. The task has no IPv6, so clients with IPv6 need the proxy. */
+async function answers({ netns, outside }: TestHost) {
+  const [local, neighbour] = [placeAt("local", netns.path), placeAt("neighbour", outside.path)];
+  const who = async (calls: readonly (readonly [Place, string])[]) => {
+    const found = new Set<string>();
+    for (const [place, address] of calls)
+      for (const protocol of protocols)
+        found.add(
+          await ask(place, { address, protocol }).then(taskOf, (error: unknown) =>
+            /ECONNREFUSED/.test(String(error)) ? "refused" : String(error),
+          ),
+        );
+    return [...found].join();
+  };
+  return {
+    nat: await who([
+      [neighbour, wire.ipv4],
+      [local, "127.0.0.1"],
+    ]),
+    proxy: await who([
+      [neighbour, wire.ipv6],
+      [local, "::1"],
+    ]),
+  };
+}
+
+/** Runs `work` while another program listens on the host's port. */
+function withIntruder({ netns }: TestHost, work: () => Promise<void>): Promise<void> {
+  return withTaskServers(protocols, async (serve) => {
+    await serve(placeAt("intruder", netns.path), everywhere);
+    await work();
+  });
+}
+
+/** Runs `work` with a task on an overlay network. `publish` lets the mesh publish the task's port, and returns the problems. */
+function withTask(
+  ports: readonly string[],
+  work: (host: TestHost, publish: () => Promise<string>) => Promise<void>,
+): Promise<void> {
+  const play = (host: TestHost) =>
+    withTaskServers(protocols, async (serve) => {
+      const network = await host.controller.createNetwork("overlay", "net", {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
+      });
+      const endpoints = [{ network, ipv4Address: "10.88.0.9" }];
+      const { key } = await host.controller.createSandbox("task", { ports, endpoints });
+      await serve(placeAt("task", key), everywhere);
+      const meshPorts = protocols.map((protocol) => ({ protocol, hostPort: taskPort, port: taskPort }));
+      const service = { ...webOn(network), vips: [parseAddress(vips.ipv4)], ports: meshPorts };
+      await work(host, async () => {
+        const problems = await host.controller.setServices([service]);
+        await weigh(host, "task", 1);
+        return problems.map(({ error }) => String(error)).join("\n");
+      });
+    });
+  return withHost(play, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
+}
+
+/** Lets the intruder come during a restart, and go later. `meanwhile` runs while the intruder has the port. */
+async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => Promise<void>): Promise<void> {
+  assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
+  await host.controller.close();
+  await withIntruder(host, async () => {
+    await host.open();
+    await meanwhile();
+    assert.deepEqual(await answers(host), { nat: "task", proxy: "refused" });
+    const drifts = (await host.controller.drift()).map(({ drift, usedBy }) => `${drift}: ${usedBy}`);
+    assert.deepEqual([...new Set(drifts)], [`port taken: ${owner}`]);
+  });
+  await until("weft has taken the port back", async () => (await host.controller.drift()).length === 0);
+  assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
+  assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /taken/);
+}
+
+test("a service keeps its open port when another program binds it during a restart", () =>
+  withTask([], async (host, publish) => {
+    assert.equal(await publish(), "");
+    await assertKeepsPort(host, "service web", async () => {
+      assert.match(await publish(), /another program has taken 0\.0\.0\.0:80\/tcp/);
+    });
+    assert.equal(await publish(), "");
+  }));
+
+for (const addresses of [[""], [`${wire.ipv4}:`, `[${wire.ipv6}]:`, "127.0.0.1:", "[::1]:"]])
+  test(`a sandbox keeps its port on ${addresses.length === 1 ? "all" : "single"} addresses when another program binds it during a restart`, () =>
+    withTask(
+      addresses.flatMap((address) =>
+        protocols.map((protocol) => `${address}${taskPort}:${taskPort}/${protocol}`),
+      ),
+      (host) => assertKeepsPort(host, "sandbox task", async () => {}),
+    ));
+
+test("a program that had the port before the service keeps it, also after a restart", () =>
+  withTask([], (host, publish) =>
+    withIntruder(host, async () => {
+      assert.match(await publish(), /address already in use/);
+      await host.controller.close().then(() => host.open());
+      assert.match(await publish(), /address already in use/);
+      assert.deepEqual(await answers(host), { nat: "intruder", proxy: "intruder" });
+    }),
+  ));
