@@ -1,14 +1,20 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { Connection } from "../../../src/api/index.ts";
-import { clientTls } from "../../../src/cluster/identity/index.ts";
+import { clientTls, createSigningRequest, signRequest } from "../../../src/cluster/identity/index.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
-import { WeftError } from "../../../src/core/index.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { parseConstraint } from "../../../src/cluster/manager/services/constraints.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import { LogBatch } from "../../../src/cluster/protocol.ts";
+import { systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
-import { facts, front, isRemoved, join, withManager } from "./manager-fixture.ts";
+import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
 /** Opens connections one after the other, and returns them when the server has closed the first one. */
 async function openUntilClosed(open: () => Socket, event: string, most: number): Promise<readonly Socket[]> {
@@ -42,6 +48,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
   }));
 
 const addresses = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recall: false };
+const line = { Time: "", Stream: "stdout", Text: "" };
 const many = (count: number) => new Array(count).fill("10.0.0.9");
 
 /** What a worker sends: the path, the body, and the code of the answer. ID stands for the id of a network. */
@@ -53,6 +60,24 @@ const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/networks/ID/addresses", { ...addresses, Kept: many(3000) }, "INVALID_REQUEST"],
   ["/v1/networks/ID/addresses", { ...addresses, Chosen: many(100) }, "INVALID_REQUEST"],
   ["/v1/networks/ID/addresses", { ...addresses, Kept: many(20_000) }, "BODY_TOO_LARGE"],
+  [
+    "/v1/logs",
+    { Request: heartbeat.Run, Task: heartbeat.Run, Lines: new Array(1001).fill(line), Last: true },
+    "INVALID_REQUEST",
+  ],
+  [
+    "/v1/logs",
+    { Request: heartbeat.Run, Task: heartbeat.Run, Lines: [{ ...line, Time: "\n" }], Last: true },
+    "INVALID_REQUEST",
+  ],
+  ["/v1/heartbeat", { ...heartbeat, Hindrance: "x".repeat(501) }, "INVALID_REQUEST"],
+  ["/v1/heartbeat", { ...heartbeat, Released: ["../nodes"] }, "INVALID_REQUEST"],
+  [
+    "/v1/goodbye",
+    { Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(1025).fill({}) },
+    "INVALID_REQUEST",
+  ],
+  ["/v1/node", { ...facts(1), DataAddress: facts(2).Address }, "INVALID_REQUEST"],
   ["/v1/certificate", { SigningRequest: "x".repeat(10_000) }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Subnets: many(2000) }, "INVALID_REQUEST"],
   ["/v1/node", { ...facts(1), Version: "\u001b[2J" }, "INVALID_REQUEST"],
@@ -80,6 +105,144 @@ test("a worker's hostile requests are refused, and change nothing", () =>
     }
     assert.deepEqual(manager.nodes(), before);
     assert.deepEqual(log, []); // a defect of the manager would be there
+  }));
+
+test("every route refuses a stranger before the body has come, and closes the connection", () =>
+  withManager(async ({ address, manager }) => {
+    for (const { method, path } of managerRoutes) {
+      const socket = connectTls({ ...address, ...clientTls({ ca: manager.cluster.ca }, isRemoved) });
+      const token = manager.joinToken("worker").replace(/.{25}$/, "0".repeat(25));
+      const headers = `Authorization: Bearer ${token}\r\nContent-Type: application/json\r\nContent-Length: ${method === "POST" ? 1000 : 0}`;
+      socket.write(`${method} ${path} HTTP/1.1\r\n${headers}\r\n\r\n`);
+      assert.match(await text(socket), /^HTTP\/1.1 403 .*connection: close/is, path);
+    }
+  }));
+
+test("the length of a list is checked before its items", () => {
+  const { error } = LogBatch.safeParse({
+    Request: heartbeat.Run,
+    Task: heartbeat.Run,
+    Lines: new Array(43_000).fill({}),
+    Last: true,
+  });
+  assert.deepEqual(
+    error?.issues.map(({ code }) => code),
+    ["too_big"],
+  );
+});
+
+test("a worker's words cannot control a terminal, and it learns nothing of other nodes' heartbeats", () =>
+  withManager(async (server) => {
+    const { node, client } = await join(server, 1);
+    await client.heartbeat({ ...heartbeat, Hindrance: "full\u001b[2J\nnode2 ready" });
+    assert.equal(server.manager.statusOf(node).reason, "full [2J node2 ready");
+    await assert.rejects(client.heard(), { code: "NOT_A_MANAGER" });
+  }));
+
+test("a worker that asks without end is refused, but its heartbeats and the other workers are not", () =>
+  withManager(
+    async (server) => {
+      const [one, two] = [await join(server, 1), await join(server, 2)];
+      const untilRefused = async (request: () => Promise<unknown>) => {
+        let count = 0;
+        await assert.rejects(
+          async () => {
+            for (; count < 1000; count++) await request();
+          },
+          { code: "QUOTA_EXCEEDED" },
+        );
+        return count;
+      };
+      assert.equal(await untilRefused(() => one.client.update(facts(1))), 30);
+      const Lines = new Array(15).fill({ ...line, Text: "x".repeat(8000) });
+      assert.ok(
+        (await untilRefused(() =>
+          one.client.sendLogs({ Request: one.node, Task: one.node, Lines, Last: true }),
+        )) < 100,
+      );
+      assert.equal(await untilRefused(() => one.client.heartbeat(heartbeat)), 50);
+      await two.client.update(facts(2));
+    },
+    { clock: { ...systemClock, monotonic: () => 0, sleep: async () => {} } },
+  ));
+
+test("a stolen certificate ends with the CA, also on connections that are open", () =>
+  withManager(async (server) => {
+    const { manager } = server;
+    const { node, client: thief } = await join(server, 1);
+    const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
+    await stream.next();
+    await thief.heartbeat(heartbeat); // this connection stays open
+    const old = manager.cluster.ca;
+    await manager.turnCa(true);
+    for (const CasRevision of [1, 2]) await manager.heartbeat(node, { ...heartbeat, CasRevision });
+    assert.ok(manager.cluster.ca.includes(old), "the node has a moment to take its identity back");
+    const later = new Manager(server.store, { ...systemClock, now: () => Date.now() + 3000 }, systemRandom);
+    await later.turnCa();
+    await later.turnKeys(() => true);
+    assert.equal(manager.keys().ring.members.length, 2, "the thief knows the keys too");
+    for (let next = await stream.next(); next.done !== true; next = await stream.next())
+      assert.ok(!JSON.stringify(next.value).includes(manager.keys().ring.members[1] ?? ""));
+    await assert.rejects(thief.heartbeat(heartbeat), {
+      code: "CERTIFICATE_REFUSED",
+      message: /CA was replaced/,
+    });
+  }));
+
+test("the CA's key is not enough to act as a node", () =>
+  withManager(async (server) => {
+    const { node, credentials, client } = await join(server, 1);
+    const { key, request } = await createSigningRequest();
+    const certificate = await signRequest(server.ca, request, { id: node, role: "manager" }, systemClock);
+    const forger = new ManagerClient(server.address, { ...credentials, key, certificate }, isRemoved);
+    await assert.rejects(forger.status(), { code: "CERTIFICATE_REPLACED" });
+    await assert.rejects(forger.renew(request), { code: "CERTIFICATE_REPLACED" });
+    await client.status();
+  }));
+
+test("an address of no node gets only some handshakes, and a node's address gets all", () =>
+  withManager(
+    async (server) => {
+      await (await join(server, 1)).client.status();
+      const tls = clientTls({ ca: server.manager.cluster.ca }, isRemoved);
+      const shaken = async (localAddress: string) => {
+        let count = 0;
+        for (let i = 0; i < 55; i++) {
+          const socket = connectTls({ ...tls, socket: connect({ ...server.address, localAddress }) });
+          count += await once(socket, "secureConnect").then(
+            () => 1,
+            () => 0,
+          );
+          socket.destroy();
+        }
+        return count;
+      };
+      assert.deepEqual([await shaken("127.0.0.9"), await shaken("127.0.0.1")], [50, 55]);
+    },
+    { clock: { ...systemClock, monotonic: () => 0 } },
+  ));
+
+test("of two nodes with one name, a constraint means the older one, and only a user renames a node", () =>
+  withManager(async (server) => {
+    const { manager, address } = server;
+    const first = await join(server, 1);
+    const second = await joinCluster(address, manager.joinToken("worker"), {
+      ...facts(2),
+      Hostname: "host1",
+    });
+    const fitting = (constraint: string) => {
+      const { read, isEqual, value } = parseConstraint(constraint);
+      return manager
+        .nodes()
+        .filter((node) => (read(node, isEqual) === value) === isEqual)
+        .map(({ id }) => id);
+    };
+    await first.client.update({ ...facts(1), Hostname: "other" });
+    assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
+    await manager.updateNode(first.node, { hostname: "other" });
+    assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
+    await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
+    await assert.rejects(join(server, 1), /node other has its address 192.0.2.1/);
   }));
 
 test("each refused machine is logged once, and no more than one a second", () => {

@@ -12,6 +12,7 @@ import { newNode } from "../identity/cluster-fixture.ts";
 /** A manager with its server. */
 export interface TestManager {
   readonly manager: Manager;
+  readonly store: MemoryStore;
   readonly ca: CertificateAuthority;
   readonly server: TlsServer;
   readonly address: ManagerAddress;
@@ -60,7 +61,15 @@ export async function withManager(
     const server = await (netns === undefined ? serveManager(all) : netns.run(() => serveManager(all)));
     await Promise.all(servers.splice(0).map((former) => former.close(0)));
     servers.push(server);
-    return { manager, ca, server, address: { host: "127.0.0.1", port: server.port }, log, restart: start };
+    return {
+      manager,
+      store,
+      ca,
+      server,
+      address: { host: "127.0.0.1", port: server.port },
+      log,
+      restart: start,
+    };
   };
   try {
     await work(await start());

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import {
   clientTls,
   createSigningRequest,
@@ -98,6 +99,8 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
   const end = () => ended.abort();
   const line = await MemoryLine.open(call, call.address, end);
   signal.addEventListener("abort", end);
+  // The caller can end the stream at once, also while the manager's host is silent.
+  const aborted = once(signal, "abort").then(() => ({ done: true }) as const);
   let stream: AsyncIterator<RecordChanges> | undefined;
   try {
     signal.throwIfAborted();
@@ -107,7 +110,7 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
     });
     stream = (await line.carry(opened))[Symbol.asyncIterator]();
     for (;;) {
-      const next = await line.carry(stream.next());
+      const next = await Promise.race([line.carry(stream.next()), aborted]);
       signal.throwIfAborted();
       if (next.done === true) return;
       yield next.value;

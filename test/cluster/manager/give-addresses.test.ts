@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import { createSigningRequest, type Role } from "../../../src/cluster/identity/index.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import type { AddressesRequest } from "../../../src/cluster/protocol.ts";
+import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { facts, front } from "./manager-fixture.ts";
+
+const { request: SigningRequest } = await createSigningRequest();
+
+async function network() {
+  const manager = new Manager(new MemoryStore(), { ...systemClock, sleep: async () => {} }, systemRandom);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  const join = async (number: number, role: Role) =>
+    (await manager.join(manager.joinToken(role), { SigningRequest, Node: facts(number) })).Node;
+  const [boss, worker] = [await join(1, "manager"), await join(2, "worker")];
+  const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "fd00::/64" }];
+  const { id } = await manager.createOverlay({ ...front, ipv6: true, subnets });
+  const ask = async (node: Id, more: Partial<AddressesRequest>, mayRecall = true) => {
+    const request = {
+      Subnet: "10.0.0.0/24",
+      Kept: [],
+      Chosen: [],
+      Count: 0,
+      Recall: false,
+      Revision: 0,
+      ...more,
+    };
+    return (await manager.assignAddresses(node, id, request, () => mayRecall)).Addresses.length;
+  };
+  return { manager, boss, worker, ask };
+}
+
+const whole = Array.from({ length: 254 }, (_, i) => `10.0.0.${i + 1}`);
+
+test("a worker gets half of a subnet however it asks, and one more address for each of its tasks", async () => {
+  const { manager, boss, worker, ask } = await network();
+  assert.equal(await ask(worker, { Kept: whole }), 128);
+  assert.equal(await ask(worker, { Kept: whole.toReversed() }), 128, "with an old revision");
+  for (const more of [{ Chosen: ["10.0.0.250"] }, { Kept: whole, Count: 1 }])
+    await assert.rejects(ask(worker, more), {
+      code: "QUOTA_EXCEEDED",
+      message: /has 128 addresses .* larger subnet/,
+    });
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  await manager.services.create(
+    ServiceSpec.parse({ Name: "web", Replicas: 4, Sandbox, EndpointMode: "dnsrr" }),
+  );
+  await manager.services.decide();
+  assert.equal(await ask(worker, { Kept: whole }), 130);
+  assert.equal(await ask(boss, { Kept: whole }), 124, "a manager may have the rest");
+  await assert.rejects(
+    ask(boss, { Kept: whole, Count: 1 }),
+    /no free address: node host2 has the most, 130$/,
+  );
+});
+
+test("no node has more than 2048 addresses of a large subnet, also with an old revision", async () => {
+  const { worker, ask } = await network();
+  for (const round of [1, 2]) {
+    const Kept = Array.from({ length: 2048 }, (_, i) => `fd00::${round}:${i.toString(16)}`);
+    assert.equal(await ask(worker, { Subnet: "fd00::/64", Kept }), 2048);
+  }
+});
+
+test("the other nodes give back their addresses only for a node that may ask for it", async () => {
+  const { manager, boss, worker, ask } = await network();
+  await ask(boss, { Kept: whole });
+  for (const mayRecall of [false, true]) {
+    await assert.rejects(ask(worker, { Count: 1, Recall: true }, mayRecall), {
+      code: "NO_AVAILABLE_ADDRESSES",
+    });
+    assert.equal(manager.overlays()[0]?.recalls, Number(mayRecall));
+  }
+});

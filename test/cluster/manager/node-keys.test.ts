@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkKey, recordKey } from "../../../src/cluster/manager/node-keys.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+
+const id = newId(systemRandom);
+
+/** Returns a node that has joined from `home` with the key `first`. */
+async function joined() {
+  const store = new MemoryStore();
+  const renew = (proved: string | undefined, key: string, source: string, signed = 0) =>
+    store.transact((transaction) =>
+      recordKey(transaction, id, { key, source, signed, expires: signed + 1_000_000 }, proved),
+    );
+  const counts = (key: string, now = 10_000) => {
+    try {
+      checkKey(store, { id, key }, now);
+      return true;
+    } catch {
+      return false;
+    }
+  };
+  assert.ok(counts("any"), "after a restore, no key is recorded");
+  await renew(undefined, "first", "home");
+  return { renew, counts };
+}
+
+const replaced = { code: "CERTIFICATE_REPLACED" };
+
+test("only a node's latest key counts, and the former one for a moment", async () => {
+  const { renew, counts } = await joined();
+  assert.deepEqual([counts("first"), counts("made with the CA's key")], [true, false]);
+  await renew("first", "second", "home");
+  await renew("first", "second", "home"); // the answer was lost
+  assert.deepEqual([counts("first", 9999), counts("first"), counts("second")], [true, false, true]);
+  for (const source of ["home", "elsewhere"])
+    for (const proved of ["first", "made with the CA's key"])
+      await assert.rejects(renew(proved, "third", source), replaced);
+});
+
+test("the machine that got a stolen key takes the identity back for good", async () => {
+  const { renew, counts } = await joined();
+  await renew("first", "stolen1", "elsewhere");
+  await renew("stolen1", "stolen2", "elsewhere");
+  await assert.rejects(renew("first", "another thief's", "far away"), replaced);
+  await renew("first", "second", "home");
+  assert.deepEqual([counts("second"), counts("stolen2", 0)], [true, false]);
+  for (const proved of ["first", "stolen1", "stolen2"])
+    await assert.rejects(renew(proved, "stolen3", "elsewhere"), replaced);
+});
+
+test("a thief cannot make the managers forget the node's key, but expired keys go", async () => {
+  const { renew } = await joined();
+  for (let i = 1; i < 100; i++) await renew(i === 1 ? "first" : `key${i - 1}`, `key${i}`, "elsewhere");
+  await assert.rejects(renew("key99", "key100", "elsewhere"), { code: "QUOTA_EXCEEDED" });
+  await renew("key99", "key100", "elsewhere", 1_000_000);
+});

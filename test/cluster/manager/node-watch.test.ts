@@ -1,0 +1,116 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { facts, heartbeat } from "./manager-fixture.ts";
+
+/** What a node does: it sends heartbeats to this or another manager, or its host answers probes in some way. */
+type Doing = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
+
+const { request: SigningRequest } = await createSigningRequest();
+
+/** Returns a manager with two workers, all of which have just sent a heartbeat. */
+async function watched() {
+  let now = 0;
+  const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  const join = async (number: number) =>
+    (await manager.join(manager.joinToken("worker"), { SigningRequest, Node: facts(number) })).Node;
+  const [own, one, other] = [await join(1), await join(2), await join(3)];
+  /** Lets seconds pass, and returns the first worker's state. */
+  const pass = async (seconds: number, first: Doing, second: Doing = "beats", standing = {}) => {
+    const doing = new Map<Id, Doing>([
+      [one, first],
+      [other, second],
+    ]);
+    for (const end = now + seconds * 1000; now < end; ) {
+      now += 500;
+      for (const [Node, what] of doing) {
+        if (what === "beats") manager.watch.hear(Node);
+        if (what === "beats elsewhere") manager.watch.hearOf([{ Node, Ago: 1000 }]);
+      }
+      const probe = ({ id }: { readonly id: Id }) => ({
+        answered: ["accepts", "refuses"].includes(doing.get(id) ?? "") ? now : -1e9,
+        accepted: doing.get(id) === "accepts" ? now : -1e9,
+      });
+      await manager.watch.look({ own, hasQuorum: true, leads: true, probe, ...standing });
+    }
+    const { state, isDoubtful } = manager.statusOf(one);
+    return isDoubtful ? `${state}?` : state;
+  };
+  await pass(20, "beats");
+  const Run = newId(systemRandom);
+  return {
+    pass,
+    stall: (seconds: number) => {
+      now += seconds * 1000;
+    },
+    goodbye: (Reason: "restart" | "shutdown") => manager.goodbye(one, { Run, Reason, Endpoints: [] }),
+    beat: (isSameRun: boolean, Hindrance = "") =>
+      manager.heartbeat(one, { ...heartbeat, ...(isSameRun && { Run }), Hindrance }),
+  };
+}
+
+test("a silent node's state follows from its goodbye and from what its host answers", async () => {
+  // The states after 8 s, 9 s, 300 s and 301 s.
+  const cases = [
+    [undefined, "beats elsewhere", "ready ready ready ready"],
+    [undefined, "accepts", "ready disconnected disconnected down"],
+    [undefined, "refuses", "ready down down down"],
+    [undefined, "nothing", "ready down down down"],
+    ["restart", "refuses", "away away away down"],
+    ["restart", "nothing", "away down down down"],
+    ["shutdown", "refuses", "down down down down"],
+  ] as const;
+  for (const [reason, doing, expected] of cases) {
+    const { pass, goodbye, beat } = await watched();
+    if (reason !== undefined) await goodbye(reason);
+    const states: string[] = [];
+    for (const seconds of [8, 1, 291, 1]) states.push(await pass(seconds, doing));
+    assert.equal(states.join(" "), expected, `${reason} ${doing}`);
+    if (doing !== "beats elsewhere")
+      assert.equal(await pass(10, "accepts"), "down", "only a heartbeat brings a node back");
+    await beat(false);
+    assert.equal(await pass(0.5, "beats"), "ready");
+  }
+});
+
+test("a late heartbeat does not undo a goodbye, and the next run's first one may come to another manager", async () => {
+  const { pass, goodbye, beat } = await watched();
+  await goodbye("restart");
+  await beat(true);
+  assert.equal(await pass(60, "refuses"), "away");
+  await beat(false, "its disk is full");
+  assert.equal(await pass(2, "refuses"), "unready");
+});
+
+test("a manager that hears nobody doubts itself, until the grace is over", async () => {
+  const { pass } = await watched();
+  assert.equal(await pass(200, "nothing", "nothing"), "disconnected?");
+  assert.equal(
+    await pass(7, "nothing"),
+    "disconnected?",
+    "the others get their whole time after the first one is back",
+  );
+  assert.equal(await pass(2, "nothing"), "down");
+  await pass(1, "beats");
+  assert.equal(await pass(315, "nothing", "nothing"), "down?");
+  await pass(1, "beats");
+  assert.equal(
+    await pass(9, "nothing", "refuses"),
+    "down",
+    "a kernel that answers shows that the manager is not cut off",
+  );
+});
+
+test("a manager that stood still, had no quorum or does not lead takes no node for dead", async () => {
+  const { pass, stall } = await watched();
+  stall(20);
+  assert.equal(await pass(8, "nothing"), "ready");
+  assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, leads: false }), "ready");
+  assert.equal(await pass(8, "nothing"), "ready");
+  assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
+  assert.equal(await pass(0.5, "nothing"), "down", "a new leader knows how long the node has been silent");
+});

@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeRecord, OverlayRecord } from "../../../src/cluster/manager/records.ts";
+import { believed, type Claimant } from "../../../src/cluster/node/endpoint-claims.ts";
+import type { RemoteRecord } from "../../../src/cnm/index.ts";
+import { type Id, parseAddress, parseMac, parsePrefix, rangeOf } from "../../../src/core/index.ts";
+
+const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
+const [own, other, web] = [id(1), id(2), id(3)];
+const vtep = parseAddress("192.0.2.1");
+const holders = new Map([
+  ["10.0.0.1", own],
+  ["10.0.0.2", other],
+  ["fd00::2", other],
+]);
+const subnets = ["10.0.0.0/16", "fd00::/64"]
+  .map(parsePrefix)
+  .map((subnet) => ({ family: rangeOf(subnet).family, subnet, range: subnet, reserved: {} }));
+const overlay: Partial<OverlayRecord> = { subnets };
+const node: Partial<NodeRecord> = { id: own, number: 1, vtep, labels: { "weft.weight": "3" } };
+const claimant: Claimant = {
+  node: node as NodeRecord, // believed() reads no other fields of both
+  overlay: overlay as OverlayRecord,
+  holderOf: (address) => holders.get(address),
+  tasksOf: (service) => (service === web ? 2 : 0),
+  isShuttingDown: false,
+};
+
+function endpoint(number: number, more: Partial<RemoteRecord> = {}): RemoteRecord {
+  const bytes = [number >> 8, number & 255];
+  const macAddress = parseMac(
+    `06:00:00:00:${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join(":")}`,
+  );
+  return {
+    id: id(number),
+    network: id(0),
+    node: own,
+    names: [],
+    addresses: [parseAddress(`10.0.${bytes.join(".")}`)],
+    macAddress,
+    vtep,
+    ...more,
+  };
+}
+
+function judge(endpoints: readonly RemoteRecord[], by = claimant) {
+  const reasons: string[] = [];
+  return { kept: believed(endpoints, by, (_, why) => reasons.push(why)), reasons };
+}
+
+const at = (...texts: readonly string[]) => ({ addresses: texts.map(parseAddress) });
+const mac = (text: string) => ({ macAddress: parseMac(text) });
+
+test("an endpoint counts only with its node's tunnel address, and with addresses that are its node's or nobody's", () => {
+  const cases: readonly (readonly [Partial<RemoteRecord>, RegExp?])[] = [
+    [{}],
+    [at("10.0.0.9", "fd00::9")],
+    [mac("02:42:0a:00:00:01")],
+    [mac("02:57:00:00:00:01")],
+    [{ vtep: parseAddress("192.0.2.2") }, /tunnel address/],
+    [at(), /no address/],
+    [at("10.0.0.1", "10.0.0.9"), /two of one family/],
+    [at("203.0.113.7"), /outside the network/],
+    [at("10.0.0.1", "fd01::1"), /outside the network/],
+    [at("10.0.0.2"), /has its address/],
+    [at("10.0.0.1", "fd00::2"), /has its address/],
+    [mac("02:42:0a:00:00:02"), /has its MAC address/],
+    [mac("02:57:00:00:00:02"), /has its MAC address/],
+  ];
+  for (const [fields, reason] of cases) {
+    const { kept, reasons } = judge([endpoint(1, fields)]);
+    assert.equal(kept.length, reason === undefined ? 1 : 0, JSON.stringify(fields));
+    assert.match(reasons.join(), reason ?? /^$/);
+  }
+});
+
+test("a node has at most 1024 endpoints on a network, and each address once", () => {
+  const { kept, reasons } = judge(Array.from({ length: 1030 }, (_, i) => endpoint(i + 10)));
+  assert.deepEqual([kept.length, reasons.length], [1024, 6]);
+  assert.deepEqual(judge([endpoint(1), endpoint(5, at("10.0.0.1"))]), { kept: [endpoint(1)], reasons: [] });
+});
+
+test("a node has as many backends as tasks, each with the recorded weight", () => {
+  const weights = (service: Id, claimed: readonly number[], by = claimant) =>
+    judge(
+      claimed.map((weight, i) => endpoint(i + 10, { backend: { service, weight } })),
+      by,
+    ).kept.map(({ backend }) => backend?.weight);
+  assert.deepEqual(weights(web, [100, 0, 1, 1]), [3, 0, 3, undefined]);
+  assert.deepEqual(weights(other, [1, 0]), [undefined, undefined]);
+  assert.deepEqual(weights(web, [1], { ...claimant, isShuttingDown: true }), [0]);
+});

@@ -1,0 +1,187 @@
+// host3 is hostile. It has what root has there: its certificate, and the key of the gossip.
+import assert from "node:assert/strict";
+import { hkdfSync } from "node:crypto";
+import { test } from "node:test";
+import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
+import { isWeftError, parseAddress } from "../../../src/core/index.ts";
+import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
+import { DaemonLife } from "./daemon-life.ts";
+import { MemoryHost } from "./memory-cluster.ts";
+import { memoryConnection } from "./memory-connection.ts";
+import { ServiceScene } from "./service-scene.ts";
+
+const key = (digit: number) => digit.toString(16).padStart(64, "0");
+
+/** Replaces host3's daemon by gossip that writes whatever it likes into the network `front`. */
+async function hostileGossip(scene: ServiceScene) {
+  const { cluster } = scene;
+  const { node, address, controller } = scene.host(3);
+  const network = controller.network("front").id;
+  const [secret = ""] = node.records.fabric?.keys.members ?? [];
+  const name = node.records.joined.node;
+  await scene.host(3).stop();
+  const environment = {
+    timers: cluster.time,
+    random: cluster.random,
+    log: { warn: () => {}, info: () => {} },
+  };
+  const database = new NetworkDb(environment, {
+    ...databaseOptions,
+    maxKeyLength: 1024,
+    maxValueBytes: 65_536,
+  });
+  const membership = new Membership({
+    name,
+    environment,
+    transport: cluster.network.transport({ address, port: 7946 }),
+    keyring: new Keyring([
+      new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32)),
+    ]),
+    delegate: database,
+    profile: membershipProfile,
+  });
+  membership.start();
+  database.start(membership);
+  await cluster.during(membership.join([{ address: scene.host(1).address, port: 7946 }]));
+  await cluster.during(database.joinNetwork(network));
+  await scene.pass(2);
+  const write = (at: string, fields: object) => {
+    const honest = {
+      names: ["evil"],
+      addresses: ["10.0.0.200"],
+      macAddress: "02:00:00:00:00:01",
+      vtep: address,
+      epoch: "0".repeat(28),
+    };
+    const value = Buffer.from(JSON.stringify({ ...honest, ...fields }));
+    if (database.get(network, "endpoints", at) === undefined)
+      database.create(network, "endpoints", at, value);
+    else database.update(network, "endpoints", at, value);
+  };
+  return { write, entries: () => database.list(network, "endpoints") };
+}
+
+test("no false entry counts or hinders a container's start, and each reason is logged once", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Constraints: ["node.hostname==host2"] });
+  await scene.run(1, "client");
+  const { write } = await hostileGossip(scene);
+  const [service = assert.fail()] = scene.host(1).node.records.services;
+  const task = scene.remotes(1).find(({ backend }) => backend) ?? assert.fail();
+  const lies = [
+    { vtep: "fd18::3" },
+    { vtep: "192.0.2.2" },
+    { addresses: ["fd00::1"] },
+    { addresses: ["203.0.113.7"] },
+    { addresses: task.addresses },
+    { addresses: service.vips },
+    { macAddress: task.macAddress },
+    { epoch: "zzzz" },
+    { epoch: "f".repeat(1100) },
+  ];
+  for (const round of [0, 1]) for (const [i, lie] of lies.entries()) write(key(round * 16 + i), lie);
+  write("k".repeat(600), {});
+  await scene.pass(12);
+  assert.equal(scene.finds(1, "evil"), false);
+  assert.equal(scene.host(1).node.droppedEntries, lies.length * 2);
+  assert.equal(scene.cluster.log.filter((line) => /host1: an entry .* does not count/.test(line)).length, 5);
+  await scene.run(1, "young");
+
+  // The control. It is a plain endpoint, although it has the service's id and wants to be its backend.
+  write(service.id, { backend: { service: service.id, weight: 100 } });
+  await scene.pass(1);
+  assert.deepEqual([scene.finds(1, "evil"), scene.backends(1)], [true, ["192.0.2.2 1"]]);
+  assert.ok(scene.remotes(1).every(({ id }) => id !== service.id));
+});
+
+test("a node takes back an entry that another node has overwritten", async () => {
+  const scene = await ServiceScene.create();
+  await scene.run(1, "client");
+  await scene.run(2, "box");
+  const { write, entries } = await hostileGossip(scene);
+  for (const entry of entries()) write(entry.key, { vtep: "none" });
+  await scene.pass(30);
+  assert.ok(scene.finds(1, "box") && scene.finds(2, "client"));
+});
+
+test("a node that gossip takes for dead keeps its tasks and names while it sends heartbeats", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Replicas: 3 });
+  await scene.run(2, "box");
+  const before = scene.tasks();
+  const { address } = scene.host(2);
+  scene.cluster.network.partition((from, to) => from.address === address || to.address === address);
+  await scene.pass(30);
+  assert.equal(scene.host(1).node.isAlive(scene.idOf(2)), false);
+  assert.deepEqual([scene.tasks(), scene.statusOf(2), scene.finds(1, "box")], [before, "ready", true]);
+});
+
+test("a worker gets no task by taking another node's name, and no packets by taking its address", async () => {
+  const scene = await ServiceScene.create();
+  const facts = {
+    Version: "",
+    Address: "192.0.2.3",
+    DataAddress: "192.0.2.3",
+    Subnets: [],
+    Mtu: 1500,
+    HasEtcd: true,
+  };
+  const tell = (lie: object) =>
+    scene.cluster.during(
+      scene.host(3).node.managers.ask((manager) => manager.update({ ...facts, Hostname: "host3", ...lie })),
+    );
+  await tell({ Hostname: "host2" });
+  for (const lie of [{ DataAddress: "192.0.2.2" }, { Address: "192.0.2.1" }])
+    await assert.rejects(tell(lie), /node host\d has its address/);
+  await scene.serve("db", { Replicas: 3, Constraints: ["node.hostname==host2"] });
+  assert.deepEqual(scene.counts(), [0, 3, 0]);
+});
+
+/** Returns a function by which another machine calls the manager with a copy of host3's credentials. */
+function thiefOf(scene: ServiceScene) {
+  const { cluster } = scene;
+  let { credentials } = scene.host(3).node.records.joined;
+  const caller = { cluster, host: new MemoryHost(cluster, 99), life: new DaemonLife(cluster.time) };
+  const connection = () =>
+    memoryConnection({ ...caller, address: parseAddress("192.0.2.1"), credentials, isRemoved: () => false });
+  const renew = async () => {
+    const { key, request } = await createSigningRequest();
+    credentials = { ...credentials, key, certificate: (await connection().renew(request)).Certificate };
+  };
+  const succeeds = (work: Promise<unknown>) =>
+    cluster.during(work).then(
+      () => true,
+      (error: unknown) => (isWeftError(error) ? false : Promise.reject(error)),
+    );
+  return { renews: () => succeeds(renew()), isAdmitted: () => succeeds(connection().status()) };
+}
+
+test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
+  const scene = await ServiceScene.create();
+  const thief = thiefOf(scene);
+  const [stolenKey] = scene.manager.keys().ring.members;
+  assert.ok((await thief.renews()) && (await thief.isAdmitted()));
+  await scene.cluster.during(scene.manager.turnCa(true));
+  for (let i = 0; i < 30; i++) {
+    await thief.renews();
+    await scene.pass(0.1);
+  }
+  await scene.pass(30);
+  assert.deepEqual(
+    [await thief.isAdmitted(), await thief.renews(), scene.statusOf(3)],
+    [false, false, "ready"],
+  );
+  assert.ok(!scene.manager.keys().ring.members.includes(stolenKey));
+  assert.deepEqual(scene.manager.keys().lagging, []);
+});
+
+test("a node takes its identity back from a thief who has renewed its certificate", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Replicas: 3 });
+  const before = scene.tasks();
+  const thief = thiefOf(scene);
+  assert.ok(await thief.renews());
+  await scene.pass(25);
+  assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), scene.tasks()], [false, "ready", before]);
+});

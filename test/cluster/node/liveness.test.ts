@@ -1,0 +1,167 @@
+// What silence costs in a cluster in memory: a daemon that restarts, crashes or is cut off, and a host that dies.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceScene } from "./service-scene.ts";
+
+/** Returns a cluster with one task on each host, and the plain container `box` on host2. */
+async function busyScene(hosts = 3, managers = 1) {
+  const scene = await ServiceScene.create(hosts, managers);
+  await scene.serve("web", { Replicas: hosts });
+  await scene.run(2, "box");
+  await scene.pass(1);
+  return { scene, cluster: scene.cluster, before: scene.tasks() };
+}
+
+const onHost2 = { Constraints: ["node.hostname==host2"] };
+
+test("a daemon that is away for a minute loses no task, no name and no backend", async () => {
+  const { scene, cluster, before } = await busyScene();
+  await scene.host(2).stop();
+  assert.match(scene.statusOf(2), /^away: /);
+  for (let second = 0; second < 70; second++) {
+    if (second === 60) await cluster.during(scene.host(2).start());
+    assert.deepEqual(
+      [scene.tasks(), scene.finds(3, "box"), scene.backends(3).length],
+      [before, true, 2],
+      `${second} s`,
+    );
+    await scene.pass(1);
+  }
+  assert.equal(scene.statusOf(2), "ready");
+});
+
+for (const away of [2, 1])
+  test(`a host that first joins a network finds the containers of host${away}, whose daemon is away`, async () => {
+    const scene = await ServiceScene.create();
+    await scene.run(3, "first"); // it keeps spare addresses
+    await scene.cluster.during(scene.host(3).controller.sandbox("first").delete());
+    await scene.run(away, "box");
+    await scene.host(away).stop();
+    await scene.pass(20);
+    await scene.run(3, "late");
+    assert.ok(scene.finds(3, "box"));
+  });
+
+test("the grace ends after its time, which can be set", async () => {
+  const { scene, cluster } = await busyScene();
+  await cluster.during(scene.manager.update({ restartGrace: 30_000 }));
+  await scene.host(2).stop();
+  await scene.pass(28);
+  assert.deepEqual([scene.counts(), scene.finds(3, "box")], [[1, 1, 1], true]);
+  await scene.pass(8);
+  assert.deepEqual([scene.counts(), scene.finds(3, "box")], [[2, 1, 1], false]);
+  assert.equal(scene.statusOf(2), "down: its daemon has not returned in time");
+  await cluster.during(scene.host(2).start());
+  await scene.pass(10);
+  assert.deepEqual([scene.counts(), scene.finds(3, "box")], [[2, 0, 1], true]);
+});
+
+for (const isAway of [false, true])
+  test(`the tasks of a dead host move within ten seconds${isAway ? ", also in its grace" : ""}`, async () => {
+    const { scene } = await busyScene();
+    if (isAway) await scene.host(2).stop();
+    await scene.pass(20);
+    await scene.host(2).powerOff();
+    await scene.pass(10);
+    assert.deepEqual([scene.counts(), scene.finds(3, "box")], [[2, 0, 1], false]);
+    assert.equal(scene.statusOf(2), "down: its host does not answer");
+  });
+
+test("the tasks of a dead leader's host move within 15 seconds, and all others stay", async () => {
+  const { scene, before } = await busyScene(4, 3);
+  await scene.host(1).powerOff();
+  await scene.pass(15);
+  assert.equal(scene.tasks().flat().length, 4);
+  assert.ok(
+    before
+      .slice(1)
+      .flat()
+      .every((task) => scene.tasks().flat().includes(task)),
+  );
+});
+
+for (const number of [2, 1])
+  test(`the tasks of host${number} move at once when it shuts down`, async () => {
+    const { scene } = await busyScene();
+    await scene.host(number).stop("shutdown");
+    await scene.pass(1);
+    assert.equal(scene.tasks().flat().length, 4);
+    assert.ok(!scene.backends(3).includes(`192.0.2.${number} 1`));
+  });
+
+test("a crashed daemon's tasks move, but it keeps those without a successor, and its containers keep their names", async () => {
+  const { scene, cluster } = await busyScene();
+  await scene.serve("db", onHost2);
+  await scene.serve("agent", { Mode: "global" });
+  const [, [, ...bound] = []] = scene.tasks();
+  await scene.host(2).kill();
+  await scene.pass(20);
+  assert.equal(scene.statusOf(2), "down: its daemon has ended without a word");
+  assert.ok(scene.finds(3, "box"));
+  const [db] = scene.manager.services.status([scene.manager.services.find("db")]);
+  assert.match(db?.problems.join() ?? "", /node host2 is down: its daemon has ended/);
+  await cluster.during(scene.host(2).start());
+  await scene.pass(10);
+  assert.deepEqual(scene.tasks()[1], bound);
+  assert.equal(scene.host(2).containers.history.filter(({ event }) => event === "start").length, 3);
+  assert.ok(scene.manager.services.status(scene.manager.services.all()).every(({ isSettled }) => isSettled));
+});
+
+test("a host that returns without its task gets a new one", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("db", onHost2);
+  const [, before] = scene.tasks();
+  await scene.host(2).powerOff();
+  await scene.pass(20);
+  await scene.cluster.during(scene.host(2).start());
+  await scene.pass(3);
+  assert.deepEqual(scene.counts(), [0, 1, 0]);
+  assert.notDeepEqual(scene.tasks()[1], before);
+});
+
+for (const hosts of [3, 2])
+  test(`a manager that was cut off from all others of ${hosts} hosts replaces nothing that still runs`, async () => {
+    const { scene, cluster, before } = await busyScene(hosts);
+    for (const host of cluster.hosts.slice(1)) cluster.cut(scene.host(1), host);
+    await scene.pass(40);
+    // With one other host, nobody can tell who is cut off. The manager runs the task too until it knows.
+    assert.equal(scene.counts()[0], hosts === 2 ? 2 : 1);
+    cluster.heal();
+    await scene.pass(15);
+    assert.deepEqual(scene.tasks(), before);
+  });
+
+test("a node that does not reach the manager keeps its tasks and gets no new ones", async () => {
+  const { scene, cluster, before } = await busyScene();
+  cluster.block(scene.host(2));
+  await scene.serve("more", { Replicas: 3 });
+  await scene.pass(10);
+  assert.equal(scene.statusOf(2), "disconnected: its daemon runs, but no manager hears it");
+  assert.deepEqual([scene.tasks()[1], scene.tasks().flat().length], [before[1], 6]);
+  const health = await cluster.during(scene.host(1).node.health());
+  assert.deepEqual(
+    health?.unready.map(({ hostname }) => hostname),
+    ["host2"],
+  );
+  cluster.heal();
+  await scene.pass(10);
+  assert.deepEqual(
+    [scene.statusOf(2), scene.tasks()[1], scene.tasks().flat().length],
+    ["ready", before[1], 6],
+  );
+});
+
+test("a node whose disk is full says so, keeps its tasks, gets no new ones, and still follows the others' backends", async () => {
+  const { scene, before } = await busyScene();
+  scene.host(2).isDiskFull = true;
+  await scene.serve("more", { Replicas: 3 });
+  await scene.pass(5);
+  assert.equal(scene.statusOf(2), "unready: its disk is full: make room there");
+  assert.deepEqual(
+    [scene.tasks()[1], scene.tasks().flat().length, scene.backends(2).length],
+    [before[1], 6, 5],
+  );
+  scene.host(2).isDiskFull = false;
+  await scene.pass(10);
+  assert.equal(scene.statusOf(2), "ready");
+});

@@ -1,0 +1,74 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { front, ServiceScene } from "./service-scene.ts";
+
+function remove(scene: ServiceScene, force = false): Promise<void> {
+  const { node, controller } = scene.host(1);
+  return scene.cluster.during(node.removeNetwork(controller.network("front").id, { force }));
+}
+
+async function create(scene: ServiceScene, name: string, subnet?: string) {
+  const subnets = subnet === undefined ? [] : [{ subnet }];
+  await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name, subnets }));
+  const { vni, subnets: given } = scene.manager.overlays().find((one) => one.name === name) ?? assert.fail();
+  return `${vni} ${given[0]?.subnet}`;
+}
+
+test("a network stays while a node uses it, also with force, and goes when nodes have only spare addresses", async () => {
+  const scene = await ServiceScene.create();
+  await scene.run(2, "box");
+  for (const force of [false, true])
+    await assert.rejects(remove(scene, force), /has active endpoints on host2$/);
+  await scene.cluster.during(scene.host(2).controller.sandbox("box").delete());
+  await remove(scene);
+  assert.equal(await create(scene, "front"), "8388608 10.0.0.0/24");
+});
+
+test("of a container's start and its network's removal, only one succeeds", async () => {
+  const scene = await ServiceScene.create();
+  const outcomes = new Set<string>();
+  for (const ms of [-5, 0, 1, 2, 3, 5, 18, 19, 20, 21, 30]) {
+    await scene.run(2, "first"); // the node has spare addresses afterwards, and need not ask
+    const { controller } = scene.host(2);
+    await scene.cluster.during(controller.sandbox("first").delete());
+    const network = controller.network("front");
+    const after = (wait: number) =>
+      new Promise<void>((resolve) => scene.cluster.time.after(Math.max(0, wait), resolve));
+    const [run, removal] = await scene.cluster.during(
+      Promise.allSettled([
+        after(ms).then(() => controller.createSandbox("box", { endpoints: [{ network }] })),
+        after(-ms).then(() => scene.host(1).node.removeNetwork(network.id)),
+      ]),
+    );
+    assert.notEqual(run.status, removal.status, `${ms} ms`);
+    outcomes.add(run.status);
+    if (run.status === "fulfilled") await scene.cluster.during(run.value.delete());
+    else await create(scene, "front");
+    await scene.pass(6);
+  }
+  assert.equal(outcomes.size, 2);
+});
+
+for (const end of ["returns", "is removed"])
+  test(`a silent node's network goes only by force, and its subnet and VNI stay taken until the node ${end}`, async () => {
+    const scene = await ServiceScene.create();
+    await scene.run(2, "box");
+    await scene.host(2).kill();
+    await scene.pass(12);
+    await assert.rejects(remove(scene), /may be in use on host2, which no manager hears: .* --force/);
+    await remove(scene, true);
+    assert.equal(await create(scene, "front"), "8388609 10.0.1.0/24");
+    await assert.rejects(create(scene, "chosen", "10.0.0.0/25"), /a lost node may still use/);
+    if (end === "returns") {
+      await scene.cluster.during(scene.host(2).start());
+      await scene.pass(6);
+      await scene.run(2, "young");
+      const addresses = scene
+        .host(2)
+        .controller.network("front")
+        .endpoints()
+        .map((one) => one.record().addresses[0]?.address);
+      assert.match(String(addresses), /^10\.0\.1\.\d+\/24$/);
+    } else await scene.cluster.during(scene.manager.removeNode(scene.idOf(2)));
+    assert.equal(await create(scene, "next"), "8388608 10.0.0.0/24");
+  });

@@ -1,0 +1,96 @@
+import assert from "node:assert/strict";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import type { Manager } from "../../../src/cluster/manager/manager.ts";
+import type { Id } from "../../../src/core/index.ts";
+import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
+
+export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
+
+/** A cluster in memory with the network `front`, whose first host is a manager. */
+export class ServiceScene {
+  readonly cluster: MemoryCluster;
+
+  private constructor(cluster: MemoryCluster) {
+    this.cluster = cluster;
+  }
+
+  static async create(hosts = 3, managers = 1): Promise<ServiceScene> {
+    const scene = new ServiceScene(new MemoryCluster("scene"));
+    const { cluster } = scene;
+    for (let i = 0; i < hosts; i++) await cluster.add(i < managers ? "manager" : "worker");
+    await cluster.during(scene.host(1).node.createNetwork(front));
+    await scene.pass(1);
+    return scene;
+  }
+
+  /** Returns a host by its number, from 1. */
+  host(number: number): MemoryHost {
+    return this.cluster.hosts[number - 1] ?? assert.fail(`there is no host${number}`);
+  }
+
+  /** The manager of the first host that runs. */
+  get manager(): Manager {
+    return (this.cluster.hosts.find(({ isUp }) => isUp) ?? assert.fail()).node.manager;
+  }
+
+  idOf(number: number): Id {
+    return this.manager.nodes().find(({ hostname }) => hostname === `host${number}`)?.id ?? assert.fail();
+  }
+
+  /** Returns a node's state and its reason, as `node ls` shows them. */
+  statusOf(number: number): string {
+    const { state, reason } = this.manager.statusOf(this.idOf(number));
+    return reason === "" ? state : `${state}: ${reason}`;
+  }
+
+  pass(seconds: number): Promise<void> {
+    return this.cluster.time.run(seconds * 1000);
+  }
+
+  /** Creates a service on `front`, and lets its tasks start. */
+  async serve(Name: string, fields: Partial<ServiceSpecInput> = {}): Promise<void> {
+    const Sandbox = {
+      Command: { Args: ["serve"], Env: [`SECRET=${Name}`] },
+      Networks: [{ Network: "front" }],
+    };
+    await this.cluster.during(this.manager.services.create(ServiceSpec.parse({ Name, Sandbox, ...fields })));
+    await this.pass(2);
+  }
+
+  /** Starts a plain container on `front`. */
+  async run(number: number, name: string): Promise<void> {
+    const { controller } = this.host(number);
+    await this.cluster.during(
+      controller.createSandbox(name, { endpoints: [{ network: controller.network("front") }] }),
+    );
+  }
+
+  /** Returns the tasks that run on each host. */
+  tasks(): readonly (readonly Id[])[] {
+    return this.cluster.hosts.map(({ containers }) => containers.running().map(({ task }) => task));
+  }
+
+  counts(): readonly number[] {
+    return this.tasks().map(({ length }) => length);
+  }
+
+  /** Returns the endpoints of other hosts that a host knows on `front`. */
+  remotes(number: number) {
+    const { controller } = this.host(number);
+    return controller.remotes(controller.network("front").id);
+  }
+
+  /** Whether a host finds a container of another host by its name. */
+  finds(number: number, name: string): boolean {
+    return this.remotes(number).some(({ names, silent }) => names.includes(name) && silent !== true);
+  }
+
+  /** Returns the backends of other hosts that take a host's connections, each as `VTEP WEIGHT`. */
+  backends(number: number): readonly string[] {
+    return this.remotes(number)
+      .flatMap(({ backend, silent, vtep }) =>
+        backend?.weight && !silent ? [`${vtep} ${backend.weight}`] : [],
+      )
+      .sort();
+  }
+}

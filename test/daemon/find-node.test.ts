@@ -1,0 +1,21 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Id } from "../../src/core/index.ts";
+import { findNode } from "../../src/daemon/find-node.ts";
+
+const id = "f3d464254d92".padEnd(64, "0") as Id; // 64 hexadecimal digits
+const honest = { id, hostname: "node2" };
+const liar = (hostname: string) => ({ id: "1".repeat(64) as Id, hostname }); // as above
+
+test("no host name takes the place of another node's id", () => {
+  for (const reference of [id, id.slice(0, 12), id.slice(0, 20)])
+    assert.equal(findNode([liar(reference), honest], reference), honest);
+  for (const reference of ["f3d4", id.slice(0, 11), "node2"])
+    assert.throws(() => findNode([liar(reference), honest], reference), {
+      code: "AMBIGUOUS_ID",
+      message: /f3d464254d92 \(node2\)/,
+    });
+  for (const reference of ["f3", "node2"]) assert.equal(findNode([liar("node3"), honest], reference), honest);
+  for (const reference of ["", "node", "f4"])
+    assert.throws(() => findNode([honest], reference), { code: "NODE_NOT_FOUND" });
+});
