@@ -1,7 +1,7 @@
 // Runs the compiled tests:
 //   npm test                  the tests that take a few minutes together
 //   npm run test:full         all tests
-//   npm run test:full -- --rest 30   the tests that `npm test` leaves out, as many as can begin in 30 minutes
+//   npm run test:full -- --rest   the tests that `npm test` leaves out, except those in test/left-out-of-ci.ts
 //   npm test -- dns plan      the test files that have one of these words in their path: test/dns/... and test/plan/...
 //   npm test -- --update scenarios   writes the scenario files anew; read the difference in review
 //   npm run test:vm           in a guest with Debian's kernel: the files that say what they need of a kernel
@@ -15,6 +15,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
+import { leftOutOfCi } from "../dist/test/left-out-of-ci.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
 /** Two files at a time: the tests measure nothing, and most wait for the kernel. */
@@ -37,7 +38,7 @@ function asked() {
       allowPositionals: true,
       options: {
         full: { type: "boolean", default: false },
-        rest: { type: "string" },
+        rest: { type: "boolean", default: false },
         vm: { type: "boolean", default: false },
         all: { type: "boolean", default: false },
         update: { type: "boolean", default: false },
@@ -64,7 +65,6 @@ function help() {
 
 async function main() {
   if (options.help) return help();
-  if (options.rest !== undefined) return runRest(Number(options.rest));
   const { host, guest } = chosenFiles();
   const inHost = host.length === 0 ? undefined : runHere(host);
   const inGuest = guest.length === 0 ? undefined : await runThere(guest);
@@ -76,6 +76,7 @@ async function main() {
 function chosenFiles() {
   const files = findTestFiles(process.cwd(), words);
   if (files.length === 0) throw new Error(`no test file has ${words.join(" or ")} in its path`);
+  if (options.rest) return restFiles(files);
   if (!options.vm) {
     if (options.full || words.length > 0) return divide(files, missingFeatures(files));
     const host = quick(files);
@@ -94,41 +95,13 @@ function quick(files) {
   return divide(short, missingFeatures(short)).host;
 }
 
-/** Runs the other files in small groups, until the time is over. The files begin with another group each day. */
-async function runRest(minutes) {
-  if (!(minutes > 0)) throw new Error(`--rest takes minutes, not "${options.rest}"`);
-  const files = findTestFiles(process.cwd(), words);
+/** The files that CI runs after `npm test`. */
+function restFiles(files) {
   const done = new Set(quick(files));
-  const rest = files.filter((file) => !done.has(file));
-  const missing = missingFeatures(files);
-  // Podman 5 and Kubernetes are a download of more than a gigabyte. On the guest's emulated processors, the daemons of a cluster miss
-  // their time limits when other tests run beside them. The upgrade needs git's history, which a clone for CI may lack.
-  const isHeavy = (file) =>
-    /podman|kubernetes|cluster\/upgrade/.test(file.source) ||
-    (file.source.startsWith("test/cluster/") && divide([file], missing).guest.length > 0);
-  const { host, guest } = divide(
-    rest.filter((file) => !isHeavy(file)),
-    missing,
-  );
-  const groups = [
-    guest,
-    ...Array.from({ length: Math.ceil(host.length / 8) }, (_, i) => host.slice(i * 8, i * 8 + 8)),
-  ];
-  const today = Math.floor(Date.now() / 86_400_000) % groups.length;
-  const end = Date.now() + minutes * 60_000;
-  const left = rest.filter(isHeavy);
-  let failed = 0;
-  for (const group of [...groups.slice(today), ...groups.slice(0, today)]) {
-    if (group.length === 0) continue;
-    if (Date.now() >= end) {
-      left.push(...group);
-      continue;
-    }
-    const status = await (group === guest ? runThere(group) : runHere(group));
-    failed ||= status;
-  }
-  if (left.length > 0) console.log(`not run here: ${left.map(({ source }) => source).join(", ")}`);
-  return failed;
+  const rest = files.filter((file) => !done.has(file) && !(file.source in leftOutOfCi));
+  for (const { source } of files)
+    if (source in leftOutOfCi) console.log(`left out: ${source}: ${leftOutOfCi[source]}`);
+  return divide(rest, missingFeatures(rest));
 }
 
 function guestFiles(files) {

@@ -1,0 +1,21 @@
+const download = "it needs Podman 5 or Kubernetes, which are a download of more than a gigabyte";
+const emulatedCluster =
+  "it needs the guest, on whose emulated processors the daemons of a cluster miss their time limits";
+
+/**
+ * The test files that CI does not run, each with the reason. CI runs all other files, also new ones. Its long tests should take about
+ * half an hour on two cores. `npm run test:full` runs these files too.
+ */
+export const leftOutOfCi: Readonly<Record<string, string>> = {
+  "test/cluster/encrypted.full.test.ts": emulatedCluster,
+  "test/cluster/kubernetes.full.test.ts": download,
+  "test/cluster/podman.full.test.ts": download,
+  "test/cluster/upgrade.full.test.ts": "it needs git's history, which a clone for CI may lack",
+  "test/cluster/wireguard.full.test.ts": emulatedCluster,
+  "test/e2e/daemon/podman.full.test.ts": download,
+  "test/e2e/underlay/ipvlan.test.ts":
+    "it takes four minutes in the guest, and shorter tests there cover the driver",
+  "test/e2e/underlay/many-on-vlan.test.ts":
+    "it takes three minutes in the guest, and many.test.ts does the same without a VLAN",
+  "test/vm/guest.full.test.ts": "it boots five guests to test the tests' own runner",
+};
