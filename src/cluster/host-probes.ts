@@ -1,5 +1,5 @@
 import { connect } from "node:net";
-import type { Clock, Id } from "../core/index.ts";
+import type { Clock } from "../core/index.ts";
 import type { SocketAddress } from "../gossip/index.ts";
 
 /** What a host does with a new TCP connection. `refused`: its kernel answers, but no daemon listens. */
@@ -24,17 +24,17 @@ const never = Number.NEGATIVE_INFINITY;
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #send: (to: SocketAddress) => Promise<ProbeResult>;
-  readonly #hosts = new Map<Id, { sent: number; answered: number; accepted: number }>();
+  readonly #hosts = new Map<string, { sent: number; answered: number; accepted: number }>();
 
   constructor(clock: Pick<Clock, "monotonic">, send: (to: SocketAddress) => Promise<ProbeResult>) {
     this.#clock = clock;
     this.#send = send;
   }
 
-  /** Sends a probe, unless the host has just got one. Does not wait: returns what earlier probes have found. */
-  probe(node: Id, to: SocketAddress): HostSigns {
-    const host = this.#hosts.get(node) ?? { sent: never, answered: never, accepted: never };
-    this.#hosts.set(node, host);
+  /** Sends a probe, unless the target has just got one. Does not wait: returns what earlier probes of this name have found. */
+  probe(name: string, to: SocketAddress): HostSigns {
+    const host = this.#hosts.get(name) ?? { sent: never, answered: never, accepted: never };
+    this.#hosts.set(name, host);
     const now = this.#clock.monotonic();
     if (now - host.sent >= probeEveryMs * 0.8) {
       host.sent = now;

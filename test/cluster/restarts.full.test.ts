@@ -45,11 +45,12 @@ clusterTest("a worker's daemon that is away costs no task, no name and no reques
   const box = await two.run("box", "--network", "side");
   await box.agent;
   const client = await three.run("client", "--network", "app");
+  const [vip] = (await (await client.agent).name("web")).data;
   await lab.ok("exec", two.name, "weft", "down");
   // 1000 requests take 20 s, more than twice the heartbeat timeout.
   const loads = [
     startLoad(outside, urls, { count: 1000, perSecond: 50 }),
-    startLoad(client, ["http://web/"], { count: 1000, perSecond: 50 }),
+    startLoad(client, [`http://${vip}/`], { count: 1000, perSecond: 50 }),
   ];
   assert.match(await one.ok("node", "ls"), /node2 +away .* its daemon was stopped/);
   assert.match(await one.ok("service", "ps", "web"), /running .* node node2 is away/);

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
+import { SilentHosts, type SilentHostsInit } from "../../../src/cluster/node/silent-hosts.ts";
+
+const node = { id: "node", address: "host" } as NodeRecord; // SilentHosts reads no other field, and compares only texts
+
+/** Returns after how many seconds a silent node counts as dead. `answers` says what its host and its container do with probes. */
+function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: string): number {
+  let now = 0;
+  const since = (isSo: boolean) => (isSo ? now : Number.NEGATIVE_INFINITY);
+  const fake: unknown = {
+    records: {
+      fabric: { times: { restartGrace: 60_000 } },
+      goodbyes: new Map(Reason ? [[node.id, { Reason }]] : []),
+      overlays: [{}],
+    },
+    controller: { remotes: () => [{ node: node.id, names: ["box"], addresses: ["container"] }] },
+    clock: { monotonic: () => now },
+    probes: {
+      probe: (_: string, { address }: { address: string }) => ({
+        answered: since(address in answers),
+        accepted: since(answers[address] === "accepts"),
+      }),
+    },
+  };
+  const hosts = new SilentHosts(fake as SilentHostsInit); // as above
+  while (!hosts.look([node])) now += 1000;
+  assert.ok(hosts.isDead(node.id) && !hosts.look([node]));
+  hosts.look([]);
+  assert.ok(!hosts.isDead(node.id), "gossip hears it again");
+  return now / 1000;
+}
+
+test("a silent node's names stay for the grace, if something shows that its containers run", () => {
+  const cases = [
+    [{}, undefined, 3],
+    [{}, "restart", 3],
+    [{ host: "accepts" }, undefined, 61],
+    [{ host: "refuses" }, "restart", 61],
+    [{ host: "refuses" }, "shutdown", 3],
+    [{ host: "refuses" }, undefined, 3],
+    [{ host: "refuses", container: "refuses" }, undefined, 61],
+    [{ container: "refuses" }, undefined, 3],
+  ] as const;
+  for (const [answers, reason, seconds] of cases)
+    assert.equal(secondsUntilDead(answers, reason), seconds, JSON.stringify([answers, reason]));
+});
