@@ -149,7 +149,10 @@ function idOf(start: string): Id {
   return start.padEnd(64, "f") as Id; // 64 hexadecimal digits
 }
 
-const silence = ({ endpoint: { id } }: Endpoint): RemoteNews => ({ news: "silence", id });
+const silence = ({ endpoint }: Endpoint): RemoteNews => ({
+  news: "endpoint",
+  endpoint: { ...endpoint, silent: true },
+});
 const end = ({ endpoint: { id } }: Endpoint): RemoteNews => ({ news: "end", id });
 
 async function noDrift(controller: Controller): Promise<void> {

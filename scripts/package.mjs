@@ -155,6 +155,7 @@ function addTexts(root) {
   for (const unit of ["weft.service", "weft-docker.socket"])
     copy(`systemd/${unit}`, join(root, "usr/lib/systemd/system", unit));
   copy("docs", join(share, "doc/weft"));
+  copy("SECURITY.md", join(share, "doc/weft/SECURITY.md"));
   copy("LICENSE", join(share, "doc/weft/copyright"));
   const completions = {
     bash: "bash-completion/completions/weft",

@@ -44,6 +44,7 @@ clusterTest("a worker's daemon that is away costs no task, no name and no reques
   await one.ok("network", "create", "-d", "overlay", "side");
   const box = await two.run("box", "--network", "side");
   await box.agent;
+  await (await three.run("early", "--network", "side")).remove(); // node3 has spare addresses afterwards
   const client = await three.run("client", "--network", "app");
   const [vip] = (await (await client.agent).name("web")).data;
   await lab.ok("exec", two.name, "weft", "down");
@@ -54,10 +55,9 @@ clusterTest("a worker's daemon that is away costs no task, no name and no reques
   ];
   assert.match(await one.ok("node", "ls"), /node2 +away .* its daemon was stopped/);
   assert.match(await one.ok("service", "ps", "web"), /running .* node node2 is away/);
-  for (const load of loads) {
-    const { answers, failures } = await load.result();
-    assert.deepEqual([Object.keys(answers).length, failures], [3, []]);
-  }
+  for (const load of loads) assert.deepEqual((await load.result()).failures, []);
+  const young = await one.run("young", "--network", "app");
+  assert.deepEqual((await startLoad(young, [`http://${vip}/`], { count: 30 }).result()).failures, []);
   assert.equal((await (await client.agent).name("tasks.web")).data.length, 3);
   const late = await (await three.run("late", "--network", "side")).agent;
   assert.deepEqual((await late.name("box")).data, [box.address("ipv4")]);
@@ -67,6 +67,7 @@ clusterTest("a worker's daemon that is away costs no task, no name and no reques
   await lab.ok("start", two.name);
   await untilStatus(one, two, "ready");
   assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
+  await untilReached(young, [`http://${vip}/`], tasks);
   assert.deepEqual((await load.stop()).failures, []);
 });
 

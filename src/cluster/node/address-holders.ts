@@ -31,6 +31,13 @@ export class AddressHolders {
     return this.#holders.get(`${network} ${address}`);
   }
 
+  /** Returns all addresses of a network that have a holder. */
+  of(network: Id): readonly { readonly holder: Id; readonly address: IpAddress }[] {
+    return [...this.#entries.values()]
+      .filter((entry) => entry.network === network)
+      .flatMap(({ holder, addresses }) => addresses.map((address) => ({ holder, address })));
+  }
+
   /** Whether a node has addresses of a network. */
   holds(node: Id, network: Id): boolean {
     return [...this.#entries.values()].some((entry) => entry.holder === node && entry.network === network);

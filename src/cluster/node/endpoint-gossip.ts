@@ -118,6 +118,11 @@ export class EndpointGossip {
     return node === this.#init.node || this.#membership.member(node)?.state === "alive";
   }
 
+  /** Whether gossip has heard a node, and has given it up since. Its entries are hidden then. */
+  hasFailed(node: Id): boolean {
+    return this.#database.stateOf(node) === "failed";
+  }
+
   /** Begins to hear of a network's endpoints. Resolves when another node has told all that it knows, if one answers. */
   joinNetwork(network: Id): Promise<void> {
     return this.#database.joinNetwork(network);
@@ -189,7 +194,7 @@ export class EndpointGossip {
       const read = this.#read(key, at, node, value);
       if (typeof read === "string") this.#init.onInvalid(node, read);
     }
-    const hasEnded = change === "deleted" && this.#database.stateOf(owner) !== "failed";
+    const hasEnded = change === "deleted" && !this.hasFailed(node);
     this.#init.onChange(at, node, hasEnded ? key : undefined);
   }
 

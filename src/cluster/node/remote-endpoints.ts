@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { Controller, RemoteNews, RemoteRecord } from "../../cnm/index.ts";
-import { type Clock, deepEqual, type Id } from "../../core/index.ts";
+import { type Clock, deepEqual, type Id, isIpv4, macFromIpv4 } from "../../core/index.ts";
 import type { HostProbes } from "../host-probes.ts";
 import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
@@ -75,6 +75,31 @@ export class RemoteEndpoints {
       ? records.nodes.filter(({ id }) => gossip()?.isAlive(id) === false)
       : [];
     if (this.#hosts.look(silent)) this.check();
+  }
+
+  /**
+   * Plans the ways to the spare IPv4 addresses of the other nodes, before this host's daemon ends. The containers that get them
+   * meanwhile can then talk to this host's containers. The next start removes what gossip does not know. Never rejects.
+   */
+  async anticipate(): Promise<void> {
+    const { records, controller, gossip } = this.#init;
+    const news = records.overlays
+      .filter(({ id }) => gossip()?.isOn(id))
+      .flatMap(({ id: network }) => {
+        const used = new Set(controller.remotes(network).flatMap(({ addresses }) => addresses));
+        return records.addresses.of(network).flatMap(({ holder, address }): RemoteNews[] => {
+          const node = records.node(holder);
+          if (node === undefined || node === records.own || used.has(address) || !isIpv4(address)) return [];
+          const way = { addresses: [address], macAddress: macFromIpv4(address), vtep: node.vtep };
+          return [
+            {
+              news: "endpoint",
+              endpoint: { id: localIdOf(network, holder, address), network, node: holder, names: [], ...way },
+            },
+          ];
+        });
+      });
+    await controller.hear(news).catch(() => {}); // the controller is closed
   }
 
   /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
@@ -166,8 +191,11 @@ export class RemoteEndpoints {
       this.#init.dropped.add(node.id, why, endpoint);
       this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
     });
-    const isDead = heard.length === 0 && this.#hosts.isDead(node.id);
-    return isDead ? counted.map((endpoint) => ({ ...endpoint, silent: true })) : counted;
+    if (heard.length === 0 && this.#hosts.isDead(node.id))
+      return counted.map((one) => ({ ...one, silent: true }));
+    const hasFailed = heard.length === 0 && gossip.hasFailed(node.id);
+    const isAway = hasFailed || this.#init.records.goodbyes.has(node.id);
+    return isAway ? counted.map((one) => ({ ...one, away: true })) : counted;
   }
 
   #isGone(endpoint: Id, isComplete: boolean): boolean {

@@ -194,6 +194,7 @@ export class Session {
     } catch (error) {
       log.warn({ err: error }, unheard);
     }
+    if (reason === "restart") await this.remotes.anticipate();
   }
 
   /** Stops at once. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */

@@ -7,11 +7,9 @@ import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
 import { followBackends } from "../services/follow-backends.ts";
 
-/** News of an endpoint on another host. The host sent the news, or the host has been silent for some time. */
+/** News of an endpoint on another host. */
 export type RemoteNews =
   | { readonly news: "endpoint"; readonly endpoint: RemoteRecord }
-  /** The endpoint's host does not answer. The endpoint may be alive, so its path stays, but nobody finds it by name. */
-  | { readonly news: "silence"; readonly id: Id }
   | { readonly news: "end"; readonly id: Id };
 
 /**
@@ -77,9 +75,8 @@ function record({ tables }: Context, news: RemoteNews): readonly RemoteRecord[] 
     return [...former, endpoint];
   }
   const known = remotes.get(news.id);
-  if (known === undefined || (news.news === "silence" && known.silent === true)) return [];
-  if (news.news === "silence") remotes.set({ ...known, silent: true });
-  else remotes.remove(known.id);
+  if (known === undefined) return [];
+  remotes.remove(known.id);
   return [known];
 }
 

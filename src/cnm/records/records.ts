@@ -125,6 +125,8 @@ export interface RemoteRecord extends RemoteEndpoint {
   readonly backend?: Backend | undefined;
   /** Set while the endpoint's host does not answer. Nobody finds the endpoint by name then. */
   readonly silent?: true | undefined;
+  /** Set while the host's daemon is away. The endpoint answers, but its host learns of no new clients. */
+  readonly away?: true | undefined;
 }
 
 /** A service on one network, with what this host has done for it. */

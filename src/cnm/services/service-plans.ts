@@ -18,6 +18,7 @@ export interface ServingEndpoint {
   readonly backend?: Backend | undefined;
   readonly addresses: readonly IpAddress[];
   readonly silent?: true | undefined;
+  readonly away?: true | undefined;
 }
 
 /** What an owner wants from now on. */
@@ -104,12 +105,15 @@ function isReady({ backend, silent }: ServingEndpoint): boolean {
 }
 
 /**
- * Returns the addresses that get new connections. If no task is ready, the other tasks are better than a refusal: a draining task
+ * Returns the addresses that get new connections. A host without its daemon has no way back to new clients, so its tasks come after
+ * the other ready ones. If no task is ready, the other tasks are better than a refusal: a draining task
  * still answers, and of a silent host perhaps only the daemon is down.
  */
 export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target[] {
   const heard = backends.filter(({ silent }) => silent !== true);
-  const chosen = [backends.filter(isReady), heard].find(({ length }) => length > 0) ?? backends;
+  const ready = backends.filter(isReady);
+  const chosen =
+    [ready.filter(({ away }) => away !== true), ready, heard].find(({ length }) => length > 0) ?? backends;
   return chosen.flatMap(({ addresses, backend }) =>
     addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
   );

@@ -1,6 +1,7 @@
 // What silence costs in a cluster in memory: a daemon that restarts, crashes or is cut off, and a host that dies.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { targetsOf } from "../../../src/cnm/services/service-plans.ts";
 import { ServiceScene } from "./service-scene.ts";
 
 /** Returns a cluster with one task on each host, and the plain container `box` on host2. */
@@ -164,4 +165,28 @@ test("a node whose disk is full says so, keeps its tasks, gets no new ones, and 
   scene.host(2).isDiskFull = false;
   await scene.pass(10);
   assert.equal(scene.statusOf(2), "ready");
+});
+
+test("a host without its daemon knows the way to the next container of another node, and its tasks come last for new connections", async () => {
+  const { scene, cluster } = await busyScene();
+  const targets = () => targetsOf(scene.remotes(3).filter(({ backend }) => backend)).length;
+  const ways = () =>
+    scene
+      .host(2)
+      .kernel.all()
+      .flatMap(({ object }) => (object.kind === "neighbour" ? [object.address] : []));
+  const before = ways();
+  await scene.host(2).stop();
+  await scene.run(3, "young");
+  const [young] = scene.host(3).controller.sandbox("young").endpoints();
+  assert.ok(ways().some((address) => young?.record().addresses[0]?.address === `${address}/24`));
+  assert.equal(targets(), 1);
+  assert.equal(
+    targetsOf(scene.remotes(3).filter(({ backend, away }) => backend && away)).length,
+    1,
+    "better than none",
+  );
+  await cluster.during(scene.host(2).start());
+  await scene.pass(15);
+  assert.deepEqual([targets(), ways().length], [2, before.length + 1]);
 });

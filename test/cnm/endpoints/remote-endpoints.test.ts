@@ -63,7 +63,11 @@ onBoth(
     assert.deepEqual(await known(world), all);
 
     // Its host does not answer: the endpoint may be alive.
-    await controller.hear([{ news: "silence", id: id(6 + 16 * 3) }]);
+    const unheard = controller
+      .networks()
+      .flatMap((one) => controller.remotes(one.id))
+      .filter((one) => one.id === id(6 + 16 * 3));
+    await controller.hear(unheard.map((one) => ({ news: "endpoint", endpoint: { ...one, silent: true } })));
     assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
     const again = await world.restart();
