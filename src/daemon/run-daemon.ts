@@ -79,8 +79,8 @@ type Undo = (() => unknown)[];
 /** How long a stopping daemon waits for running requests, in ms. */
 const shutdownTimeoutMs = 10_000;
 
-/** Signals that stop the daemon. SIGHUP arrives when its terminal closes. */
-const stopSignals = ["SIGTERM", "SIGINT", "SIGHUP"] as const;
+/** Signals that stop the daemon. SIGHUP arrives when its terminal closes. SIGPWR says that the host shuts down. */
+const stopSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR"] as const;
 
 /** Resolves with the first signal that stops the daemon. A second signal ends the process at once. */
 function stopSignal(): Promise<NodeJS.Signals> {
@@ -94,16 +94,13 @@ function stopSignal(): Promise<NodeJS.Signals> {
 }
 
 /**
- * Runs the daemon of this host until SIGTERM, SIGINT or SIGHUP. Restores the stored state of the host, reconnects to
+ * Runs the daemon of this host until one of {@link stopSignals}. Restores the stored state of the host, reconnects to
  * running commands, and serves the API. Throws INVALID_CONFIG, CONTROLLER_RUNNING, and other errors that prevent the
- * start. It leaves nothing open then. SIGPWR says that the host shuts down: the cluster then moves its tasks when the daemon ends.
+ * start. It leaves nothing open then.
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const ended = stopSignal();
   let isShuttingDown = false;
-  process.on("SIGPWR", () => {
-    isShuttingDown = true;
-  });
   const open = await openHost({ ...options, isShuttingDown: () => isShuttingDown });
   const { service, manager, metrics, log, config } = open;
   try {
@@ -121,6 +118,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       .load()
       .catch((error: unknown) => log.error({ component: "metrics", err: error }, "cannot load the metrics"));
     const signal = await ended;
+    isShuttingDown = signal === "SIGPWR";
     options.onEnding?.();
     log.info({ component: "daemon", signal }, "ending");
     await server.close(shutdownTimeoutMs, () => manager.giveUp());

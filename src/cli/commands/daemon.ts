@@ -18,7 +18,7 @@ export function daemonCommand(command: Command, context: Context): void {
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
       "after",
-      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR before them says that the host shuts down.",
+      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR stops it too, and tells the cluster that the host shuts down.",
     )
     .action(async (options: DaemonOptions & { readonly checkConfig?: boolean }) => {
       if (options.checkConfig === true) await checkConfigFile(options, context);
@@ -73,13 +73,12 @@ async function runInNetns(
 ): Promise<void> {
   const { args, netns } = daemonArguments(options, context);
   const { child, ended, readiness } = await spawnDaemon(args, netns, "inherit");
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT"] as const) {
+  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR", "SIGQUIT"] as const) {
     process.on(signal, () => {
       manager.stopping(stoppingStatus);
       child.kill(signal);
     });
   }
-  process.on("SIGPWR", () => child.kill("SIGPWR"));
   const result = await readiness;
   if (result !== undefined) report.send(result);
   if (result !== undefined && "pid" in result) manager.ready(`Process ${result.pid} serves ${netns}`);

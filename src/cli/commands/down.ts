@@ -31,9 +31,8 @@ export function downCommand(command: Command, context: Context): void {
       requireRoot(context.environment, "weft down needs root to stop the daemon: use sudo");
       context.host = socketOf(options, context);
       const daemon = await runningDaemon(context);
-      if (options.shutdown === true && daemon !== undefined) process.kill(daemon.pid, "SIGPWR");
       if (options.purge === true) await purge(daemon, options, context);
-      else if (daemon !== undefined) await stopDaemon(daemon.pid);
+      else if (daemon !== undefined) await stopDaemon(daemon.pid, options.shutdown ? "SIGPWR" : "SIGTERM");
       else throw new ExitError(1, `no daemon runs at ${context.socketPath}`);
     });
 }
@@ -107,13 +106,13 @@ const stopTimeoutMs = 30_000;
 const pollMs = 20;
 
 /** Stops a daemon and polls until it has ended. Node reports the end only of child processes. */
-async function stopDaemon(pid: number): Promise<void> {
-  process.kill(pid, "SIGTERM");
+async function stopDaemon(pid: number, signal = "SIGTERM"): Promise<void> {
+  process.kill(pid, signal);
   for (let waitedMs = 0; isRunning(pid); waitedMs += pollMs) {
     if (waitedMs >= stopTimeoutMs)
       throw new ExitError(
         1,
-        `the daemon, process ${pid}, still runs ${stopTimeoutMs / 1000} s after SIGTERM`,
+        `the daemon, process ${pid}, still runs ${stopTimeoutMs / 1000} s after ${signal}`,
       );
     await sleep(pollMs);
   }
