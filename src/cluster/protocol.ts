@@ -97,7 +97,7 @@ export const Goodbye = z.object({
 });
 export type Goodbye = z.infer<typeof Goodbye>;
 
-/** The nodes whose heartbeats a manager gets, each with the time since its last one, in ms. */
+/** The nodes of whose heartbeats a manager knows, each with the time since its last one, in ms. */
 export const HeardNodes = listOf(z.object({ Node: IdText, Ago: z.number().min(0) }), 65_535);
 export type HeardNodes = z.infer<typeof HeardNodes>;
 

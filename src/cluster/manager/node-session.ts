@@ -151,7 +151,7 @@ export class NodeSession {
   }
 
   heard(): HeardNodes {
-    return this.#parts.manager.watch.heardHere();
+    return this.#parts.manager.watch.heard();
   }
 
   async goodbye(goodbye: Goodbye): Promise<void> {

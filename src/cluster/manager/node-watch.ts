@@ -42,8 +42,7 @@ const stalledMs = 2500;
 export class NodeWatch {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "monotonic">;
-  /** When each node was last heard by this manager, and by any manager. All times are in ms of the monotonic clock. */
-  readonly #heardHere = new Map<Id, number>();
+  /** When each node was last heard by any manager. All times are in ms of the monotonic clock. */
   readonly #heard = new Map<Id, number>();
   /** When each node was last away or down. */
   readonly #excused = new Map<Id, number>();
@@ -61,21 +60,21 @@ export class NodeWatch {
 
   /** Notes that a node has spoken to this manager. */
   hear(node: Id): void {
-    const now = this.#clock.monotonic();
-    this.#heardHere.set(node, now);
-    this.#heard.set(node, now);
+    this.#heard.set(node, this.#clock.monotonic());
   }
 
-  /** Returns what the other managers need to know of the heartbeats that come here. */
-  heardHere(): HeardNodes {
+  /** Returns when each node was last heard, here or at other managers: two managers may reach each other only through this one. */
+  heard(): HeardNodes {
     const now = this.#clock.monotonic();
-    return Array.from(this.#heardHere, ([Node, time]) => ({ Node, Ago: now - time }));
+    return Array.from(this.#heard, ([Node, time]) => ({ Node, Ago: now - time }));
   }
 
-  /** Takes the {@link heardHere} of another manager. */
-  hearOf(nodes: HeardNodes): void {
-    const now = this.#clock.monotonic();
-    for (const { Node, Ago } of nodes) this.#heard.set(Node, Math.max(now - Ago, this.#lastHeard(Node)));
+  /**
+   * Takes the {@link heard} of another manager. `asked` is when the question was sent, in ms of the monotonic clock. Counted from
+   * the answer, a heartbeat would become younger each time the managers pass it on.
+   */
+  hearOf(nodes: HeardNodes, asked = this.#clock.monotonic()): void {
+    for (const { Node, Ago } of nodes) this.#heard.set(Node, Math.max(asked - Ago, this.#lastHeard(Node)));
   }
 
   /** Looks at all nodes, and records the changes. It has to be called every {@link watchEveryMs}. Throws the store's errors. */

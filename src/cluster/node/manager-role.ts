@@ -282,7 +282,7 @@ export class ManagerRole {
 
   /** Looks at the nodes' heartbeats until `signal` fires. A node speaks to one manager, so the managers ask each other. */
   #watchNodes(manager: Manager, signal: AbortSignal): void {
-    const { problems, records, managers, probes } = this.#init;
+    const { problems, records, managers, probes, clock } = this.#init;
     const own = records.joined.node;
     void problems.repeat("nodes", watchEveryMs, signal, () => {
       const { gossipPort: port } = fabricIn(manager.records);
@@ -294,13 +294,14 @@ export class ManagerRole {
       });
     });
     void problems.repeat("heartbeats at other managers", lookEveryMs, signal, async () => {
+      const asked = clock.monotonic();
       for (const { id, role } of records.nodes)
         if (role === "manager" && id !== own)
           managers
             .at(id)
             .heard()
             .then(
-              (heard) => manager.watch.hearOf(heard),
+              (heard) => manager.watch.hearOf(heard, asked),
               () => {},
             ); // its nodes turn to another manager
     });

@@ -190,3 +190,10 @@ test("a host without its daemon knows the way to the next container of another n
   await scene.pass(15);
   assert.deepEqual([targets(), ways().length], [2, before.length + 1]);
 });
+
+test("a manager that reaches the leader only through the third manager keeps its tasks", async () => {
+  const { scene, cluster, before } = await busyScene(3, 3);
+  cluster.cut(scene.host(1), scene.host(3));
+  await scene.pass(15);
+  assert.deepEqual([scene.statusOf(3), scene.tasks()], ["ready", before]);
+});
