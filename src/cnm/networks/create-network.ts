@@ -256,7 +256,7 @@ async function undoCreation(
     // Some of its objects are still in the kernel, so its subnets stay allocated. A repair or the next start removes
     // the objects.
     if (leavesObjectsInKernel(cause)) throw cause;
-    if (recorded || !driver.capabilities.imperative) await finishDeletion(context, deleting);
+    if (recorded || !driver.capabilities.imperative) await finishDeletion(context, deleting, recorded);
     else await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);
   });
   await background.settled(owner);

@@ -203,9 +203,13 @@ export function finishNetworkLater(context: Context, id: Id, removed: Promise<vo
 
 /**
  * Deletes a network's record and releases its subnets. The network's objects must be gone from the kernel. Throws
- * NETWORK_HAS_ENDPOINTS if the deletion of an endpoint failed.
+ * NETWORK_HAS_ENDPOINTS if the deletion of an endpoint failed. Without `isRecorded`, it needs no room on the disk.
  */
-export async function finishDeletion(context: Context, network: NetworkRecord): Promise<void> {
+export async function finishDeletion(
+  context: Context,
+  network: NetworkRecord,
+  isRecorded = true,
+): Promise<void> {
   // Endpoints that are being deleted still use the network's subnets.
   for (const endpoint of context.tables.endpoints.all()) {
     if (endpoint.network === network.id) await context.background.settled(endpointOwner(endpoint.id));
@@ -220,11 +224,12 @@ export async function finishDeletion(context: Context, network: NetworkRecord): 
   }
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "deleteNetwork", () => driver.deleteNetwork(driverNetwork(network)));
-  await context.store.transact((transaction) => {
-    context.tables.networks.delete(transaction, network.id);
-    for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
-      eraseLease(transaction, lease);
-  });
+  if (isRecorded)
+    await context.store.transact((transaction) => {
+      context.tables.networks.delete(transaction, network.id);
+      for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
+        eraseLease(transaction, lease);
+    });
   context.tables.networks.remove(network.id);
   await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);
 }

@@ -3,6 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { targetsOf } from "../../../src/cnm/services/service-plans.ts";
 import { ServiceScene } from "./service-scene.ts";
+});
+
+import { front, ServiceScene } from "./service-scene.ts";
 
 /** Returns a cluster with one task on each host, and the plain container `box` on host2. */
 async function busyScene(hosts = 3, managers = 1) {
@@ -196,4 +199,14 @@ test("a manager that reaches the leader only through the third manager keeps its
   cluster.cut(scene.host(1), scene.host(3));
   await scene.pass(15);
   assert.deepEqual([scene.statusOf(3), scene.tasks()], ["ready", before]);
+});
+
+test("a node whose disk was full when a network was created gets the network when there is room", async () => {
+  const scene = await ServiceScene.create(2);
+  scene.host(2).isDiskFull = true;
+  const id = await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name: "late" }));
+  await scene.pass(1);
+  scene.host(2).isDiskFull = false;
+  await scene.pass(6);
+  assert.equal(scene.host(2).controller.network("late").id, id);
 });
