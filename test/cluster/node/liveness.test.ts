@@ -1,10 +1,8 @@
 // What silence costs in a cluster in memory: a daemon that restarts, crashes or is cut off, and a host that dies.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
 import { targetsOf } from "../../../src/cnm/services/service-plans.ts";
-import { ServiceScene } from "./service-scene.ts";
-});
-
 import { front, ServiceScene } from "./service-scene.ts";
 
 /** Returns a cluster with one task on each host, and the plain container `box` on host2. */
@@ -209,4 +207,18 @@ test("a node whose disk was full when a network was created gets the network whe
   scene.host(2).isDiskFull = false;
   await scene.pass(6);
   assert.equal(scene.host(2).controller.network("late").id, id);
+});
+
+test("a task that has started while no manager took reports stays when a manager is back", async () => {
+  const scene = await ServiceScene.create(2);
+  const { cluster } = scene;
+  const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"] } }, ...onHost2 });
+  await scene.manager.services.create(spec);
+  while (scene.host(2).node.records.tasks.size === 0) await cluster.time.run(0.5);
+  await scene.host(1).kill();
+  await scene.pass(35);
+  const before = scene.tasks();
+  await cluster.during(scene.host(1).start());
+  await scene.pass(10);
+  assert.deepEqual([scene.counts(), scene.tasks()], [[0, 1], before]);
 });

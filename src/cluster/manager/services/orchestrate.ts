@@ -28,7 +28,7 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
   for (const service of services) {
     const tasks = new ServiceTasks(board, service, facts);
     settleOrphans(tasks, known);
-    moveWaiting(tasks, known);
+    moveWaiting(tasks, known, facts.leadsSince);
     moveFromDrained(tasks, known);
     replaceEnded(tasks);
     fillSlots(tasks, nodes);

@@ -13,6 +13,8 @@ export interface OrchestratorFacts {
   /** Time in ms since 1970. */
   readonly now: number;
   readonly newId: () => Id;
+  /** Since when this manager leads, in ms since 1970. Before that, perhaps no manager has taken the nodes' reports. */
+  readonly leadsSince: number;
 }
 
 /** The tasks of one service on the board. */

@@ -31,6 +31,8 @@ export class Services {
   readonly #store: Store;
   readonly #parts: ServiceParts;
   readonly logs: ServiceLogs;
+  /** When {@link run} last began, in ms since 1970. */
+  #leadsSince = 0;
 
   constructor(store: Store, parts: ServiceParts) {
     this.#store = store;
@@ -116,6 +118,7 @@ export class Services {
   /** Makes the tasks match the services and the nodes, until `signal` fires. Throws the store's errors. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.#parts;
+    this.#leadsSince = clock.now();
     let due = 0;
     let pause = new AbortController();
     const wake = () => {
@@ -150,7 +153,11 @@ export class Services {
   }
 
   #decide(reader: StoreReader): TaskBoard {
-    return orchestrate(reader, { now: this.#parts.clock.now(), newId: this.#parts.newId });
+    return orchestrate(reader, {
+      now: this.#parts.clock.now(),
+      newId: this.#parts.newId,
+      leadsSince: this.#leadsSince,
+    });
   }
 }
 

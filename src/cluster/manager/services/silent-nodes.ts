@@ -43,28 +43,36 @@ export function settleOrphans(tasks: ServiceTasks, nodes: ReadonlyMap<Id, NodeRe
 }
 
 /** Gives a task to another node if its node does not start it. A task of mode `global` has no other node. */
-export function moveWaiting(tasks: ServiceTasks, nodes: ReadonlyMap<Id, NodeRecord>): void {
+export function moveWaiting(
+  tasks: ServiceTasks,
+  nodes: ReadonlyMap<Id, NodeRecord>,
+  leadsSince: number,
+): void {
   const { board } = tasks;
   for (const slot of tasks.slots().values()) {
     const task = slot.at(-1);
     const node = task?.node && nodes.get(task.node);
     if (task === undefined || node === undefined || task.onlyNode !== undefined) continue;
-    const why = whyStuck(board, task, node);
+    const why = whyStuck(board, task, node, leadsSince);
     if (why === undefined) continue;
     board.change(task, { wanted: "shutdown", message: `node ${node.hostname} ${why}` });
     tasks.add(task, { failures: task.failures, after: task.id });
   }
 }
 
-function whyStuck(board: TaskBoard, task: TaskRecord, node: NodeRecord): string | undefined {
+function whyStuck(
+  board: TaskBoard,
+  task: TaskRecord,
+  node: NodeRecord,
+  leadsSince: number,
+): string | undefined {
   if (task.state !== "assigned" && task.state !== "preparing") return undefined;
   const { state, reason } = board.statusOf(node.id);
   if (state !== "ready") return `is ${state}: ${reason}`;
   if (task.state !== "assigned") return undefined;
-  board.lookAgainAt(task.changed + assignedMs);
-  return board.now >= task.changed + assignedMs
-    ? `has not taken the task within ${assignedMs / 1000} s`
-    : undefined;
+  const due = Math.max(task.changed, leadsSince) + assignedMs;
+  board.lookAgainAt(due);
+  return board.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
 }
 
 /** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */
