@@ -59,12 +59,7 @@ export class OverlayKeeper {
         await network.delete();
       });
     }
-    for (const overlay of records.overlays) {
-      const { id, recalls } = overlay;
-      const isNew = recalls !== (this.#recalls.get(id) ?? recalls);
-      this.#recalls.set(id, recalls);
-      if (isNew) await problems.attempt("spare addresses", () => this.#init.overlay.recall(overlay));
-    }
+    await problems.attempt("spare addresses", () => this.#followRecalls());
     for (const overlay of records.overlays)
       await problems.attempt(overlay.id, async () => {
         if (wanted.has(overlay.id))
@@ -85,6 +80,15 @@ export class OverlayKeeper {
     if (own === undefined || retired.size === 0) return [];
     const here = new Set(controller.networks().map(({ id }) => id));
     return [...retired].filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, mostReleased);
+  }
+
+  /** Gives back the spare addresses that the managers have called back. After an error, the next call tries again. */
+  async #followRecalls(): Promise<void> {
+    for (const overlay of this.#init.records.overlays) {
+      const { id, recalls } = overlay;
+      if (recalls !== (this.#recalls.get(id) ?? recalls)) await this.#init.overlay.recall(overlay);
+      this.#recalls.set(id, recalls);
+    }
   }
 }
 

@@ -222,3 +222,15 @@ test("a task that has started while no manager took reports stays when a manager
   await scene.pass(10);
   assert.deepEqual([scene.counts(), scene.tasks()], [[0, 1], before]);
 });
+
+test("a node whose disk was full when its spare addresses were called back has no problem once there is room", async () => {
+  const scene = await ServiceScene.create(2);
+  const { cluster } = scene;
+  await scene.run(2, "box");
+  scene.host(2).isDiskFull = true;
+  const { id } = scene.host(1).controller.network("front");
+  await assert.rejects(cluster.during(scene.manager.removeOverlay(id)), { code: "NETWORK_HAS_ENDPOINTS" });
+  scene.host(2).isDiskFull = false;
+  await scene.pass(6);
+  assert.deepEqual((await cluster.during(scene.host(2).node.health()))?.problems, []);
+});
