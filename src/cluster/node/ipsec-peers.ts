@@ -11,7 +11,7 @@ interface PeersRecord {
 const key = "peers";
 const timeDigits = 12;
 /** The shortest time between two new epochs that other hosts cause, in ms. Each costs some packets to all peers. */
-const goingBackMs = 600_000;
+const goingBackMs = 60_000;
 
 /**
  * The hosts with which this one exchanges encrypted packets, and the epochs from which they derive their keys; see
@@ -53,11 +53,12 @@ export class IpsecPeers {
     const { epoch: own, peers } = this.#record;
     const latest = new Map<string, string>();
     for (const { vtep, epoch } of hosts) if (epoch > (latest.get(vtep) ?? "")) latest.set(vtep, epoch);
-    if ([...latest].every(([vtep, epoch]) => peers[vtep] === epoch)) return;
-    // Going back would bring back IPsec states that this host has deleted, unless its own epoch changes too.
-    const goesBack = [...latest].some(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
-    const renews = goesBack && Math.abs(this.#clock.now() - this.#wentBack) >= goingBackMs;
+    // Going back would bring back IPsec states that this host has deleted, unless its own epoch changes too. So it waits for that.
+    const goingBack = [...latest].filter(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
+    const renews = goingBack.length > 0 && Math.abs(this.#clock.now() - this.#wentBack) >= goingBackMs;
     if (renews) this.#wentBack = this.#clock.now();
+    else for (const [vtep] of goingBack) latest.delete(vtep);
+    if ([...latest].every(([vtep, epoch]) => peers[vtep] === epoch)) return;
     this.#put({
       epoch: renews ? this.#fresh(own).epoch : own,
       peers: { ...peers, ...Object.fromEntries(latest) },

@@ -39,10 +39,11 @@ test("an honest epoch wins again when a forged one is gone, but a host cannot fo
     const before = peers.epoch;
     peers.meet([{ ...one, epoch: "f" }]);
     peers.meet([one]);
-    assert.deepEqual(peers.all, [one]);
-    return peers.epoch > before;
+    const renewed = peers.epoch > before;
+    assert.equal(peers.all[0]?.epoch, renewed ? one.epoch : "f", "no pair of epochs may come back");
+    return renewed;
   };
   assert.deepEqual([isRenewed(), isRenewed()], [true, false]);
-  now += 600_000;
+  now += 60_000;
   assert.ok(isRenewed());
 });
