@@ -51,12 +51,18 @@ export class FixedFacts implements HostFacts {
   readonly addresses = new Map<string, readonly InterfaceAddress[]>();
   /** The result of {@link hostAddresses}. */
   ownAddresses: readonly HostAddress[] = [];
+  /** The results of {@link udpPortUsers}, by port. */
+  readonly udpPorts = new Map<number, readonly string[]>();
   legacyIptables = false;
   resolvConfText = "";
   /** Features that the kernel lacks. It has all others. */
   readonly missing = new Map<FeatureName, Feature>();
   readonly #hostListeners = new Set<(change: HostChange) => void>();
   readonly #resolvConfListeners = new Set<(text: string) => void>();
+
+  udpPortUsers(port: number): readonly string[] {
+    return this.udpPorts.get(port) ?? [];
+  }
 
   usesLegacyIptables(): boolean {
     return this.legacyIptables;

@@ -75,6 +75,11 @@ export interface HostFacts {
   wayOut(family: Family): WayOut | undefined;
   /** Returns the links that have an IPv4 address and are down, without weft's own. Throws KernelError. */
   downLinks(): readonly string[];
+  /**
+   * Describes the programs and VXLAN links that have a UDP port of the host, except weft's own tunnels: `the VXLAN link vx0`.
+   * Throws KernelError.
+   */
+  udpPortUsers(port: number): readonly string[];
   /** Returns how full the kernel's tables are that can stop all traffic when they are full. */
   kernelTables(): readonly KernelTable[];
   /** Returns the links that have an IPv6 default route from a router advertisement. */

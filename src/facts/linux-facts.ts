@@ -33,6 +33,7 @@ import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
 import { ResolvConfFollower } from "./resolv-conf.ts";
 import { type HostSubnet, RouteFollower } from "./route-follower.ts";
+import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readDownLinks, readWayOut, type WayOut } from "./way-out.ts";
 
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
@@ -177,6 +178,10 @@ export class LinuxFacts implements HostFacts {
 
   downLinks(): readonly string[] {
     return readDownLinks(this.#socket);
+  }
+
+  udpPortUsers(port: number): readonly string[] {
+    return readUdpPortUsers(this.#socket, this.#fd, port);
   }
 
   kernelTables(): readonly KernelTable[] {

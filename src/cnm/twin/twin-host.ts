@@ -119,6 +119,10 @@ export class DryRunFacts implements HostFacts {
     return this.#kernel.all().find(({ object }) => identityOf(object) === identity)?.object;
   }
 
+  udpPortUsers(port: number): readonly string[] {
+    return this.#real.udpPortUsers(port);
+  }
+
   usesLegacyIptables(): boolean {
     return this.#real.usesLegacyIptables();
   }

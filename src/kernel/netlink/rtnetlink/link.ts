@@ -2,7 +2,7 @@ import type { MacAddress } from "../../../core/index.ts";
 import { type Attributes, attribute, attributes, nested } from "../attributes.ts";
 import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
-import { text, u32, type Value } from "../wire.ts";
+import { i32, text, u32, type Value } from "../wire.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
 import {
   type addrGenMode,
@@ -275,6 +275,8 @@ export interface LinkFilter {
   /** The kernel's name of the links' kind, such as `veth`. */
   readonly kind?: string | undefined;
   readonly group?: number | undefined;
+  /** Asks for the links of the namespace with this id, instead of the socket's. The kernel answers EINVAL if there is none. */
+  readonly netnsId?: number | undefined;
 }
 
 /**
@@ -288,6 +290,7 @@ const queryAttributes = attributes({
   master: attribute(10, u32),
   linkInfo: nested(18, attributes({ kind: attribute(1, text) })),
   extendedMask: attribute(29, u32),
+  netnsId: attribute(46, i32),
 });
 
 function query(index: number, name: string | undefined, filter: LinkFilter, object: string): NetlinkRequest {
@@ -303,6 +306,7 @@ function query(index: number, name: string | undefined, filter: LinkFilter, obje
         master: filter.master,
         linkInfo: filter.kind === undefined ? undefined : { kind: filter.kind },
         extendedMask: RTEXT_FILTER_SKIP_STATS,
+        netnsId: filter.netnsId,
       });
     },
   };
@@ -310,7 +314,7 @@ function query(index: number, name: string | undefined, filter: LinkFilter, obje
 
 /** Returns the links of the socket's namespace. Throws KernelError. */
 export function listLinks(socket: NetlinkSocket, filter: LinkFilter = {}): Link[] {
-  const wide = query(0, undefined, {}, "links");
+  const wide = query(0, undefined, { netnsId: filter.netnsId }, "links");
   const narrowed = filter.master !== undefined || filter.kind !== undefined;
   return dumpFiltered(socket, {
     narrow: narrowed ? query(0, undefined, filter, "links") : wide,

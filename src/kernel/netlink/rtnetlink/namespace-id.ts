@@ -41,6 +41,18 @@ export function namespaceIdOf(socket: NetlinkSocket, fd: number): number | undef
   return id === NETNSA_NSID_NOT_ASSIGNED ? undefined : id;
 }
 
+/** Returns the ids that other namespaces have in the socket's namespace. Throws KernelError. */
+export function listNamespaceIds(socket: NetlinkSocket): readonly number[] {
+  const request: NetlinkRequest = {
+    type: RTM_GETNSID,
+    flags: 0,
+    call: "RTM_GETNSID",
+    object: "network namespaces",
+    body: (writer) => rtgenmsg.write(writer, { family: AF_UNSPEC }),
+  };
+  return socket.dump(request, decodeNamespaceId);
+}
+
 function decodeNamespaceId(message: NetlinkMessage): number | undefined {
   if (message.type !== RTM_NEWNSID) return undefined;
   return namespaceAttributes.read(message.payload.subarray(rtgenmsg.size)).id;

@@ -1,0 +1,100 @@
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { type Family, familyOf, unprintable } from "../core/index.ts";
+import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
+import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
+
+const { listLinks, listNamespaceIds, namespaceIdOf } = rtnetlink;
+
+/** A socket as /proc/net/udp shows it. */
+interface UdpSocket {
+  readonly inode: string;
+  readonly uid: string;
+}
+
+/**
+ * Describes who has a UDP port in the namespace of `netnsFd`, except weft's own tunnels. `socket` must be in this namespace too.
+ * Throws KernelError.
+ */
+export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: number): readonly string[] {
+  const hasPort = ({ kind }: rtnetlink.Link) => kind?.kind === "vxlan" && kind.port === port;
+  const here = listLinks(socket, { kind: "vxlan" }).filter(
+    (link) => hasPort(link) && link.lowerNetnsId === undefined,
+  );
+  const links = [
+    ...here.filter((link) => !isOwnLink(link)).map(({ name }) => `the VXLAN link ${name}`),
+    ...movedTunnels(socket, netnsFd)
+      .filter(hasPort)
+      .map(({ name }) => `the VXLAN link ${name} in another network namespace`),
+  ];
+  // The socket of a link that is up has the port on all addresses of its family, so no program can have it there.
+  const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
+  const sockets = ([4, 6] as const)
+    .filter((family) => !linkFamilies.includes(family))
+    .flatMap((family) => inNetns(netnsFd, () => udpSockets(family, port)));
+  const programs = programsWith(sockets);
+  const unknown = sockets.length > 0 && links.length + programs.length === 0;
+  return [...links, ...programs, ...(unknown ? ["a socket of the kernel or of a container"] : [])];
+}
+
+function familyOfTunnel({ kind }: rtnetlink.Link): Family {
+  const address = kind?.kind === "vxlan" ? (kind.local ?? kind.remote) : undefined;
+  return address === undefined ? 4 : familyOf(address);
+}
+
+/**
+ * Returns the VXLAN links that were created on the host and moved to another namespace, as Docker's swarm does. Their sockets stay
+ * on the host, and may be the same as those of weft's tunnels.
+ */
+function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlink.Link[] {
+  const links = listNamespaceIds(socket).flatMap((netnsId) => {
+    try {
+      return listLinks(socket, { kind: "vxlan", netnsId });
+    } catch (error) {
+      // The namespace has just ended, or it belongs to a user namespace above this process's.
+      if (isKernelError(error, "EINVAL", "EACCES")) return [];
+      throw error;
+    }
+  });
+  const host = namespaceIdOf(socket, netnsFd); // the dumps give the host an id if a link refers to it
+  return links.filter(({ lowerNetnsId }) => lowerNetnsId !== undefined && lowerNetnsId === host);
+}
+
+/** Returns the sockets with a port in the calling thread's namespace. */
+function udpSockets(family: Family, port: number): readonly UdpSocket[] {
+  const text = unlessGone(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
+  return (text ?? "").split("\n").flatMap((line) => {
+    // Columns: sl local_address rem_address st queues timer retransmits uid timeout inode
+    const [, local = "", , , , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
+    return Number.parseInt(local.split(":")[1] ?? "", 16) === port ? [{ inode, uid }] : [];
+  });
+}
+
+/** Describes a process for each of the sockets that one has open. */
+function programsWith(sockets: readonly UdpSocket[]): readonly string[] {
+  const wanted = new Map(sockets.map(({ inode, uid }) => [`socket:[${inode}]`, uid]));
+  const found = new Set<string>();
+  for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    if (wanted.size === 0) break;
+    for (const fd of unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
+      const target = unlessGone(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? "";
+      const uid = wanted.get(target);
+      if (wanted.delete(target)) found.add(`the program ${nameOf(pid)} (pid ${pid}, uid ${uid})`);
+    }
+  }
+  return [...found];
+}
+
+/** A program chooses its own name, and the name goes into logs. */
+function nameOf(pid: string): string {
+  const name = unlessGone(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
+  return name.trim().replace(new RegExp(unprintable, "gu"), "?");
+}
+
+/** Returns undefined for every error: processes end and close files at any time, and a kernel may lack IPv6. */
+function unlessGone<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
