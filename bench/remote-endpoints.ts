@@ -30,6 +30,7 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
   const figures: Record<string, string> = {};
   const overlay: OverlayFacts = {
     node: () => ({ vtep, port: 4789, number: 1, mtu: 1500 }),
+    tunnelEnds: () => undefined,
     encryption: () => undefined,
     joinNetwork: async () => [parseInterfaceAddress("10.88.255.254/16")],
     leaveNetwork: () => {},

@@ -9,7 +9,7 @@ import {
   type Random,
   WeftError,
 } from "../core/index.ts";
-import type { Driver, DriverOptions } from "../drivers/index.ts";
+import type { Driver, DriverOptions, HostPart } from "../drivers/index.ts";
 import type { ForeignChain, HostFacts } from "../facts/index.ts";
 import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
 import type { HeldAddress, Identity } from "../kernel/index.ts";
@@ -145,9 +145,9 @@ export function serviceOwner(id: Id, client?: Id): OwnerId {
   return client === undefined ? `service:${id}` : `service:${id}:${client}`;
 }
 
-/** The owner of the objects that a driver needs for all its networks together. */
-export function driverOwner(name: string): OwnerId {
-  return `driver:${name}`;
+/** The owner of a part of the objects that a driver needs for all its networks together. */
+export function driverOwner(name: string, part: HostPart): OwnerId {
+  return `driver:${name}:${part}`;
 }
 
 /**

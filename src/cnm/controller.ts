@@ -1,6 +1,6 @@
 import type { VirtualService } from "../balancer/index.ts";
 import { Events, type Id, KeyedLock, runAll, WeftError } from "../core/index.ts";
-import type { ClusterHost } from "../drivers/index.ts";
+import type { ClusterHost, HostPart } from "../drivers/index.ts";
 import type { Feature } from "../facts/index.ts";
 import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
 import { type Journal, Reconciler, StoreJournal } from "../plan/index.ts";
@@ -17,7 +17,7 @@ import { deleteNetwork, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import { Background, Operations, type Verb } from "./operations.ts";
-import { driverPlans } from "./plans.ts";
+import { driverPlans, removeDriverPlans } from "./plans.ts";
 import { takeLostPorts } from "./published-ports/port-recovery.ts";
 import { LazyStore } from "./records/lazy-store.ts";
 import { OwnRecords } from "./records/own-records.ts";
@@ -206,10 +206,11 @@ export class Controller {
   }
 
   /**
-   * Asks the drivers again what they need for all their networks together, and makes the host match. Throws KernelError.
+   * Asks the drivers again for a part of what they need for all their networks together, and makes the host match. Throws
+   * KernelError.
    */
-  async planHost(): Promise<void> {
-    await this.#run(() => this.#context.reconciler.change(driverPlans(this.#context)));
+  async planHost(part: HostPart): Promise<void> {
+    await this.#run(() => this.#context.reconciler.change(driverPlans(this.#context, [part])));
   }
 
   /** Tells the drivers of the cluster's hosts. Tries all drivers, and then throws their errors. */
@@ -351,6 +352,7 @@ export class Controller {
         await this.#run(() => deleteNetwork(this.#context, network, true), "network delete");
       }),
       () => this.idle(),
+      () => this.#run(() => removeDriverPlans(this.#context)),
       () => this.#refuseIfAnythingIsLeft(),
     ];
     try {

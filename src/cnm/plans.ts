@@ -9,6 +9,8 @@ import {
 } from "../core/index.ts";
 import {
   announced,
+  type HostPart,
+  hostParts,
   type JoinAnswer,
   type OpenPort,
   type Publication,
@@ -42,11 +44,20 @@ import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/rec
 import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-files.ts";
 import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
 
-/** Returns what each driver needs for all its networks together. */
-export function driverPlans({ drivers }: Context): Changes {
+/** Returns what each driver needs for all its networks together: all parts, or the given ones. */
+export function driverPlans({ drivers }: Context, parts: readonly HostPart[] = hostParts): Changes {
   return new Map(
-    [...drivers.values()].map((driver) => [driverOwner(driver.name), driver.planHost?.() ?? []]),
+    [...drivers.values()].flatMap((driver) =>
+      parts.map((part) => [driverOwner(driver.name, part), driver.planHost?.(part) ?? []] as const),
+    ),
   );
+}
+
+/** Removes what the drivers need for all their networks together. Throws the kernel's errors. */
+export async function removeDriverPlans({ drivers, reconciler }: Context): Promise<void> {
+  const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
+  const { removed } = await reconciler.takeDown(new Map(owners.map((owner) => [owner, []])));
+  await removed;
 }
 
 /** Returns the kernel objects that a network needs, computed from its record. Throws the driver's errors. */

@@ -335,8 +335,17 @@ export interface Driver {
   /** Returns the objects that connect the host itself to a network, with the addresses from {@link enterMesh}. Pure. */
   planMesh?(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[];
   /**
-   * Returns the objects that the host must have for all networks of the driver together. weft asks at a start, and when it is
-   * told that the answer is new ({@link Controller.planHost}).
+   * Returns a part of the objects that the host must have for all networks of the driver together. weft asks at a start, and when
+   * it is told that the answer is new ({@link Controller.planHost}).
    */
-  planHost?(): readonly Wanted[];
+  planHost?(part: HostPart): readonly Wanted[];
 }
+
+/**
+ * What a host needs for all networks of a driver: rules that keep strangers out, ports, and keys. weft changes each part alone, so
+ * that a taken port cannot keep the rules or the keys from changing.
+ */
+export const hostParts = ["guard", "ports", "encryption"] as const;
+
+/** One of {@link hostParts}. */
+export type HostPart = (typeof hostParts)[number];

@@ -55,7 +55,6 @@ export const closingSets: ReadonlySet<string> = new Set([
   "foreign",
   // Its elements are exceptions from "foreign", so they last as long.
   "routers",
-  "tunnels",
   "encrypted",
 ]);
 /**

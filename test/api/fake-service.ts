@@ -179,7 +179,7 @@ export const sampleTask: Task = {
 };
 
 /** A token that looks like a real one, so that a test can search for it. */
-export const sampleToken = `WEFT-1-${"5d".repeat(25)}-${"s3cre".repeat(5)}`;
+export const sampleToken = `WEFT-1-${"5d".repeat(25)}-04789-${"s3cre".repeat(5)}`;
 
 export function sampleEvent(number: number): Event {
   return {

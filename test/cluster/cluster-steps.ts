@@ -22,3 +22,9 @@ export async function rotateKeys({ client }: TestNode): Promise<void> {
     return Keys.length === 1 && Lagging.length === 0 && Keys[0]?.Id !== old?.Id;
   });
 }
+
+/** Returns the IPv4 addresses that a node's guard knows as those of nodes, sorted. */
+export async function guardedNodes(node: TestNode): Promise<readonly string[]> {
+  const listed = await node.exec("nft", "list", "set", "inet", "weft-overlay", "nodes4");
+  return [...(listed.match(/(\d+\.){3}\d+/g) ?? [])].sort();
+}

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { allReached } from "./cluster-steps.ts";
+import { allReached, guardedNodes } from "./cluster-steps.ts";
 import { clusterTests, joinWorker, type TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -79,6 +79,8 @@ clusterTest("a node gets another address, and all others reach its containers ag
     await node.exec("ip", "address", "add", `${node.ipv4}0/24`, "dev", "eth0");
     await allReached(containers);
   }
+  const addresses = [`${one.ipv4}0`, nodes[1].ipv4, `${nodes[2].ipv4}0`];
+  for (const node of nodes) assert.deepEqual(await guardedNodes(node), addresses);
   await one.ok("network", "create", "-d", "overlay", "next");
   for (const node of nodes)
     await until(`${node.name} hears from the manager`, async () =>

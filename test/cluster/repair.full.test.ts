@@ -22,6 +22,7 @@ async function damages(
     ["ip", "neighbour", "del", address, "dev", bridge],
     ["nft", "delete", "table", "inet", "weft-overlay"],
     ["nft", "delete", "table", "bridge", "weft-overlay"],
+    ["ip", "link", "del", "weft-udp4789"],
     ["ip", "link", "del", tunnel],
     ["ip", "link", "del", bridge],
   ];

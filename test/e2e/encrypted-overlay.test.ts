@@ -5,7 +5,6 @@ import { needsKernel } from "../needs-kernel.ts";
 import { RawLink } from "../packets/index.ts";
 import { families } from "./attack.ts";
 import { uplink } from "./lan.ts";
-import { OverlayAttackers } from "./overlay-attacks.ts";
 import { reachAll, withOverlay } from "./overlay-scene.ts";
 
 needsKernel("vxlan", "nftables bridge", "ESP");
@@ -21,7 +20,7 @@ function protocolOf(frame: Buffer): number | undefined {
 }
 
 for (const underlay of families)
-  test(`hosts send the packets of an encrypted network over ${underlay} only as ESP, and accept nothing else`, () =>
+  test(`hosts send the packets of an encrypted network over ${underlay} only as ESP`, () =>
     withOverlay(
       underlay,
       async (scene) => {
@@ -30,16 +29,12 @@ for (const underlay of families)
         const agents = await Promise.all(hosts.map(({ host, sandbox }) => host.agent(sandbox)));
         const outside = await one.host.agent(neighbour);
         const wire = RawLink.open(two.host.netns.path, uplink);
-        const attackers = new OverlayAttackers(scene, underlay);
         try {
           for (const family of families) await reachAll(agents, outside, family);
           const protocols = new Set(wire.heard().map(protocolOf));
           assert.deepEqual([protocols.has(IPPROTO_ESP), protocols.has(IPPROTO_UDP)], [true, false]);
-          const refused = families.map((family) => `refused a program to another host over ${family}`);
-          assert.deepEqual(await attackers.attack([attackers.forger()]), refused);
           assert.deepEqual(await one.host.controller.drift(), []);
         } finally {
-          await attackers.close();
           await wire.close();
         }
         for (const { host, sandbox } of [one, two]) {

@@ -92,10 +92,10 @@ export class OverlayAttackers {
 
   /**
    * Tries all attacks, and waits until packets that may arrive have arrived. Returns a line for each attack that was
-   * heard, and for each that the kernel refused to send. `more` are further attacks.
+   * heard, and for each that the kernel refused to send.
    */
-  async attack(more: readonly Attempt[] = []): Promise<readonly string[]> {
-    const attacks = this.#send([...this.#attacks(), ...more]);
+  async attack(): Promise<readonly string[]> {
+    const attacks = this.#send(this.#attacks());
     const controls = this.#send(this.#controls());
     const heard = await this.#hear(controls.sent);
     return [...attacks.refused, ...heard.filter((line) => attacks.sent.includes(line))];
@@ -123,11 +123,6 @@ export class OverlayAttackers {
       { what: "a sandbox through another host", ear: "neighbour", frame: throughHost2, send: box1 },
       { what: "a sandbox to another host's own service", ear: "host 2", frame: toHost2, send: box1 },
     ];
-  }
-  /** A neighbour with the address of host 1. Only encryption keeps it out. */
-  forger(): Attempt {
-    const send = this.#tunnelTo(2, "neighbour", underlayOf(1));
-    return { what: "a forger", ear: "box 2", frame: toBox2, send };
   }
 
   /** Packets that may arrive, on the ways that the attacks take. */

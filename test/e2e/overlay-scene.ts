@@ -34,6 +34,8 @@ export interface OverlayScene {
   readonly hosts: readonly [OverlayHost, OverlayHost, OverlayHost];
   readonly neighbour: TestNetns;
   readonly stranger: Sandbox;
+  /** Tells all hosts which of them are nodes now. */
+  setNodes(numbers: readonly number[]): Promise<void>;
 }
 
 export interface OverlayHost {
@@ -50,6 +52,8 @@ export const neighbourAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6:
 export const strangerBridge = "plain0";
 export const strangerGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
 export const strangerAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
+/** The UDP port that the stranger publishes. */
+export const strangerPort = 5353;
 
 /** The addresses of a host on the wire between the hosts. `number` is 1 to 3. */
 export const underlayOf = (number: number): PlainAddresses => addresses("192.168.57.", "fd57::", number);
@@ -67,13 +71,18 @@ const secret = Buffer.alloc(32, 7).toString("base64");
 const epochOf = (number: number) => `host ${number}`;
 
 /** Returns what one of the hosts is in the cluster. */
-function factsOf(number: number, vtepOf: (number: number) => IpAddress): OverlayFacts {
+function factsOf(
+  number: number,
+  vtepOf: (number: number) => IpAddress,
+  nodes: () => readonly number[],
+): OverlayFacts {
   const own = gatewaysOf(number);
   const port = 4789;
   const hostOf = (one: number): EncryptingHost => ({ vtep: vtepOf(one), epoch: epochOf(one) });
   const peers = [1, 2, 3].filter((one) => one !== number).map(hostOf);
   return {
     node: () => ({ vtep: vtepOf(number), port, number, mtu: 1500 }),
+    tunnelEnds: () => ({ port, own: vtepOf(number), all: nodes().map(vtepOf) }),
     encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
     leaveNetwork: () => {},
@@ -115,8 +124,9 @@ export async function withOverlay(
     wires.exec("ip", "link", "set", "sw0", "up");
     plug(wires, neighbour, "eth0", neighbourAddresses);
     const vtepOf = (number: number) => parseAddress(underlayOf(number)[family]);
+    let nodes: readonly number[] = numbers;
     const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) => {
-      const facts = factsOf(number, vtepOf);
+      const facts = factsOf(number, vtepOf, () => nodes);
       // A host that starts with peers takes its IPsec states for lost. This one meets its peers later.
       let hasPeers = false;
       return withHost(
@@ -137,7 +147,11 @@ export async function withOverlay(
               if (host !== hosts[other - 1]?.host)
                 await host.controller.hear(newsOf(other, network.id, vtepOf(other)));
           await until("the wires are up", () => hosts.every(({ host }) => hasLinkLocal(host.netns, uplink)));
-          await work({ hosts, neighbour, stranger: await strangerOn(one.host) });
+          const setNodes = async (now: readonly number[]) => {
+            nodes = now;
+            for (const { host } of hosts) await host.controller.planHost("guard");
+          };
+          await work({ hosts, neighbour, stranger: await strangerOn(one.host), setNodes });
         }),
       ),
     );
@@ -153,7 +167,7 @@ const options: NetworkOptions = {
 async function joined(host: TestHost, number: number, more: NetworkOptions["options"]): Promise<OverlayHost> {
   const all = { ...options, options: { ...options.options, ...more } };
   const network = await host.controller.createNetwork("overlay", "net", all);
-  await host.controller.planHost();
+  await host.controller.planHost("encryption");
   const { ipv4: ipv4Address, ipv6: ipv6Address } = sandboxOf(number);
   const sandbox = await host.controller.createSandbox("box", {
     ports: [`${publishedPort}:7777`],
@@ -162,7 +176,8 @@ async function joined(host: TestHost, number: number, more: NetworkOptions["opti
   return { host, network, sandbox };
 }
 
-async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
+/** Creates a bridge network with a stranger on a host. */
+export async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
   const network = await controller.createNetwork("bridge", "plain", {
     ipv6: true,
     options: { [bridgeOption.name]: strangerBridge },
@@ -174,7 +189,10 @@ async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
     },
   });
   const { ipv4: ipv4Address, ipv6: ipv6Address } = strangerAddresses;
-  return controller.createSandbox("stranger", { endpoints: [{ network, ipv4Address, ipv6Address }] });
+  return controller.createSandbox("stranger", {
+    ports: [`${strangerPort}:${strangerPort}/udp`],
+    endpoints: [{ network, ipv4Address, ipv6Address }],
+  });
 }
 
 const numbers = [1, 2, 3] as const;

@@ -51,11 +51,11 @@ for (const underlay of families)
         await attackers.close();
       }
       for (const { host, sandbox } of [one, two]) {
+        await host.controller.repair();
         await sandbox.delete();
         await host.controller.idle();
       }
-      // Host 1 still has a bridge network.
-      assert.doesNotMatch(one.host.netns.exec("nft", "list", "tables"), /overlay/);
-      assert.equal(two.host.netns.exec("nft", "list", "tables"), "");
-      assert.deepEqual(linksIn(two.host.netns), ["lo", "up2"]);
+      // A node without networks keeps only the guard and its ports.
+      assert.equal(two.host.netns.exec("nft", "list", "tables"), "table inet weft-overlay\n");
+      assert.deepEqual(linksIn(two.host.netns), ["lo", "up2", "weft-udp4789", "weft-udp4790"]);
     }));

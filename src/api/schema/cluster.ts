@@ -33,7 +33,7 @@ export const ClusterInit = z
       .min(1024)
       .max(49_151)
       .default(4789)
-      .meta({ description: "The UDP port of VXLAN on every node." }),
+      .meta({ description: "The UDP port of VXLAN on every node. Encrypted networks use the next port." }),
     GossipPort: z
       .number()
       .int()

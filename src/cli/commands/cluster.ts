@@ -65,7 +65,7 @@ const initOptions = {
   ),
   DataPathPort: {
     flags: "--data-path-port <port>",
-    help: "UDP port of VXLAN on all hosts (default: 4789)",
+    help: "UDP port of VXLAN on all hosts; encrypted networks use the next one (default: 4789)",
     parse: count,
   },
   GossipPort: {

@@ -2,20 +2,23 @@ import { createHash, timingSafeEqual, X509Certificate } from "node:crypto";
 import { type Random, WeftError } from "../../core/index.ts";
 import type { Role } from "./certificates.ts";
 
-/** The two parts of a join token. */
+/** The parts of a join token. */
 export interface JoinToken {
   /** The digest of the CA's certificate. By it, a joining node recognises the cluster's managers. */
   readonly caDigest: string;
+  /** The cluster's data path port. A node checks that it is free before it joins. */
+  readonly dataPort: number;
   /** Proves to a manager that a node may join. */
   readonly secret: string;
 }
 
 /**
- * Returns a new token for joining the cluster of the CA's certificate (PEM). Like Docker's `SWMTKN-1-…-…`, it consists
- * of the certificate's digest and a secret.
+ * Returns a new token for joining the cluster of the CA's certificate (PEM). Like Docker's `SWMTKN-1-…-…`, it has
+ * the certificate's digest and a secret.
  */
-export function createJoinToken(ca: string, random: Random): string {
-  return `WEFT-1-${digestOf(ca)}-${base36(random.bytes(16), 25)}`;
+export function createJoinToken(ca: string, dataPort: number, random: Random): string {
+  const port = String(dataPort).padStart(5, "0");
+  return `WEFT-1-${digestOf(ca)}-${port}-${base36(random.bytes(16), 25)}`;
 }
 
 /** Parses a join token. Throws INVALID_JOIN_TOKEN, without the secret in the message. */
@@ -28,13 +31,13 @@ export function parseJoinToken(text: string): JoinToken {
       "INVALID_JOIN_TOKEN",
       `the join token has version ${version}: update weft on this node`,
     );
-  const [, caDigest, secret] = /^([0-9a-z]{50})-([0-9a-z]{25})$/.exec(rest) ?? [];
+  const [, caDigest, port, secret] = /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})$/.exec(rest) ?? [];
   if (caDigest === undefined || secret === undefined)
     throw new WeftError(
       "INVALID_JOIN_TOKEN",
-      `invalid join token: it has ${text.length} characters instead of 83, or one is wrong: copy it again`,
+      `invalid join token: it has ${text.length} characters instead of 89, or one is wrong: copy it again`,
     );
-  return { caDigest, secret };
+  return { caDigest, dataPort: Number(port), secret };
 }
 
 /**

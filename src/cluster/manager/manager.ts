@@ -124,7 +124,7 @@ export class Manager {
     checkSettings(settings);
     const id = newId(this.#random);
     const cas = newRing(await createCa(id, this.#clock), this.#clock.now());
-    const tokens = this.#newTokens(cas);
+    const tokens = this.#newTokens(cas, dataPort);
     const keys = newRing(newSecret(this.#random), this.#clock.now());
     await this.#store.transact((transaction) => {
       if (transaction.get(clusterKey) !== undefined)
@@ -187,7 +187,7 @@ export class Manager {
 
   /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
   async rotateToken(role: Role): Promise<string> {
-    const token = this.#newTokens(this.#cluster.cas)[role];
+    const token = this.#newTokens(this.#cluster.cas, this.info().dataPort)[role];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       transaction.put(clusterKey, { ...cluster, tokens: { ...cluster.tokens, [role]: token } });
@@ -260,19 +260,19 @@ export class Manager {
       if (cluster.cas.revision !== cas.revision) return; // another manager was faster
       const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
       const isNew = next.members[0] !== cas.members[0];
+      const fabric = fabricIn(transaction);
       transaction.put(clusterKey, {
         ...cluster,
         cas: next,
         areKeysKnown: cluster.areKeysKnown || isSettled(next),
-        ...(isNew ? { tokens: this.#newTokens(next) } : {}),
+        ...(isNew ? { tokens: this.#newTokens(next, fabric.dataPort) } : {}),
       });
-      const fabric = fabricIn(transaction);
       transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
     });
   }
 
-  #newTokens({ members: [ca] }: Ring<CertificateAuthority>): ClusterRecord["tokens"] {
-    const token = () => createJoinToken(ca.certificate, this.#random);
+  #newTokens({ members: [ca] }: Ring<CertificateAuthority>, dataPort: number): ClusterRecord["tokens"] {
+    const token = () => createJoinToken(ca.certificate, dataPort, this.#random);
     return { manager: token(), worker: token() };
   }
 

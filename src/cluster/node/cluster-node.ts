@@ -1,10 +1,11 @@
 import { join } from "node:path";
 import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../cnm/index.ts";
 import { type Clock, type Id, isWeftError, messageOf, type Random, WeftError } from "../../core/index.ts";
+import { hostParts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
-import type { Role } from "../identity/index.ts";
+import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import { overlayKey, votersAmong } from "../manager/records.ts";
@@ -22,6 +23,7 @@ import type { NodePath } from "./paths.ts";
 import type { NodeLog } from "./problems.ts";
 import { changeRole, type Quorum, type QuorumParts, quorumOf, untilSeated } from "./quorum.ts";
 import { Session } from "./session.ts";
+import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
 
 /** The parts of a host that {@link ClusterNode} uses. */
 export interface ClusterNodeInit {
@@ -135,11 +137,12 @@ export class ClusterNode {
   }
 
   /**
-   * Creates a cluster with this host as its first manager and first node. Throws IN_CLUSTER, INVALID_OPTION, and the kernel's
-   * errors if the manager cannot listen; then there is no cluster.
+   * Creates a cluster with this host as its first manager and first node. Throws IN_CLUSTER, INVALID_OPTION, PORT_IN_USE, and the
+   * kernel's errors if the manager cannot listen; then there is no cluster.
    */
   async create(options: InitOptions): Promise<MemberRecord> {
     this.#refuseSecondCluster();
+    refuseSharedPort(options.dataPort, options.gossipPort);
     const manager = new Manager(this.#managerStore, this.#init.clock, this.#init.random);
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
@@ -181,9 +184,10 @@ export class ClusterNode {
     return member;
   }
 
-  /** Lets this host join a cluster. Throws IN_CLUSTER, and the errors of joinCluster(). */
+  /** Lets this host join a cluster. Throws IN_CLUSTER, PORT_IN_USE, and the errors of joinCluster(). */
   async join({ token, manager, advertise, dataPath }: JoinOptions): Promise<MemberRecord> {
     this.#refuseSecondCluster();
+    refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
     const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
     const membership = await this.#network.join(manager, token, facts);
     return this.#become({ ...membership, manager, advertise, dataPath });
@@ -262,6 +266,7 @@ export class ClusterNode {
   async health(): Promise<NodeHealth | undefined> {
     const session = this.#session;
     if (session === undefined) return undefined;
+    await session.tunnels.keepPorts({ again: true });
     const [quorum] = await Promise.all([this.quorum(), session.checkPaths({ again: true })]);
     const names = new Map<string, string>(this.#overlays().map(({ id, name }) => [id, name]));
     for (const { id, name } of this.#records.overlays) names.set(id, name);
@@ -389,7 +394,8 @@ export class ClusterNode {
     }
     this.overlay.peers.end();
     await this.#forgetCluster();
-    await this.#controller?.planHost();
+    for (const part of hostParts) await this.#controller?.planHost(part);
+    await this.#controller?.idle(); // a new cluster needs the ports
     this.#session = undefined;
   }
 

@@ -8,6 +8,7 @@ import type { ManagerAddress } from "./manager-client.ts";
 import { localAddressFor } from "./managers.ts";
 import { type FactSources, nodeFacts } from "./node-facts.ts";
 import type { MemberRecord, NodeRecords } from "./node-records.ts";
+import { refuseTakenPorts } from "./tunnel-ports.ts";
 
 /** The TCP port of managers, as in Docker's swarm. */
 export const managerPort = 2377;
@@ -20,13 +21,17 @@ export interface HostAddresses {
   readonly dataPath?: string | undefined;
 }
 
-/** Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION and the errors of Manager.join(). */
+/**
+ * Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION, PORT_IN_USE and the errors
+ * of Manager.join().
+ */
 export async function firstManager(
   host: FactSources,
   manager: Manager,
   { listen, advertise, dataPath }: HostAddresses,
   role: Role,
 ): Promise<MemberRecord> {
+  refuseTakenPorts(host.facts, manager.info().dataPort);
   const Node = await nodeFacts(host, { advertise, dataPath });
   const { key, request } = await createSigningRequest();
   const joined = await manager.join(manager.joinToken(role), { SigningRequest: request, Node });

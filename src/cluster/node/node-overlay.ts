@@ -14,6 +14,7 @@ import {
   type Encryption,
   type OverlayFacts,
   type OverlayNode,
+  type TunnelEnds,
 } from "../../drivers/index.ts";
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
@@ -118,6 +119,12 @@ export class NodeOverlay implements OverlayFacts {
     const { own, fabric, nodes } = this.#init.records;
     if (own === undefined || fabric === undefined) throw notInCluster();
     return { vtep: own.vtep, port: fabric.dataPort, number: own.number, mtu: mtuBetween(nodes) };
+  }
+
+  tunnelEnds(): TunnelEnds | undefined {
+    const { own, fabric, nodes } = this.#init.records;
+    if (own === undefined || fabric === undefined) return undefined;
+    return { port: fabric.dataPort, own: own.vtep, all: nodes.map(({ vtep }) => vtep) };
   }
 
   encryption(): Encryption | undefined {

@@ -239,7 +239,7 @@ export class RemoteEndpoints {
     const going = new Set(news.map((one) => (one.news === "endpoint" ? one.endpoint.id : one.id)));
     // The host can encrypt before it finds the endpoints.
     if (coming.some(({ network }) => records.encrypted.has(network)) && this.keepPeers(coming, going))
-      controller.planHost().catch(() => {}); // the next update tries again, and reports the error
+      controller.planHost("encryption").catch(() => {}); // the next update tries again, and reports the error
     controller.hear(news).catch(() => {}); // the controller is closed
   }
 }

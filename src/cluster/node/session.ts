@@ -28,6 +28,7 @@ import { OverlayKeeper } from "./overlay-keeper.ts";
 import { Paths } from "./paths.ts";
 import { type NodeLog, Problems } from "./problems.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
+import { TunnelKeeper } from "./tunnel-keeper.ts";
 
 /** How often a node checks what no event tells it, in ms. */
 const checkIntervalMs = 5000;
@@ -63,6 +64,7 @@ export class Session {
   readonly problems: Problems;
   readonly managers: Managers;
   readonly role: ManagerRole;
+  readonly tunnels: TunnelKeeper;
   readonly #overlays: OverlayKeeper;
   /** The ways to the other nodes. */
   readonly paths: Paths;
@@ -96,6 +98,7 @@ export class Session {
       isAlive: (node) => this.#isAlive(node),
       wake: () => void this.update(),
     });
+    this.tunnels = new TunnelKeeper(parts);
     this.#overlays = new OverlayKeeper(parts);
     this.paths = new Paths(init);
     this.remotes = new RemoteEndpoints({ ...parts, gossip: () => this.#gossip });
@@ -136,6 +139,8 @@ export class Session {
       this.#next = undefined;
       const isKnown = this.#init.records.own !== undefined; // the records may arrive meanwhile
       await this.problems.attempt("records", () => this.#init.records.save());
+      await this.tunnels.keepGuard();
+      await this.tunnels.keepPorts();
       await this.problems.attempt("manager's server", () => this.role.keep());
       await this.problems.attempt("certificate", () => this.#certificate.keep());
       await this.problems.attempt("gossip", () => this.#keepGossip());
@@ -236,6 +241,7 @@ export class Session {
           const isMoreThanAddresses = await records.take(changes);
           this.remotes.checkDoubted();
           if (!isMoreThanAddresses) continue;
+          await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
           if (this.problems.delete("manager")) log.info({}, "this node follows a manager again");
           if (former !== undefined && former !== tunnels()) await controller.repair(); // they have a new address or MTU
           void this.update(); // further changes may arrive before it begins
@@ -344,7 +350,7 @@ export class Session {
     this.remotes.keepPeers();
     for (const one of told.values()) this.#gossip?.tell(one); // for a new epoch, or if another node has overwritten the entry
     const encryption = [peers.revision, keysRevision, vtep].join(" ");
-    if (encryption !== this.#encryption) await controller.planHost();
+    if (encryption !== this.#encryption) await controller.planHost("encryption");
     this.#encryption = encryption;
     this.#keysRevision = keysRevision;
   }

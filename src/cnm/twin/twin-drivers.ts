@@ -74,6 +74,7 @@ export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
 export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
   return {
     node: () => overlay.node(),
+    tunnelEnds: () => overlay.tunnelEnds(),
     encryption: () => overlay.encryption(),
     joinNetwork: async () => {
       throw unplannable("the cluster");

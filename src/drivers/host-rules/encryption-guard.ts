@@ -1,16 +1,11 @@
 import { encryptedMark, encryptionTableName, hostNetns, type KernelObject } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
-import { isTunnelIn, tunnelKey } from "./overlay-guard.ts";
+import { beforeIp } from "./filter.ts";
+import { addMark, isFromProgram, isMarked } from "./overlay-guard.ts";
 import { elementOf } from "./table.ts";
 
-const { drop, expressionClause, match, meta, priorities, rules, setMeta, withBits } = nftables;
-
-const sets = {
-  /** UDP port and VNI of the networks whose packets have to be encrypted between the hosts. */
-  encrypted: tunnelKey,
-} as const satisfies Readonly<Record<string, nftables.SetType>>;
-
-const isSecret = isTunnelIn("encrypted");
+const { accept, drop, expressionClause, match, meta, payload, priorities, rules, set, setMeta, withBits } =
+  nftables;
 
 /** Matches packets whose route has no IPsec policy. */
 const hasNoIpsec = [
@@ -18,27 +13,55 @@ const hasNoIpsec = [
   expressionClause({ kind: "cmp", from: 0, op: "==", value: "00" }),
 ] as const;
 
-const table: KernelObject = {
+function portTable(port: number): KernelObject {
+  const isSecret = match(payload("udp dport"), "==", port);
+  const chains = {
+    input: {
+      hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
+      rules: rules("inet", [[isSecret, match(meta("secpath"), "==", "missing"), drop]]),
+    },
+    // The IPsec policies are for packets with this mark. The kernel then routes the packet again.
+    output: {
+      hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
+      rules: rules("inet", [[isSecret, isMarked, setMeta("mark", withBits(meta("mark"), encryptedMark))]]),
+    },
+    clear: {
+      hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
+      rules: rules("inet", [
+        // A program may use this port of machines that are no nodes. The overlay's guard judges its packets.
+        [...isFromProgram, accept],
+        // No policy may exist yet for a host that this one has only just heard of.
+        [isSecret, ...hasNoIpsec, drop],
+      ]),
+    },
+  } as const;
+  return {
+    kind: "nft-table",
+    netns: hostNetns,
+    definition: { family: "inet", table: encryptionTableName, sets: {}, chains },
+  };
+}
+
+const sets = {
+  /** The VXLAN links of the networks whose packets have to be encrypted between the hosts. */
+  encrypted: { key: ["ifname"] },
+} as const satisfies Readonly<Record<string, nftables.SetType>>;
+
+/**
+ * Marks the frames that enter an encrypted tunnel. The host encrypts only these, because the other hosts trust whatever it has
+ * encrypted. The packets of a sandbox on an ipvlan network in mode l3 pass the hook `output` too, with any source address.
+ */
+const markTable: KernelObject = {
   kind: "nft-table",
   netns: hostNetns,
   definition: {
-    family: "inet",
+    family: "bridge",
     table: encryptionTableName,
     sets,
     chains: {
-      input: {
-        hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
-        rules: rules("inet", [[isSecret, match(meta("secpath"), "==", "missing"), drop]]),
-      },
-      // The IPsec policies are for packets with this mark. The kernel then routes the packet again.
-      output: {
-        hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
-        rules: rules("inet", [[isSecret, setMeta("mark", withBits(meta("mark"), encryptedMark))]]),
-      },
-      // No policy may exist yet for a host that this one has only just heard of.
-      clear: {
-        hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
-        rules: rules("inet", [[isSecret, ...hasNoIpsec, drop]]),
+      forward: {
+        hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [[match(meta("oifname"), "in", set("encrypted")), addMark]]),
       },
     },
   },
@@ -48,14 +71,14 @@ const element = elementOf(encryptionTableName, sets);
 
 /**
  * Returns the objects by which a network's packets leave this host only encrypted, and others are dropped when they arrive.
- * `port` is the UDP port of its tunnel.
+ * `link` is its tunnel, and `port` the UDP port of all encrypted networks.
  */
 export function encryptionObjects({
+  link,
   port,
-  vni,
 }: {
+  readonly link: string;
   readonly port: number;
-  readonly vni: number;
 }): readonly KernelObject[] {
-  return [table, element("encrypted", [port, vni])];
+  return [portTable(port), markTable, { ...element("encrypted", [link]), family: "bridge" }];
 }

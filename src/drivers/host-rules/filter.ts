@@ -46,8 +46,10 @@ export const fromUnderlay = [
 /** Matches packets between hosts of the cluster, and packets that came inside of them from other hosts' sandboxes. */
 const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
 /** Matches a packet whose source address is not reached through the interface on which it arrived. */
-const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
+export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
 export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
+/** Matches packets for which an earlier rule has said {@link notrack}. */
+export const isUntracked = match(ct("state"), "has", "untracked");
 export const isNat = match(ct("status"), "has", "dnat");
 const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
@@ -146,15 +148,15 @@ const related: nftables.ChainDefinition = {
  *
  * A packet with a spoofed source gets no conntrack entry. Otherwise a sandbox could send a packet to itself in the name
  * of another sandbox, and its own packets to that sandbox would then count as answers. The packet is not dropped here,
- * because it may pass within one bridge.
+ * because it may pass within one bridge. All this holds for sandboxes on other hosts too.
  */
 const raw: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "prerouting", priority: priorities.raw, policy: "accept" },
   rules: rules("inet", [
-    // Other rules judge packets from other hosts of the cluster. Each rule that such a packet meets slows it down.
-    [isFromOtherHost, accept],
     [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
     [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+    // Packets between the hosts of a cluster, and frames that only pass an overlay's bridge, need no further lookup.
+    [isUntracked, accept],
     [fromOthers, accept],
     [...fromUnderlay, accept],
     [isSpoofed, notrack],

@@ -1,4 +1,4 @@
-import { type IpAddress, isIpv4, type MacAddress } from "../../core/index.ts";
+import { type Family, familyOf, type IpAddress, type MacAddress } from "../../core/index.ts";
 import {
   hostNetns,
   type KernelObject,
@@ -8,21 +8,19 @@ import {
   tunnelMark,
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
-import { beforeIp, notrack } from "./filter.ts";
+import { beforeIp, isSpoofed, isUntracked, notrack } from "./filter.ts";
 import { elementOf } from "./table.ts";
 
 const {
   accept,
-  concat,
   ct,
   drop,
-  fib,
+  goTo,
   jump,
   masked,
   match,
   meta,
   payload,
-  payloadBits,
   priorities,
   rules,
   set,
@@ -30,29 +28,25 @@ const {
   withBits,
 } = nftables;
 
-/** The position of the VNI in a VXLAN packet, in bits after the beginning of the UDP header (RFC 7348 §5). */
-const vniField = { offsetBits: 96, lengthBits: 24 } as const;
+/** The UDP ports of a cluster's tunnels, on all its hosts. */
+export interface TunnelPorts {
+  readonly clear: number;
+  /** It takes only packets that IPsec has decrypted. */
+  readonly encrypted: number;
+}
 
-/** The type of a set of tunnels, each by its UDP port and its VNI. */
-export const tunnelKey = {
-  key: ["inet_service", { integer: vniField.lengthBits }],
-  typeof: { key: ["udp dport", { payload: "transport", ...vniField }] },
-} as const satisfies nftables.SetType;
-
-/** Matches packets between hosts, with a packet of an overlay network inside, whose tunnel is in a set. */
-export const isTunnelIn = (name: string) =>
-  match(
-    concat(payload("udp dport"), payloadBits("transport", vniField.offsetBits, vniField.lengthBits)),
-    "in",
-    set(name),
-  );
+/** Returns the ports of a cluster with this data path port. */
+export function tunnelPorts(port: number): TunnelPorts {
+  return { clear: port, encrypted: port + 1 };
+}
 
 const sets = {
-  /** UDP port and VNI of each overlay network on this host. VXLAN of other programs is none of weft's business. */
-  tunnels: tunnelKey,
-  /** The addresses of the other hosts' ends of the tunnels. */
+  /** The addresses of the tunnels' ends on all hosts of the cluster, also on this one. */
   nodes4: { key: ["ipv4_addr"] },
   nodes6: { key: ["ipv6_addr"] },
+  /** Those of the other hosts that share a network with this one. */
+  peers4: { key: ["ipv4_addr"] },
+  peers6: { key: ["ipv6_addr"] },
   /** Bridges of overlay networks. */
   overlays: { key: ["ifname"] },
   /** The MAC address that this host has on these bridges. */
@@ -61,69 +55,109 @@ const sets = {
 
 const element = elementOf(overlayTableName, sets);
 
-const isTunnelled = isTunnelIn("tunnels");
-const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
-const isUnmarked = match(masked(meta("mark"), tunnelMark), "==", 0);
-const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
-const isNew = match(ct("state"), "has", "new");
-/** Matches packets of this host's programs. The sockets of sandboxes are in other namespaces, and have no owner here. */
-const isFromProgram = match(meta("skuid"), ">=", 0);
-
+/** Matches packets that came through a tunnel, or that a bridge has marked on their way into one. */
+export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
+/** Makes a packet match {@link isMarked}. */
+export const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
 /**
- * Every packet between the hosts passes these rules twice, so they are few. VXLAN packets get no conntrack entry, which
- * would cost more than all the rules.
+ * Matches packets that a program of this host has written. A tunnel's packet keeps the socket of the program whose data it
+ * carries, but then it has the mark. The sockets of sandboxes are in other namespaces, and have no owner here.
  */
-const guardTable: NftTableObject = {
-  kind: "nft-table",
-  netns: hostNetns,
-  definition: {
-    family: "inet",
-    table: overlayTableName,
-    sets,
-    chains: {
-      raw: {
-        // The chain `raw` of weft's other table passes marked packets, so it runs later.
-        hook: { type: "filter", hook: "prerouting", priority: priorities.raw - 1, policy: "accept" },
-        rules: rules("inet", [
-          [isTunnelled, jump("tunnel")],
-          // With br_netfilter, an answer that only passes the bridge could match an older connection of the host itself,
-          // and would be translated like it.
-          [
-            match(meta("iifname"), "in", set("overlays")),
-            match(payload("ether daddr"), "!=", set("macs")),
-            notrack,
-          ],
-        ]),
-      },
-      // VXLAN has no authentication. The chains of weft's other table drop packets of sandboxes that have the address of
-      // another host. The packet inside keeps the mark.
-      tunnel: {
-        rules: rules("inet", [
-          [match(payload("ip saddr"), "in", set("nodes4")), addMark, notrack, accept],
-          [match(payload("ip6 saddr"), "in", set("nodes6")), addMark, notrack, accept],
-          [match(fib(["daddr"], "type"), "==", "local"), drop],
-        ]),
-      },
-      // Sandboxes on other hosts cannot use this host as a router. What this host's sandboxes send to another host would get this host's
-      // address, so the other host could not tell it from the network's own packets.
-      forward: {
-        hook: { type: "filter", hook: "forward", priority: priorities.filter - 2, policy: "accept" },
-        rules: rules("inet", [
-          [isMarked, isNew, drop],
-          [isUnmarked, match(meta("oifgroup"), "!=", linkGroup), isTunnelled, drop],
-        ]),
-      },
-      // A program may send to sandboxes on other hosts, but not make packets of the network itself.
-      output: {
-        hook: { type: "filter", hook: "output", priority: priorities.raw, policy: "accept" },
-        rules: rules("inet", [
-          [isFromProgram, isUnmarked, isTunnelled, drop],
-          [isTunnelled, notrack],
-        ]),
-      },
-    },
+export const isFromProgram = [
+  match(meta("skuid"), ">=", 0),
+  match(masked(meta("mark"), tunnelMark), "==", 0),
+] as const;
+
+const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
+  match(payload(`${header} saddr`), "in", set(`peers${family}`)),
+  match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
+];
+
+/** The chains that judge packets to the tunnels' ports. Only such packets meet their rules. */
+const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  arriving: {
+    rules: rules("inet", [
+      [match(payload("ip saddr"), "in", set("nodes4")), goTo("from-node")],
+      [match(payload("ip6 saddr"), "in", set("nodes6")), goTo("from-node")],
+    ]),
+  },
+  "from-node": {
+    rules: rules("inet", [
+      // A container on any bridge can write a node's address into its packets, also one of another engine.
+      [match(meta("iifkind"), "==", "bridge"), isSpoofed, drop],
+      // The packet inside keeps the mark. Without a conntrack entry, no NAT can lead the packet to a sandbox.
+      [addMark, notrack, accept],
+    ]),
+  },
+  // A tunnel listens on all addresses of the host, but the other hosts guard only one of them. A tracked packet was sent to
+  // another port or address, and NAT has led it here.
+  receiving: {
+    rules: rules("inet", [
+      [isUntracked, ...fromPeerToNode("ip", 4), accept],
+      [isUntracked, ...fromPeerToNode("ip6", 6), accept],
+      [drop],
+    ]),
+  },
+  // The packet would arrive with this host's address, so the other host could not tell it from a tunnel's packet.
+  "no-tunnel": {
+    rules: rules("inet", [
+      [match(payload("ip daddr"), "in", set("nodes4")), drop],
+      [match(payload("ip6 daddr"), "in", set("nodes6")), drop],
+    ]),
   },
 };
+
+function filterChain(
+  hook: nftables.ChainHook["hook"],
+  priority: number,
+  clauses: readonly (readonly nftables.Clause[])[],
+): nftables.ChainDefinition {
+  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
+}
+
+/**
+ * VXLAN has no authentication, so this table lets only the tunnels of the cluster's hosts send to the tunnels' ports. It never
+ * reads the VNI: the kernel may split a packet after the rules have seen it, and each part has a VNI of its own.
+ *
+ * Every packet between the hosts passes these rules, so they are few. VXLAN packets get no conntrack entry, which would cost
+ * more than all the rules.
+ */
+function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
+  const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
+  const chains = {
+    // The chain `raw` of weft's other table passes untracked packets, so it runs later.
+    raw: filterChain("prerouting", priorities.raw - 1, [
+      [toTunnel, jump("arriving")],
+      // A tunnel that is no port of a bridge would hand its frames to the host itself.
+      [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
+      // With br_netfilter, an answer that only passes the bridge could match an older connection of the host itself,
+      // and would be translated like it.
+      [
+        match(meta("iifname"), "in", set("overlays")),
+        match(payload("ether daddr"), "!=", set("macs")),
+        notrack,
+      ],
+    ]),
+    input: filterChain("input", priorities.filter - 2, [[toTunnel, goTo("receiving")]]),
+    // Sandboxes on other hosts cannot use this host as a router.
+    forward: filterChain("forward", priorities.filter - 2, [
+      [isMarked, match(ct("state"), "has", "new"), drop],
+    ]),
+    output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
+    // All NAT has chosen the packet's destination by now. Only a tracked packet can get this host's address by NAT, so the
+    // host still forwards between other nodes.
+    postrouting: filterChain("postrouting", priorities.srcnat - 1, [
+      [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
+      [...isFromProgram, toTunnel, goTo("no-tunnel")],
+    ]),
+    ...judgingChains,
+  };
+  return {
+    kind: "nft-table",
+    netns: hostNetns,
+    definition: { family: "inet", table: overlayTableName, sets, chains },
+  };
+}
 
 /** Marks what this host itself sends through the tunnels, so that {@link guardTable} can tell it from forged packets. */
 const ownMarkTable: NftTableObject = {
@@ -144,31 +178,43 @@ const ownMarkTable: NftTableObject = {
   },
 };
 
+/** The ends of a cluster's tunnels, as one of its hosts sees them. */
+export interface TunnelEnds {
+  /** The cluster's data path port; see {@link tunnelPorts}. */
+  readonly port: number;
+  /** The address of this host's end (VTEP). */
+  readonly own: IpAddress;
+  /** The addresses of all hosts of the cluster, also of this one and of those without a network. */
+  readonly all: readonly IpAddress[];
+}
+
+/**
+ * Returns the objects that keep strangers out of all overlay networks of a cluster. The other hosts trust this host's address, so it
+ * needs them also while it has no network. Nobody but a machine that forges the address of a host gets in.
+ */
+export function nodeGuardObjects({ port, all }: TunnelEnds): readonly KernelObject[] {
+  const nodes = [...new Set(all)].map((vtep) => element(`nodes${familyOf(vtep)}`, [vtep]));
+  return [guardTable(tunnelPorts(port)), ...nodes];
+}
+
 /** An overlay network on this host. */
 export interface GuardedNetwork {
   readonly bridge: string;
   /** The bridge's own MAC address. */
   readonly mac: MacAddress;
-  /** The UDP port of its tunnel. */
+  /** The cluster's data path port. */
   readonly port: number;
-  readonly vni: number;
+}
+
+/** Returns what an overlay network adds to the guard. It wants the table too, so that no tunnel is ever without it. */
+export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
+  return [guardTable(tunnelPorts(port)), ownMarkTable, element("overlays", [bridge]), element("macs", [mac])];
 }
 
 /**
- * Returns the objects that keep strangers out of an overlay network: only other hosts of the cluster may send into it,
- * and their sandboxes reach only its sandboxes. Nobody but a machine that forges the address of such a host gets in.
+ * Returns the object that lets another node send into this host's overlay networks. `vtep` is its address. A node that has told of no
+ * endpoint gets none: it may have been away since this host joined, and then its guard does not know this host.
  */
-export function guardObjects({ bridge, mac, port, vni }: GuardedNetwork): readonly KernelObject[] {
-  return [
-    guardTable,
-    ownMarkTable,
-    element("tunnels", [port, vni]),
-    element("overlays", [bridge]),
-    element("macs", [mac]),
-  ];
-}
-
-/** Returns the object that lets another host of the cluster send into the overlay networks. `vtep` is its address. */
 export function guardException(vtep: IpAddress): KernelObject {
-  return element(isIpv4(vtep) ? "nodes4" : "nodes6", [vtep]);
+  return element(`peers${familyOf(vtep)}`, [vtep]);
 }

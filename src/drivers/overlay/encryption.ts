@@ -1,6 +1,7 @@
 import { createSecretKey, hkdfSync } from "node:crypto";
 import { addressToBytes, type IpAddress } from "../../core/index.ts";
 import { encryptedMark, hostNetns, type KernelObject } from "../../kernel/index.ts";
+import { tunnelPorts } from "../host-rules/overlay-guard.ts";
 
 /** One end of an encrypted tunnel. */
 export interface EncryptingHost {
@@ -15,7 +16,7 @@ export interface EncryptingHost {
 /** What this host needs to exchange encrypted packets with others. */
 export interface Encryption {
   readonly own: EncryptingHost;
-  /** The UDP port of the tunnels. */
+  /** The cluster's data path port. */
   readonly port: number;
   /** The secrets of the cluster in base64, the one to encrypt with first. */
   readonly secrets: readonly string[];
@@ -55,7 +56,7 @@ export function planEncryption({ own, port, secrets, peers }: Encryption): reado
         netns: hostNetns,
         source: here,
         destination: there,
-        port,
+        port: tunnelPorts(port).encrypted,
         mark: encryptedMark,
         spi: sent.spi,
       },

@@ -7,13 +7,14 @@ import {
 } from "../../core/index.ts";
 import type { BridgeAnswer } from "../bridge/facts.ts";
 import type { DriverNetwork } from "../contract.ts";
+import type { TunnelEnds } from "../host-rules/overlay-guard.ts";
 import type { Encryption } from "./encryption.ts";
 
 /** What this host is in its cluster. */
 export interface OverlayNode {
   /** The address of this host's end of all tunnels (VTEP). The other hosts have addresses of the same family. */
   readonly vtep: IpAddress;
-  /** The UDP port of the tunnels, on all hosts. */
+  /** The cluster's data path port, from which the UDP ports of the tunnels on all hosts follow. */
   readonly port: number;
   /** The number of this host in the cluster, 1 to 65535. */
   readonly number: number;
@@ -25,6 +26,8 @@ export interface OverlayNode {
 export interface OverlayFacts {
   /** Returns what this host is now. Throws a WeftError if it is in no cluster; then it has no overlay network either. */
   node(): OverlayNode;
+  /** Returns the ends of the tunnels on all hosts now. Undefined if this host is in no cluster. */
+  tunnelEnds(): TunnelEnds | undefined;
   /** Returns what this host needs for encrypted networks now. Undefined if it is on none. */
   encryption(): Encryption | undefined;
   /**

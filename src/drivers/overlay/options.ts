@@ -49,14 +49,14 @@ export function isEncrypted({ options }: Pick<DriverNetwork, "options">): boolea
   return booleanOption(options, overlayOption.encrypted, false);
 }
 
-/** Returns the network's VXLAN identifier. Throws INVALID_OPTION. */
+/** Returns the network's VXLAN identifier. 0 belongs to the links that hold the tunnels' ports. Throws INVALID_OPTION. */
 export function vniOf(options: DriverOptions): number {
   const text = options[overlayOption.vni] ?? "";
   const vni = /^[0-9]{1,8}$/.test(text) ? Number(text) : -1;
-  if (vni >= 0 && vni < 2 ** 24) return vni;
+  if (vni > 0 && vni < 2 ** 24) return vni;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: it should be one number below ${2 ** 24}`,
+    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: it should be one number from 1 to ${2 ** 24 - 1}`,
   );
 }
 

@@ -18,11 +18,13 @@ import type {
   DriverJoin,
   DriverNetwork,
   EndpointAnswer,
+  HostPart,
   JoinAnswer,
   Publication,
   Publishing,
   RemoteEndpoint,
 } from "../contract.ts";
+import { nodeGuardObjects } from "../host-rules/overlay-guard.ts";
 import { localRoutes } from "../host-rules/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";
@@ -31,6 +33,7 @@ import { planEncryption } from "./encryption.ts";
 import { nodeMac, type OverlayAnswer, type OverlayFacts, overlayAnswerOf } from "./facts.ts";
 import { checkOverlayOptions, isEncrypted } from "./options.ts";
 import { asBridgeNetwork, planRemote, planTunnel } from "./plan.ts";
+import { planPortHolders } from "./port-holders.ts";
 
 /**
  * The overlay driver. An overlay network is a bridge network that spans hosts: on each host, a bridge with a VXLAN link
@@ -171,10 +174,15 @@ export class OverlayDriver extends NativeDriver {
     return planRemote(network, remote);
   }
 
-  /** Returns the objects that encrypt the packets to the other hosts on encrypted networks. */
-  planHost(): readonly Wanted[] {
-    const encryption = this.#cluster.encryption();
-    return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
+  /** Every node has the guard and holds the ports. It has keys only while it is on an encrypted network. */
+  planHost(part: HostPart): readonly Wanted[] {
+    if (part === "encryption") {
+      const encryption = this.#cluster.encryption();
+      return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
+    }
+    const ends = this.#cluster.tunnelEnds();
+    const plan = part === "guard" ? nodeGuardObjects : planPortHolders;
+    return ends === undefined ? [] : plan(ends).map((object) => ({ object }));
   }
 
   /** Returns this host's own addresses in a network. `user` is the id of the endpoint that needs them, or the network's id. */

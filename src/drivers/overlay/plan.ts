@@ -4,7 +4,7 @@ import type { Wanted } from "../../plan/index.ts";
 import { announced } from "../announcement.ts";
 import type { DriverNetwork, RemoteEndpoint } from "../contract.ts";
 import { encryptionObjects } from "../host-rules/encryption-guard.ts";
-import { guardException, guardObjects } from "../host-rules/overlay-guard.ts";
+import { guardException, networkGuardObjects, tunnelPorts } from "../host-rules/overlay-guard.ts";
 import { hostEndpointId, nodeMac, type OverlayNode, overlayAnswerOf } from "./facts.ts";
 import { asBridgeOptions, isEncrypted, overlayMtu, vniOf } from "./options.ts";
 
@@ -41,7 +41,8 @@ export function planTunnel(
   hostAddresses: readonly InterfaceAddress[],
 ): readonly Wanted[] {
   const { bridge, node } = overlayAnswerOf(network);
-  const { vtep: local, port } = node;
+  const { clear, encrypted } = tunnelPorts(node.port);
+  const port = isEncrypted(network) ? encrypted : clear;
   const vni = vniOf(network.options);
   const link = tunnelName(network.id);
   const objects: readonly KernelObject[] = [
@@ -49,14 +50,14 @@ export function planTunnel(
       kind: "link",
       netns: hostNetns,
       name: link,
-      spec: { type: "vxlan", vni, local, port },
+      spec: { type: "vxlan", vni, local: node.vtep, port },
       mtu: overlayMtu(network, node),
       alias: `weft network ${network.name}`,
     },
     { kind: "port", netns: hostNetns, link, master: bridge, hairpin: false, isolated: false, tunnel: true },
     { kind: "up", netns: hostNetns, link },
-    ...guardObjects({ bridge, mac: nodeMac(node.number), port, vni }),
-    ...(isEncrypted(network) ? encryptionObjects({ port, vni }) : []),
+    ...networkGuardObjects({ bridge, mac: nodeMac(node.number), port: node.port }),
+    ...(isEncrypted(network) ? encryptionObjects({ link, port }) : []),
   ];
   const host = announced({
     id: hostEndpointId(network.id, node.number),

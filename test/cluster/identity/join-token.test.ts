@@ -10,13 +10,18 @@ import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 
 const { certificate } = await createCa(newId(systemRandom), systemClock);
-const token = createJoinToken(certificate, systemRandom);
+const token = createJoinToken(certificate, 4789, systemRandom);
 const { secret } = parseJoinToken(token);
 
-test("every join token has 83 characters, also if its digest or secret begins with zeros", () => {
-  assert.equal(token.length, 83);
-  const zero = createJoinToken(certificate, { bytes: (length) => new Uint8Array(length) });
+test("every join token has 89 characters, also if its digest or secret begins with zeros", () => {
+  assert.equal(token.length, 89);
+  const zero = createJoinToken(certificate, 4789, { bytes: (length) => new Uint8Array(length) });
   assert.equal(parseJoinToken(zero).secret, "0".repeat(25));
+});
+
+test("a join token tells the cluster's data path port", () => {
+  for (const port of [1024, 49_151])
+    assert.equal(parseJoinToken(createJoinToken(certificate, port, systemRandom)).dataPort, port);
 });
 
 test("a text that is no join token is refused without its secret", () => {
@@ -24,8 +29,8 @@ test("a text that is no join token is refused without its secret", () => {
     ["", /has to begin with WEFT-1-/],
     [token.replace("WEFT", "SWMTKN"), /has to begin with WEFT-1-/],
     [token.replace("WEFT-1", "WEFT-2"), /version 2: update weft/],
-    [token.slice(0, -1), /82 characters instead of 83/],
-    [`${token}\n`, /84 characters instead of 83/],
+    [token.slice(0, -1), /88 characters instead of 89/],
+    [`${token}\n`, /90 characters instead of 89/],
     [token.toUpperCase(), /or one is wrong/],
   ] as const;
   for (const [text, message] of cases)
@@ -41,8 +46,8 @@ test("a text that is no join token is refused without its secret", () => {
 test("a token gives its role, and a replaced one none", () => {
   const random = seededRandom("tokens");
   const tokens = {
-    manager: createJoinToken(certificate, random),
-    worker: createJoinToken(certificate, random),
+    manager: createJoinToken(certificate, 4789, random),
+    worker: createJoinToken(certificate, 4789, random),
   };
   assert.equal(roleOfToken(tokens.manager, tokens), "manager");
   assert.equal(roleOfToken(tokens.worker, tokens), "worker");

@@ -34,8 +34,8 @@ const [manager, worker, removed] = [
 ];
 const isRemoved = (id: Id) => id === removed.id;
 const tokens = {
-  manager: createJoinToken(ca.certificate, systemRandom),
-  worker: createJoinToken(ca.certificate, systemRandom),
+  manager: createJoinToken(ca.certificate, 4789, systemRandom),
+  worker: createJoinToken(ca.certificate, 4789, systemRandom),
 };
 
 const servers: Server[] = [];
@@ -135,7 +135,7 @@ test("a node joins with a token, and then has the token's role", async () => {
   const trusted = await fetchCa(tokens.worker, host, port, signal);
   const { key, request } = await createSigningRequest();
   const join = (token: string) => ask(port, { ca: trusted }, "/join", JSON.stringify({ token, request }));
-  assert.match(await join(createJoinToken(ca.certificate, systemRandom)), /^JOIN_TOKEN_REFUSED/);
+  assert.match(await join(createJoinToken(ca.certificate, 4789, systemRandom)), /^JOIN_TOKEN_REFUSED/);
   const node = { key, certificate: await join(tokens.worker), ca: trusted };
   assert.match(await ask(port, node), /^[0-9a-f]{64}$/);
   assert.equal(roleIn(node.certificate), "worker");

@@ -14,6 +14,8 @@ import {
   type DriverEndpoint,
   type DriverNetwork,
   type DriverPool,
+  type HostPart,
+  hostParts,
   nodeMac,
   OverlayDriver,
   type OverlayNode,
@@ -122,7 +124,6 @@ const plain = [
   "up vx-net",
   "table inet weft-overlay",
   "table bridge weft-overlay",
-  "tunnels 4789,70000",
   "overlays br-net",
   "macs 02:57:00:00:00:01",
   "tell 10.88.0.253 02:57:00:00:00:01",
@@ -159,7 +160,12 @@ const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly s
     "an encrypted network",
     { options: { [overlayOption.encrypted]: "" } },
     {},
-    [...withMtu(1416), "table inet weft-encryption", "encrypted 4789,70000"],
+    [
+      ...withMtu(1416).map((one) => one.replace("4789", "4790")),
+      "table inet weft-encryption",
+      "table bridge weft-encryption",
+      "encrypted vx-net",
+    ],
   ],
   ["a network between hosts with a large MTU", {}, { mtu: 9000 }, withMtu(8950)],
   ["a network with an MTU", { options: { [overlayOption.mtu]: "1400" } }, {}, withMtu(1350)],
@@ -202,9 +208,32 @@ test("an endpoint on another host has entries in both forwarding tables, and a n
     "02:42:0a:58:00:04 by vx-net",
     "10.88.0.4 is 02:42:0a:58:00:04 on br-net",
     "fd88::4 is 02:42:0a:58:00:04 on br-net",
+    "peers4 192.0.2.2",
+  ]);
+  assert.equal(lines(driver.planRemoteEndpoint(network, remote("2001:db8::2"))).at(-1), "peers6 2001:db8::2");
+});
+
+test("a node without networks guards the tunnels against all nodes, and holds their ports", () => {
+  const plan = (part: HostPart, own: string, ...others: readonly string[]) => {
+    const ends = { port: 4789, own: parseAddress(own), all: [own, ...others].map(parseAddress) };
+    return lines(new OverlayDriver(plainHost, { ...overlayFacts(), tunnelEnds: () => ends }).planHost(part));
+  };
+  // A node that was replaced may still have a record with the same address.
+  assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
+    "table inet weft-overlay",
+    "nodes4 192.0.2.1",
     "nodes4 192.0.2.2",
   ]);
-  assert.equal(lines(driver.planRemoteEndpoint(network, remote("2001:db8::2"))).at(-1), "nodes6 2001:db8::2");
+  assert.equal(plan("guard", "fd00::1", "fd00::2").at(-1), "nodes6 fd00::2");
+  assert.deepEqual(
+    plan("ports", "192.0.2.1").filter((line) => line.startsWith("up")),
+    ["up weft-udp4789", "up weft-udp4790"],
+  );
+});
+
+test("a host outside any cluster needs nothing", () => {
+  for (const part of hostParts)
+    assert.deepEqual(new OverlayDriver(plainHost, overlayFacts()).planHost(part), []);
 });
 
 test("endpoints get a MAC address that is made from their IP address, unless the user chose one", async () => {
@@ -273,9 +302,20 @@ test("the first endpoint is refused if the network would hide a subnet of the ho
 });
 
 const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp])[] = [
-  ["no VNI", { options: { [overlayOption.vni]: "" } }, {}, /vxlanid_list "": it should be one number below/],
-  ["two VNIs", { options: { [overlayOption.vni]: "1,2" } }, {}, /it should be one number below 16777216$/],
-  ["a VNI of 25 bits", { options: { [overlayOption.vni]: "16777216" } }, {}, /one number below 16777216$/],
+  ["no VNI", { options: { [overlayOption.vni]: "" } }, {}, /vxlanid_list "": it should be one number from/],
+  [
+    "two VNIs",
+    { options: { [overlayOption.vni]: "1,2" } },
+    {},
+    /it should be one number from 1 to 16777215$/,
+  ],
+  [
+    "a VNI of 25 bits",
+    { options: { [overlayOption.vni]: "16777216" } },
+    {},
+    /one number from 1 to 16777215$/,
+  ],
+  ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777215$/],
   [
     "no communication",
     { options: { [bridgeOption.icc]: "false" } },

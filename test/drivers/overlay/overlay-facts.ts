@@ -18,6 +18,7 @@ export function overlayFacts(more: Partial<OverlayNode> = {}): OverlayFacts {
   };
   return {
     node: () => node,
+    tunnelEnds: () => undefined,
     encryption: () => undefined,
     leaveNetwork: () => {},
     joinNetwork: async ({ pools }) =>

@@ -1,0 +1,107 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MacAddress, parseAddress } from "../../src/core/index.ts";
+import { nodeMac } from "../../src/drivers/index.ts";
+import { openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
+import * as sys from "../../src/kernel/syscalls.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { broadcastMac, echoRequest, linkOf, type Message, packet, tcp, udp } from "../packets/index.ts";
+import { type FamilyName, families, labelled } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import { withEars } from "./ears.ts";
+import { uplink } from "./lan.ts";
+import {
+  gatewaysOf,
+  neighbourAddresses,
+  type OverlayScene,
+  sandboxOf,
+  strangerAddresses,
+  strangerBridge,
+  underlayOf,
+  withOverlay,
+} from "./overlay-scene.ts";
+import { sendRaw } from "./tunnel-ways.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const serverPort = 53;
+let clientPort = 22_000;
+
+/** A namespace with raw sockets, and the MAC address at which it reaches the first host. */
+type Sender = readonly [netns: string, to: MacAddress];
+
+/** A packet of a connection through the first host. `owner` may send it. */
+interface Part {
+  readonly what: string;
+  readonly owner: Sender;
+  readonly packet: (label: string) => Buffer;
+}
+
+/** Opens connections to the neighbour, from the first host and from its sandbox of another network. Returns their next packets. */
+async function openConnections(scene: OverlayScene, family: FamilyName): Promise<readonly Part[]> {
+  const { path } = scene.hosts[0].host.netns;
+  const server: Sender = [scene.neighbour.path, linkOf(path, uplink).mac];
+  const client: Sender = [scene.stranger.key, linkOf(path, strangerBridge).mac];
+  const target = neighbourAddresses[family];
+  const request = (message: Message) => packet({ source: strangerAddresses[family], target }, message);
+  const answer = (message: Message) => packet({ source: target, target: underlayOf(1)[family] }, message);
+  const port = ++clientPort;
+  await sendRaw(...client, [request(udp(port, serverPort, "")), request(tcp(port, serverPort, ["syn"], ""))]);
+  await sendRaw(...server, [answer(udp(serverPort, port, ""))]);
+  const program = openUdpTo(path, { address: parseAddress(target), port: serverPort });
+  const programPort = sys.getsockname(program).readUInt16BE(2);
+  sendDatagram(program, Buffer.alloc(1));
+  sys.close(program);
+  const synAck = (text: string) => tcp(serverPort, port, ["syn", "ack"], text, { acknowledges: 1001 });
+  return [
+    { what: "UDP to a sandbox", owner: server, packet: (text) => answer(udp(serverPort, port, text)) },
+    { what: "UDP to a program", owner: server, packet: (text) => answer(udp(serverPort, programPort, text)) },
+    { what: "UDP of a sandbox", owner: client, packet: (text) => request(udp(port, serverPort, text)) },
+    { what: "TCP to a sandbox", owner: server, packet: (text) => answer(synAck(text)) },
+  ];
+}
+
+/** Returns the parts that arrive when a sandbox of the second host sends them. They have to arrive when their owners do. */
+async function forgeable(scene: OverlayScene, family: FamilyName): Promise<readonly string[]> {
+  const { hosts, neighbour, stranger } = scene;
+  const [one, two] = hosts;
+  const parts = await openConnections(scene, family);
+  return withEars([one.host.netns.path, neighbour.path, stranger.key], async (hear) => {
+    const forged = parts.map(({ what, packet }) => packet(labelled(`forged ${what}`)));
+    await sendRaw(two.sandbox.key, nodeMac(1), forged);
+    for (const { what, owner, packet } of parts) await sendRaw(...owner, [packet(labelled(what))]);
+    const heard = await hear(...parts.map(({ what }) => what));
+    return [...heard].filter((label) => label.startsWith("forged"));
+  });
+}
+
+/** Returns which pings with a loopback address reach the first host. Its published port makes it route such addresses. */
+function loopbackPings({ hosts: [one, two] }: OverlayScene): Promise<readonly string[]> {
+  const ping = (source: string, target: string, label: string) =>
+    packet({ source, target }, echoRequest(4, labelled(label)));
+  const [near, far, gateway] = [sandboxOf(1).ipv4, sandboxOf(2).ipv4, gatewaysOf(1).ipv4];
+  return withEars([one.host.netns.path], async (hear) => {
+    // The host tracks no frame to another MAC address than its own.
+    await sendRaw(one.sandbox.key, broadcastMac, [ping(near, "127.0.0.1", "in a broadcast")]);
+    await sendRaw(two.sandbox.key, nodeMac(1), [
+      ping(far, "127.0.0.1", "to loopback"),
+      ping("127.0.0.2", gateway, "from loopback"),
+      ping(far, gateway, "control"),
+    ]);
+    return [...(await hear("control"))];
+  });
+}
+
+for (const underlay of families)
+  test(`a sandbox cannot write into the connections of another host over ${underlay}`, () =>
+    withOverlay(underlay, async (scene) => {
+      // The neighbour's kernel would end the connections, because no server listens there.
+      const silence =
+        "type filter hook output priority 0; tcp flags rst drop; icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop";
+      scene.neighbour.exec("nft", `table inet silence { chain output { ${silence}; }; }`);
+      for (const bridgeNetfilter of ["0", "1"] as const) {
+        for (const { host } of scene.hosts) setBridgeNetfilter(host, bridgeNetfilter);
+        for (const family of families) assert.deepEqual(await forgeable(scene, family), []);
+        assert.deepEqual(await loopbackPings(scene), ["control"]);
+      }
+    }));

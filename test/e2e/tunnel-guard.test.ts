@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { frame, linkOf, packet, sendFrom, udp, vxlanPayload, vxlanPort } from "../packets/index.ts";
+import { families, labelled } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import { withEars } from "./ears.ts";
+import { neighbourAddresses, underlayOf } from "./overlay-scene.ts";
+import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
+import { waysTo, withTricks } from "./tunnel-ways.ts";
+
+needsKernel("vxlan", "nftables bridge", "macvlan");
+
+/** A masqueraded connection of a sandbox could match a tunnel's tracked packets, and would get them. */
+function assertTunnelsUntracked({ hosts }: TunnelScene): void {
+  for (const { host } of hosts) {
+    const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
+    assert.deepEqual(
+      flows.filter(({ original }) => original.destinationPort === vxlanPort),
+      [],
+    );
+  }
+}
+
+/** Sends a frame to the link that holds a host's port, as a node could. Returns whether the host takes it. */
+function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScene): Promise<boolean> {
+  const { path } = two.host.netns;
+  const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
+  const node = { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay] };
+  const route = { source: neighbourAddresses.ipv6, target: underlayOf(2).ipv6 };
+  const message = udp(quietPort, quietPort, labelled("inside"));
+  const payload = vxlanPayload(
+    0,
+    frame({ from: linkOf(neighbour.path, "eth0").mac, to: mac }, packet(route, message)),
+  );
+  return withEars([path], async (hear) => {
+    sendFrom(neighbour.path, { ...node, port: vxlanPort }, payload);
+    sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labelled("control")));
+    return (await hear("control")).has("inside");
+  });
+}
+
+/** Lets the third host route between the other two, as the hub of a VPN does. */
+function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene): void {
+  const via = underlayOf(3)[underlay];
+  one.host.netns.exec("ip", "route", "add", underlayOf(2)[underlay], "via", via);
+  two.host.netns.exec("ip", "route", "add", underlayOf(1)[underlay], "via", via);
+  three.host.netns.exec("nft", "add rule inet weft user iifname up2 oifname up2 accept");
+}
+
+for (const underlay of families) {
+  test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const ways = waysTo(scene, vxlanPort);
+      assert.deepEqual(await openAmong(scene, []), []);
+      assertTunnelsUntracked(scene);
+      for (const bridgeNetfilter of ["0", "1"] as const) {
+        for (const { host } of scene.hosts) setBridgeNetfilter(host, bridgeNetfilter);
+        assert.deepEqual(await openAmong(scene, ways), []);
+        await untilOthersReached(scene, vxlanPort);
+      }
+      assert.equal(await reachesHostByHolder(scene), false);
+      // Without the guard the attacks succeed, so it was the guard that stopped them.
+      deleteTables(scene, "weft-overlay");
+      await untilOpen(
+        scene,
+        ways.filter(({ isClosedTwice }) => isClosedTwice !== true),
+      );
+      assert.equal(await reachesHostByHolder(scene), true);
+    }));
+
+  test(`a node routes the tunnels of others over ${underlay}, and takes nothing from a node that was removed or shares no network`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
+      const ways = withTricks("the third node", 2, scene.neighbour.path, third);
+      await untilOpen(scene, ways);
+      routeThroughThird(scene);
+      assert.deepEqual(await openAmong(scene, []), []);
+      assertTunnelsUntracked(scene);
+      await scene.setNodes([1, 2]);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      await scene.setNodes([1, 2, 3]);
+      await untilOpen(scene, ways);
+      const [, { host, network }] = scene.hosts;
+      const remotes = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third.source);
+      await host.controller.hear(remotes.map(({ id }) => ({ news: "end", id })));
+      assert.deepEqual(await openAmong(scene, ways), []);
+    }));
+}

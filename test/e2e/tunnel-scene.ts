@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import type { NetworkOptions, Sandbox } from "../../src/index.ts";
+import type { TestNetns } from "../netns-fixture.ts";
+import type { FamilyName } from "./attack.ts";
+import { uplink } from "./lan.ts";
+import { type OverlayScene, strangerOn, withOverlay } from "./overlay-scene.ts";
+import type { PlainAddresses } from "./sandbox-addresses.ts";
+
+/** An {@link OverlayScene} with more who attack the tunnels. Its third host has left the network, and the others still trust it. */
+export interface TunnelScene extends OverlayScene {
+  /** The family between the hosts. */
+  readonly underlay: FamilyName;
+  /** A sandbox on a bridge network of the third host. */
+  readonly farStranger: Sandbox;
+  /** A container of another engine, on the bridge {@link foreignBridge} of the first host. */
+  readonly foreigner: TestNetns;
+  /** A container with a macvlan on the third host's uplink. */
+  readonly lodger: TestNetns;
+}
+
+/** The second host has these addresses too, besides its tunnel's. */
+export const secondAddresses: PlainAddresses = { ipv4: "192.168.57.102", ipv6: "fd57::102" };
+export const foreignBridge = "up5";
+/** Its other end is the foreigner's eth0. */
+const foreignPort = "up6";
+
+/** Runs `work` with such a scene. `more` are options of the network. */
+export function withTunnelScene(
+  underlay: FamilyName,
+  work: (scene: TunnelScene) => Promise<void>,
+  more: NetworkOptions["options"] = {},
+): Promise<void> {
+  const prepared = async (scene: OverlayScene) => {
+    const [{ host: one }, { host: two }, three] = scene.hosts;
+    const { outside: foreigner, far: lodger } = one;
+    await three.sandbox.delete();
+    await three.host.controller.idle();
+    assert.doesNotMatch(three.host.netns.exec("ip", "link"), /vx-/);
+    // Linux chooses no deprecated address as a source.
+    addAddresses(two.netns, uplink, secondAddresses, "preferred_lft", "0");
+    for (const line of [
+      `link add ${foreignBridge} up type bridge`,
+      `link add ${foreignPort} up master ${foreignBridge} type veth peer name eth0 netns ${foreigner.path}`,
+    ])
+      one.netns.exec("ip", ...line.split(" "));
+    three.host.netns.exec(
+      "ip",
+      ...`link add eth0 link ${uplink} netns ${lodger.path} type macvlan`.split(" "),
+    );
+    for (const netns of [foreigner, lodger]) netns.exec("ip", "link", "set", "eth0", "up");
+    addAddresses(one.netns, foreignBridge, { ipv4: "10.66.0.1", ipv6: "fd66::1" });
+    addAddresses(lodger, "eth0", { ipv4: "192.168.57.60", ipv6: "fd57::60" });
+    await work({ ...scene, underlay, farStranger: await strangerOn(three.host), foreigner, lodger });
+  };
+  return withOverlay(underlay, prepared, more);
+}
+
+function addAddresses(
+  where: TestNetns,
+  link: string,
+  { ipv4, ipv6 }: PlainAddresses,
+  ...ipv6Options: readonly string[]
+): void {
+  where.exec("ip", "address", "add", `${ipv4}/24`, "dev", link);
+  where.exec("ip", "address", "add", `${ipv6}/64`, "dev", link, "nodad", ...ipv6Options);
+}
+
+/** Runs `work` while a host has a chain of another program, with one rule. */
+export async function withForeignRule<T>(
+  host: TestNetns,
+  chain: string,
+  rule: string,
+  work: () => T | Promise<T>,
+): Promise<T> {
+  host.exec("nft", `table inet foreign { chain one { ${chain}; ${rule}; }; }`);
+  try {
+    return await work();
+  } finally {
+    host.exec("nft", "delete", "table", "inet", "foreign");
+  }
+}

@@ -1,0 +1,62 @@
+import { isIpv4, parseAddress } from "../../src/core/index.ts";
+import { inNetnsAt, isKernelError, socketAddress } from "../../src/kernel/index.ts";
+import * as sys from "../../src/kernel/syscalls.ts";
+
+/** include/uapi/asm-generic/socket.h, linux/in.h, in6.h and udp.h. */
+const SO_BROADCAST = 6;
+const SO_MARK = 36;
+const IP_OPTIONS = 4;
+const IP_TRANSPARENT = 19;
+const IPV6_DSTOPTS = 59;
+const IPV6_TRANSPARENT = 75;
+const SOL_UDP = 17;
+const UDP_SEGMENT = 103;
+
+/** Where an ordinary UDP socket sends to, and with which tricks. */
+export interface Sending {
+  readonly address: string;
+  readonly port: number;
+  /** The link for a multicast or link-local address. */
+  readonly link?: string;
+  /** The source address. The sender need not have it. */
+  readonly source?: string;
+  /** Bytes. The kernel splits the datagram into parts of this size, but only after the firewalls have seen it whole. */
+  readonly segment?: number;
+  readonly mark?: number;
+  /** Puts IPv4 options or an IPv6 extension header before the UDP header. */
+  readonly hasOptions?: boolean;
+  /** Sends to an IPv4 address by an IPv6 socket. */
+  readonly isMapped?: boolean;
+}
+
+/** Sends one datagram from the namespace at `netns`. The sender's own firewall may drop it. Throws KernelError. */
+export function sendFrom(netns: string, sending: Sending, payload: Uint8Array): void {
+  const address = parseAddress(sending.address);
+  const isMapped = sending.isMapped === true && isIpv4(address);
+  const domain = isIpv4(address) && !isMapped ? sys.AF_INET : sys.AF_INET6;
+  const fd = inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_DGRAM, 0));
+  try {
+    setOptions(fd, sending, isIpv4(address));
+    const target = isMapped ? parseAddress(`::ffff:${address}`) : address;
+    sys.connect(fd, socketAddress(target, sending.port), address);
+    sys.send(fd, payload, "send", address);
+  } catch (error) {
+    if (!isKernelError(error, "EPERM") || error.call !== "send") throw error;
+  } finally {
+    sys.close(fd);
+  }
+}
+
+function setOptions(fd: number, { link, source, segment, mark, hasOptions }: Sending, isFour: boolean): void {
+  const level = isFour ? sys.IPPROTO_IP : sys.IPPROTO_IPV6;
+  sys.setsockopt(fd, sys.SOL_SOCKET, SO_BROADCAST, 1);
+  if (link !== undefined) sys.setsockoptBytes(fd, sys.SOL_SOCKET, sys.SO_BINDTODEVICE, Buffer.from(link));
+  if (segment !== undefined) sys.setsockopt(fd, SOL_UDP, UDP_SEGMENT, segment);
+  if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
+  // Both are only padding (RFC 791 §3.1, RFC 8200 §4.2).
+  const padding = isFour ? Buffer.of(1, 1, 1, 1) : Buffer.of(0, 0, 1, 4, 0, 0, 0, 0);
+  if (hasOptions) sys.setsockoptBytes(fd, level, isFour ? IP_OPTIONS : IPV6_DSTOPTS, padding);
+  if (source === undefined) return;
+  sys.setsockopt(fd, level, isFour ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);
+  sys.bind(fd, socketAddress(parseAddress(source), 0), source);
+}
