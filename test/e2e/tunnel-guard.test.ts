@@ -42,6 +42,16 @@ function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScen
   });
 }
 
+/** Returns the ports at which the second host's firewall takes a neighbour's datagram. */
+function openPorts({ hosts: [, two], underlay, neighbour }: TunnelScene, ports: readonly number[]) {
+  return withEars([two.host.netns.path], async (hear) => {
+    for (const port of [...ports, quietPort])
+      sendFrom(neighbour.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labelled(`${port}`)));
+    const heard = await hear(`${quietPort}`);
+    return ports.filter((port) => heard.has(`${port}`));
+  });
+}
+
 /** Lets the third host route between the other two, as the hub of a VPN does. */
 function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene): void {
   const via = underlayOf(3)[underlay];
@@ -62,6 +72,7 @@ for (const underlay of families) {
         await untilOthersReached(scene, vxlanPort);
       }
       assert.equal(await reachesHostByHolder(scene), false);
+      assert.deepEqual(await openPorts(scene, [4788, 4789, 4790, 4791]), [4788, 4791]);
       // Without the guard the attacks succeed, so it was the guard that stopped them.
       deleteTables(scene, "weft-overlay");
       await untilOpen(
