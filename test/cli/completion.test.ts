@@ -23,7 +23,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["network create we", ""],
   ["network inspect ", "web back host"],
   ["network inspect web b", "back"],
-  ["network rm -", "--help"],
+  ["network rm -", "--force --help"],
   ["network connect ", "web back host"],
   ["network connect web d", "db dns"],
   ["network connect web db ", ""],

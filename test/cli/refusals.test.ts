@@ -105,7 +105,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
   [
     "cluster update --cert-expiry 90",
     2,
-    "option '--cert-expiry <duration>' argument '90' is invalid. It should be a duration, such as 2160h; see `weft cluster update --help`",
+    "option '--cert-expiry <duration>' argument '90' is invalid. It should be a duration, such as 30s, 5m or 2160h; see `weft cluster update --help`",
   ],
   ["node update east", 2, "nothing to change: see `weft node update --help`"],
   [

@@ -75,7 +75,12 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   ["network inspect -v web", ["network", "web", { verbose: true }]],
   ["network inspect web db", ["network", "web", { verbose: false }], ["network", "db", { verbose: false }]],
-  ["network rm web db", ["removeNetwork", "web"], ["removeNetwork", "db"]],
+  [
+    "network rm web db",
+    ["removeNetwork", "web", { force: false }],
+    ["removeNetwork", "db", { force: false }],
+  ],
+  ["network rm -f web", ["removeNetwork", "web", { force: true }]],
   ["network prune -f --filter label=old", ["pruneNetworks", { label: ["old"] }]],
   ["network connect web db", ["connect", "web", { Sandbox: "db" }]],
   [

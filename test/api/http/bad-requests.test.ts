@@ -110,7 +110,7 @@ const badRequests: readonly BadRequest[] = [
   invalid(["DELETE", "/v1/networks/web", "{}"], "body: DELETE /v1/networks/{network} accepts no body"),
   // Queries.
   invalid(["GET", "/v1/version?x"], 'query: unknown parameter "x"; none are allowed'),
-  invalid(["DELETE", "/v1/networks/web?force=1"], 'query: unknown parameter "force"; none are allowed'),
+  invalid(["DELETE", "/v1/networks/web?all=1"], 'query: unknown parameter "all"; known are force'),
   invalid(["GET", "/v1/sandboxes?al=1"], 'query: unknown parameter "al"; known are all, filters'),
   invalid(
     ["GET", "/v1/sandboxes?__proto__=1"],

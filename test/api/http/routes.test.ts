@@ -96,7 +96,7 @@ const cases: readonly Case[] = [
   {
     operation: "removeNetwork",
     ask: (client) => client.removeNetwork("web"),
-    call: ["removeNetwork", "web"],
+    call: ["removeNetwork", "web", { force: false }],
   },
   {
     operation: "pruneNetworks",
