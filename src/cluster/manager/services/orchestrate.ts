@@ -14,6 +14,8 @@ const keptTasks = 4;
 /** The limits of the growing pause before a task is replaced, in ms. */
 const shortestDelay = 100;
 const longestDelay = 300_000;
+/** The pause before a task is replaced that its node has stopped by itself, in ms. */
+const unaskedDelay = 1000;
 
 /**
  * Adds, stops and places tasks, so that every service has the tasks that it should have. The decision needs only the records and
@@ -62,7 +64,8 @@ function replaceEnded(tasks: ServiceTasks): void {
     if (task === undefined || !hasEnded(task)) continue;
     if (task.state === "shutdown") {
       tasks.stop(task);
-      if (task.onlyNode === undefined) tasks.add(task);
+      // Nobody has asked for this end. Without a pause, a node could keep all others busy with it.
+      tasks.add(task, { notBefore: task.changed + unaskedDelay });
       continue;
     }
     const hasFailed = task.state !== "complete";

@@ -240,3 +240,15 @@ test("whatever happens, each slot has exactly one running task in the end", () =
     ),
     { numRuns: 30 },
   ));
+
+test("a node that stops its task again and again gets the next one only after a pause", async () => {
+  const world = await worldOf(1);
+  await world.put({});
+  await world.run(1000);
+  const [{ id, node = assert.fail() } = assert.fail()] = world.running;
+  await world.services.report(node, { Tasks: [{ Task: id, State: "shutdown", Message: "" }] });
+  await world.run(1000);
+  assert.equal(world.running.length, 0);
+  await world.run(500);
+  assert.equal(world.running.length, 1);
+});
