@@ -277,7 +277,10 @@ test("a host whose disk is full says so once, keeps its containers connected, an
     await cluster.time.run(60_000);
     assert.deepEqual(heard(), ["box1", "young"]);
     const health = await cluster.during(three.node.health());
-    assert.deepEqual(health?.problems, [{ what: "records", message: "the disk is full" }]);
+    assert.deepEqual(health?.problems, [
+      { what: "records", message: "the disk is full" },
+      { what: "network next", message: "the disk is full" },
+    ]);
     assert.equal(cluster.log.filter((line) => line.includes("trying again records")).length, 1);
 
     three.isDiskFull = false;
