@@ -214,6 +214,9 @@ test("a task that has started while no manager took reports stays when a manager
   const { cluster } = scene;
   const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"] } }, ...onHost2 });
   await scene.manager.services.create(spec);
+  await scene.run(2, "box"); // so host2 has spare addresses
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  await scene.manager.services.create(ServiceSpec.parse({ Name: "web", Sandbox, ...onHost2 }));
   while (scene.host(2).node.records.tasks.size === 0) await cluster.time.run(0.5);
   await scene.host(1).kill();
   await scene.pass(35);
