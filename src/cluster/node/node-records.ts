@@ -64,6 +64,8 @@ export class NodeRecords {
   readonly addresses = new AddressHolders();
   readonly #store: Store;
   readonly #saved: Store;
+  /** Every heartbeat reads it several times, and it has some kilobytes of certificates. */
+  #member: MemberRecord | undefined;
   /** The copies are in memory too, so the node follows the managers even while its disk is full. */
   #copies: ReadonlyMap<string, unknown>;
   /** Whether the store lacks changes of the copies. */
@@ -74,13 +76,14 @@ export class NodeRecords {
 
   constructor(store: Store) {
     this.#store = store;
+    this.#member = store.get(memberKey) as MemberRecord | undefined; // only putMember() writes it
     this.#saved = new FolderStore(store, "copies/");
     this.#copies = new Map(Array.from(this.#saved.range(""), ({ key, value }) => [key, value]));
   }
 
   /** Undefined if this host is in no cluster. */
   get member(): MemberRecord | undefined {
-    return this.#store.get(memberKey) as MemberRecord | undefined; // only putMember() writes it
+    return this.#member;
   }
 
   /** Like {@link member}, but throws NOT_IN_CLUSTER. */
@@ -159,6 +162,7 @@ export class NodeRecords {
 
   async putMember(member: MemberRecord): Promise<void> {
     await this.#store.transact((transaction) => transaction.put(memberKey, member));
+    this.#member = member;
   }
 
   /** Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether more than addresses changed. */
@@ -189,6 +193,7 @@ export class NodeRecords {
   erase(): Promise<void> {
     return this.#lock.run("copies", async () => {
       await replaceEntries(this.#store, []);
+      this.#member = undefined;
       this.#isUnsaved = false;
       this.addresses.clear();
       this.#use(new Map());
