@@ -75,14 +75,19 @@ test("containers start, stop and are known to other hosts while the manager is a
     const { id } = three.controller.network("front");
     const isKnown = (name: string) =>
       three.controller.remotes(id).some(({ names, silent }) => names.includes(name) && silent !== true);
+    const fiveMinutes = async () => {
+      await cluster.time.run(1000);
+      cluster.time.leap(289_000);
+      await cluster.time.run(10_000); // each loop sees the new time
+    };
     await one.kill();
     for (let turn = 0; turn < 6; turn++) {
       const name = `young${turn}`;
       await run(cluster, two, name);
-      await cluster.time.run(300_000);
+      await fiveMinutes();
       assert.ok(isKnown(name));
       await cluster.during(two.controller.sandbox(name).delete());
-      await cluster.time.run(300_000);
+      await fiveMinutes();
       assert.deepEqual([isKnown(name), isKnown("b")], [false, true]);
     }
     await cluster.during(one.start());

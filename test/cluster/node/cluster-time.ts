@@ -13,8 +13,19 @@ let runs = 0;
  * calls. Otherwise the load of the machine would decide what a seed does.
  */
 export class ClusterTime extends VirtualTime {
+  #leapt = 0;
+
+  override monotonic(): number {
+    return super.monotonic() + this.#leapt;
+  }
+
+  /** Sets all clocks forward, and leaves the timers as they are. Everything gets older, without the work of the periodic loops. */
+  leap(ms: number): void {
+    this.#leapt += ms;
+  }
+
   override async run(ms: number): Promise<void> {
-    const until = this.monotonic() + ms;
+    const until = super.monotonic() + ms;
     runs++;
     try {
       do {
