@@ -3,7 +3,7 @@ import type { Timers } from "../../../src/gossip/index.ts";
 import type { Kernel } from "../../../src/kernel/index.ts";
 
 /** The wall-clock time at which the virtual time begins, in ms since 1970. */
-const firstMoment = 1_800_000_000_000;
+export const firstMoment = 1_800_000_000_000;
 
 /**
  * One run of a daemon in memory. After its end, no timer of the daemon fires and no call to the outside returns. So the daemon

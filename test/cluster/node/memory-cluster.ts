@@ -1,12 +1,22 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
-import type { IpAddress, Random } from "../../../src/core/index.ts";
-import { MemoryNetwork } from "../../../src/gossip/index.ts";
+import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
+import { MemoryNetwork, seededRandom as quickRandom } from "../../../src/gossip/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { MemoryHost } from "./memory-host.ts";
 
 export { MemoryHost };
+
+/** A request that a manager has granted, or a message of its stream of records. */
+export interface Exchange {
+  readonly caller: MemoryHost;
+  readonly manager: MemoryHost;
+  /** The name of the route. */
+  readonly operation: string;
+  readonly body?: unknown;
+  readonly answer: unknown;
+}
 
 /** Hosts in memory that form a cluster over a simulated network. Time passes only by `time.run()` and {@link during}. */
 export class MemoryCluster {
@@ -16,6 +26,8 @@ export class MemoryCluster {
   readonly hosts: MemoryHost[] = [];
   /** What the nodes logged. */
   readonly log: string[] = [];
+  /** Fires when a manager has answered, also if the answer gets lost. */
+  readonly exchanges = new Events<Exchange>();
   /** The largest packets between two hosts, in bytes, by {@link pairOf}. Undefined if a firewall drops echoes. */
   readonly mtus = new Map<string, number | undefined>();
   /** The directions in which packets are dropped, each as "FROM TO". */
@@ -23,8 +35,8 @@ export class MemoryCluster {
   readonly #blocked = new Set<MemoryHost>();
   readonly #brokenConnections = new Set<() => void>();
 
-  constructor(seed: string) {
-    this.random = seededRandom(seed);
+  constructor(seed: string | number) {
+    this.random = typeof seed === "string" ? seededRandom(seed) : quickRandom(seed);
     this.network = new MemoryNetwork(this.time, this.random, { delay: [1, 5] });
     this.network.partition((from, to) => this.#drops(from.address, to.address));
   }

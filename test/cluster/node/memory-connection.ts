@@ -88,7 +88,8 @@ function request<T>(call: Call, sent: Request, patienceMs = timeoutMs): Promise<
 async function send<T>(call: Call, sent: Request): Promise<T> {
   const line = await MemoryLine.open(call, call.address);
   try {
-    return await line.carry(answer<T>(shakeHands(call, line.server), sent));
+    const answered = answer<T>(shakeHands(call, line.server), sent);
+    return await line.carry(answered.then((result) => shown(call, line, sent, result)));
   } finally {
     line.close();
   }
@@ -113,7 +114,7 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
       const next = await Promise.race([line.carry(stream.next()), aborted]);
       signal.throwIfAborted();
       if (next.done === true) return;
-      yield next.value;
+      yield shown(call, line, { operation: "records" }, next.value);
     }
   } finally {
     signal.removeEventListener("abort", end);
@@ -121,6 +122,17 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
     line.close();
     void stream?.return?.(); // nobody waits for it, because a dead manager's stream never returns
   }
+}
+
+/** Lets the test see an answer, and returns it. */
+function shown<T>(
+  { cluster, host }: Call,
+  { target }: MemoryLine,
+  { operation, body }: Request,
+  answer: T,
+): T {
+  cluster.exchanges.emit({ caller: host, manager: target, operation, body, answer });
+  return answer;
 }
 
 /** Returns the server's session for the caller. Throws NOT_A_MANAGER if the server's certificate is not that of a manager. */

@@ -7,6 +7,8 @@ export interface MemoryContainer {
   readonly task: Id;
   readonly service: Id;
   readonly slot: number;
+  /** When a manager created the task, in ms since 1970. */
+  readonly created: number;
   /** Also the name of its sandbox. */
   readonly name: string;
   /** The variables, each as NAME=value. */
@@ -54,8 +56,8 @@ export class MemoryContainers {
     return this.#containers.get(task);
   }
 
-  start({ id, service, slot, name, sandbox }: TaskRecord): void {
-    this.#record("start", { task: id, service, slot, name, env: sandbox.Command.Env });
+  start({ id, service, slot, created, name, sandbox }: TaskRecord): void {
+    this.#record("start", { task: id, service, slot, created, name, env: sandbox.Command.Env });
   }
 
   /** Ends a task's command. Does nothing if it does not run. */

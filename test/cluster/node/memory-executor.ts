@@ -17,9 +17,11 @@ export interface MemoryExecutorInit {
 
 /** How long a command takes to start, and to end after a signal, in ms. */
 const commandMs = 10;
+/** The pause before a sandbox that could not be closed is closed again, in ms. */
+const retryMs = 1000;
 /** The exit statuses after SIGTERM and SIGKILL. */
-const terminated = 143;
-const killed = 137;
+export const terminated = 143;
+export const killed = 137;
 /** No process has this id: PID_MAX_LIMIT in include/linux/threads.h. */
 const noProcess = 4_194_304;
 
@@ -37,7 +39,11 @@ export class MemoryExecutor implements Executor {
   /** Closes the sandboxes whose containers do not run, now and whenever one ends, as the daemon's ContainerManager does. */
   async restore(): Promise<void> {
     const { containers, life, onError } = this.#init;
-    const close = (name: string) => this.#closeSandbox(name).catch(onError);
+    const close = (name: string): Promise<void> =>
+      this.#closeSandbox(name).catch((error: unknown) => {
+        onError(error);
+        life.timers.after(retryMs, () => void close(name));
+      });
     life.atEnd(containers.ends.subscribe(({ name }) => void close(name)));
     const running = new Set(containers.running().map(({ name }) => name));
     for (const name of [...containers.sandboxes]) if (!running.has(name)) await close(name);

@@ -94,10 +94,15 @@ export class MemoryHost {
     return this.#server;
   }
 
-  /** The records of a cluster's only manager. They exist also while the host is down. Several managers have them in etcd. */
-  get managerStore(): Store {
+  /** Everything that the host's daemons have written. It exists also while the host is down. */
+  get store(): Store {
     if (this.#store === undefined) throw new Error(`${this.name} never started`);
-    return new FolderStore(this.#store, `${diskFolder}manager/`);
+    return new FolderStore(this.#store, diskFolder);
+  }
+
+  /** The records of a cluster's only manager. Several managers have them in etcd. */
+  get managerStore(): Store {
+    return new FolderStore(this.store, "manager/");
   }
 
   /** Starts the daemon, and powers the host on if necessary. The time has to pass meanwhile. */
@@ -177,7 +182,7 @@ export class MemoryHost {
         ipamDrivers: [node.overlay.reserve],
         defaultAddressPools: [],
         hostId: this.name,
-        selfRepair: false,
+        selfRepair: true,
         clock: life.clock,
         random: this.#cluster.random,
         keepBridgeNetfilter: true,

@@ -23,6 +23,8 @@ export const timeoutMs = 10_000;
  */
 export class MemoryLine {
   readonly server: MemoryServer;
+  /** The server's host. */
+  readonly target: MemoryHost;
   readonly #life: DaemonLife;
   /** Rejects when the caller notices that the connection is broken. */
   readonly #loss: Promise<never>;
@@ -36,6 +38,7 @@ export class MemoryLine {
     hangUp: () => void,
   ) {
     this.server = server;
+    this.target = target;
     this.#life = life;
     let lose = (_error: WeftError) => {};
     this.#loss = new Promise((_resolve, reject) => {

@@ -4,14 +4,16 @@ import { peerOf } from "../../../src/cluster/identity/index.ts";
 import { NodeSession, type SessionParts, sessionParts } from "../../../src/cluster/manager/node-session.ts";
 import type { ManagerServerOptions } from "../../../src/cluster/manager/routes.ts";
 import type { Clock } from "../../../src/core/index.ts";
+import type { StoreReader } from "../../../src/store/index.ts";
+
+/** The certificates that were read, by their PEM. Reading one takes longer than most requests. */
+const read = new Map<string, PeerCertificate>();
+/** One socket for each certificate, so that all servers together check its signature once. */
+const sockets = new Map<string | undefined, TLSSocket>();
 
 /** A manager's server in memory. The real NodeSession answers. */
 export class MemoryServer {
   readonly #parts: SessionParts;
-  /** The certificates that were read, by their PEM. Reading one takes longer than most requests. */
-  readonly #read = new Map<string, PeerCertificate>();
-  /** One socket for each certificate, so that its signature is checked once. */
-  readonly #sockets = new Map<string | undefined, TLSSocket>();
   /** The server's own certificate (PEM). */
   certificate: string;
 
@@ -23,7 +25,7 @@ export class MemoryServer {
 
   /** The certificate as a node sees it. */
   get identity(): PeerCertificate {
-    return this.#parse(this.certificate);
+    return parse(this.certificate);
   }
 
   /** The certificates of the cluster's CAs (PEM). */
@@ -31,20 +33,25 @@ export class MemoryServer {
     return this.#parts.manager.cluster.ca;
   }
 
+  /** The manager's records. */
+  get records(): StoreReader {
+    return this.#parts.manager.records;
+  }
+
   /** Returns the session of a new connection. A node that joins has no certificate. */
   accept(source: string, certificate: string | undefined): NodeSession {
     const fake = {
       authorized: certificate !== undefined,
-      getPeerCertificate: () => (certificate === undefined ? {} : this.#parse(certificate)),
+      getPeerCertificate: () => (certificate === undefined ? {} : parse(certificate)),
     };
-    const socket = this.#sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket
-    this.#sockets.set(certificate, socket);
+    const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket
+    sockets.set(certificate, socket);
     return new NodeSession(this.#parts, { source, peer: (ca) => peerOf(socket, ca, this.#parts.clock) });
   }
+}
 
-  #parse(certificate: string): PeerCertificate {
-    const parsed = this.#read.get(certificate) ?? new X509Certificate(certificate).toLegacyObject();
-    this.#read.set(certificate, parsed);
-    return parsed;
-  }
+function parse(certificate: string): PeerCertificate {
+  const parsed = read.get(certificate) ?? new X509Certificate(certificate).toLegacyObject();
+  read.set(certificate, parsed);
+  return parsed;
 }

@@ -1,5 +1,4 @@
 import { test } from "node:test";
-import { checkSchedules } from "./schedules.ts";
+import { checkSeeds } from "./schedules/seeds.ts";
 
-test("after random changes, crashes and cuts, all hosts have the same endpoints, and each exactly its part", () =>
-  checkSchedules(1000));
+test("many random schedules of changes, faults and lies keep all invariants", () => checkSeeds("4-63"));

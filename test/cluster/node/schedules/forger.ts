@@ -1,0 +1,42 @@
+import { hkdfSync } from "node:crypto";
+import type { Id } from "../../../../src/core/index.ts";
+import { Keyring } from "../../../../src/gossip/index.ts";
+import type { TableEvent } from "../../../../src/gossip/networkdb/messages.ts";
+import { encodeMessage } from "../../../../src/gossip/networkdb/wire/codec.ts";
+import { encodeFailureReport, labelOf, messageType } from "../../../../src/gossip/wire/index.ts";
+import type { Scene } from "./scene.ts";
+
+/** An entry of gossip as the liar wants it. `node` is the author that it names. */
+export type ForgedEntry = Pick<TableEvent, "change" | "node" | "network" | "key"> & {
+  readonly value: string;
+};
+
+/** Says to all hosts that a node is dead. The liar's daemon has to run. */
+export function forgeDeath(scene: Scene, node: Id): void {
+  const from = scene.idOf(scene.dice.pick(scene.hosts)); // a node that reports its own death has left
+  send(scene, encodeFailureReport("dead", { incarnation: laterThanAll(scene), node, from }));
+}
+
+/** Sends an entry to all hosts. The liar's daemon has to run. */
+export function forgeEntry(scene: Scene, { value, ...entry }: ForgedEntry): void {
+  const event = { ...entry, table: "endpoints", time: laterThanAll(scene), value: Buffer.from(value) };
+  const message = encodeMessage({ kind: "table", residualSeconds: 0, ...event });
+  send(scene, Buffer.concat([Buffer.of(messageType.user), message]));
+}
+
+/** The milliseconds grow faster than the counters of the nodes. */
+function laterThanAll({ cluster }: Scene): number {
+  return Math.floor(cluster.time.monotonic());
+}
+
+function send({ cluster, liar, hosts }: Scene, message: Buffer): void {
+  const { fabric } = liar.node.records;
+  if (fabric === undefined) return;
+  const secret = Buffer.from(fabric.keys.members[0], "base64");
+  const keyring = new Keyring([new Uint8Array(hkdfSync("sha256", secret, "", "weft gossip", 32))]);
+  const packet = keyring.seal(message, labelOf(""), 1, Buffer.alloc(0));
+  const port = fabric.gossipPort;
+  // The liar's own daemon would take back what is said in its name.
+  for (const { address } of hosts.filter((host) => host !== liar))
+    cluster.network.sendPacket({ address: liar.address, port }, { address, port }, packet);
+}

@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import type { Network } from "../../../../src/cnm/index.ts";
+import { addressPart, type Id, type IpAddress } from "../../../../src/core/index.ts";
+import { overlayOption } from "../../../../src/drivers/index.ts";
+import type { MemoryHost } from "../memory-cluster.ts";
+import { overlaysOn } from "./network-steps.ts";
+import type { Scene } from "./scene.ts";
+
+/** What a host uses of a network. */
+interface Use {
+  readonly network: Id;
+  readonly name: string;
+  /** The network's VNI and subnets. */
+  readonly numbers: readonly string[];
+  readonly addresses: readonly IpAddress[];
+}
+
+/** Returns the addresses that a host's endpoints of a network have, and the host's own. */
+export function addressesIn(network: Network): readonly IpAddress[] {
+  const records = network.endpoints().map((endpoint) => endpoint.record());
+  const own = new Set(records.flatMap(({ join }) => join?.answer?.hostAddresses ?? []));
+  return [...records.flatMap(({ addresses }) => addresses.map(({ address }) => address)), ...own].map(
+    addressPart,
+  );
+}
+
+function usesOf(host: MemoryHost): readonly Use[] {
+  return overlaysOn(host).map((network) => {
+    const { id, name, options, pools } = network.info();
+    const numbers = [`VNI ${options[overlayOption.vni]}`, ...pools.map(({ pool }) => pool)];
+    return { network: id, name, numbers, addresses: addressesIn(network) };
+  });
+}
+
+/**
+ * Returns the invariant that no address, subnet or VNI is in use twice, and that nobody uses a network after its removal without
+ * force. The containers of a host without a daemon go on, and keep what they had.
+ */
+export function givenOnce(scene: Scene): () => void {
+  const uses = new Map<MemoryHost, readonly Use[]>();
+  return () => {
+    for (const host of scene.hosts)
+      if (host.isUp) uses.set(host, usesOf(host));
+      else if (!host.isOn) uses.delete(host);
+    const networks = new Map<string, Id>();
+    const users = new Map<IpAddress, string>();
+    const claim = (network: Id, number: string) => {
+      if ((networks.get(number) ?? network) !== network) assert.fail(`two networks have ${number}`);
+      networks.set(number, network);
+    };
+    for (const [host, all] of uses)
+      for (const { network, name, numbers, addresses } of all) {
+        if (addresses.length === 0) continue;
+        if (scene.removedNetworks.has(network)) assert.fail(`${host.name} uses the removed network ${name}`);
+        for (const number of numbers) claim(network, number);
+        for (const address of addresses) {
+          if (users.has(address)) assert.fail(`${users.get(address)} and ${host.name} both use ${address}`);
+          users.set(address, host.name);
+        }
+      }
+    // A network that a manager has just created must not meet one that is still in use.
+    for (const { id, vni, subnets } of scene.createdNetworks.splice(0))
+      for (const number of [`VNI ${vni}`, ...subnets.map(({ subnet }) => subnet)]) claim(id, number);
+  };
+}

@@ -1,0 +1,33 @@
+// Runs the schedules of the seeds 1 to N, or FROM-TO. A single seed that fails also prints its steps and the nodes' log.
+import { messageOf } from "../../../../src/core/index.ts";
+import { MemoryCluster } from "../memory-cluster.ts";
+import { runSchedule } from "./schedule.ts";
+
+const [, from = "1", to] = /^(?:(\d+)-)?(\d+)$/.exec(process.argv[2] ?? "") ?? [];
+if (to === undefined)
+  throw new Error(`invalid seeds "${process.argv[2]}": they should be like 1000 or 501-1000`);
+const [first, last] = [Number(from), Number(to)];
+const isSingle = first === last;
+if (!isSingle) Error.stackTraceLimit = 0; // the nodes make thousands of errors, and nobody reads their stacks
+
+let failures = 0;
+/** The errors that would have ended a real daemon. */
+const uncaught: unknown[] = [];
+process.on("unhandledRejection", (error) => uncaught.push(error));
+
+for (let seed = first; seed <= last; seed++) {
+  const cluster = new MemoryCluster(seed);
+  await runSchedule(cluster, seed).catch((error: unknown) => uncaught.push(error));
+  const [error] = uncaught.splice(0);
+  if (seed % 50 === 0 && seed < last) console.error(`the seeds up to ${seed} have run`);
+  if (error === undefined) continue;
+  failures++;
+  if (isSingle) console.error(cluster.log.join("\n"), "\n", error);
+  console.error(`WEFT_SEED=${seed} fails at ${Math.round(cluster.time.monotonic())} ms: ${messageOf(error)}`);
+}
+
+const count = last - first + 1;
+const { user, system } = process.cpuUsage();
+const each = Math.round((user + system) / 1000 / count);
+console.error(`${count - failures} of ${count} seeds passed, with ${each} ms of processor time each`);
+process.exit(failures === 0 ? 0 : 1);

@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { firstMoment } from "../daemon-life.ts";
+import type { MemoryHost } from "../memory-cluster.ts";
+import type { MemoryContainer } from "../memory-containers.ts";
+import { killed, terminated } from "../memory-executor.ts";
+import { readSecret } from "./ordered-service.ts";
+import type { Scene } from "./scene.ts";
+import { Silences } from "./silences.ts";
+
+/**
+ * Returns the invariant that weft stops a healthy container only for a reason that the schedule gave. A container counts as healthy
+ * once its node has got the record that it runs and should run. Before that, a manager may give its task to another node.
+ */
+export function stoppedForReasons(scene: Scene): () => void {
+  const silences = new Silences(scene);
+  const healthy = new Set<string>();
+  const needless: string[] = [];
+  for (const host of scene.hosts)
+    host.containers.ends.subscribe((container) => {
+      const isStopped = container.status === terminated || container.status === killed;
+      if (isStopped && healthy.has(container.task) && !hasReason(scene, silences, host, container))
+        needless.push(`${container.name} on ${host.name}`);
+    });
+  return () => {
+    silences.look();
+    for (const { node } of scene.up)
+      for (const { id, state, wanted } of node.records.tasks.values())
+        if (state === "running" && wanted === "running") healthy.add(id);
+    if (needless.length > 0) assert.fail(`weft has stopped ${needless} without a reason`);
+  };
+}
+
+function hasReason(scene: Scene, silences: Silences, host: MemoryHost, container: MemoryContainer): boolean {
+  const { task, service, slot, created } = container;
+  const { name, edition } = readSecret(container.env);
+  if (scene.services.find(({ kind }) => kind.name === name)?.dismisses({ slot, edition, created }))
+    return true;
+  // The tasks of a global service all have the slot 0, and replace each other only on one host.
+  const rivals = (slot === 0 ? [host] : scene.hosts)
+    .flatMap(({ containers }) => containers.history)
+    .filter(
+      (one) => one.event === "start" && one.service === service && one.slot === slot && one.task !== task,
+    );
+  if (silences.wasLost(host, created) && rivals.some((rival) => rival.created > created)) return true;
+  // A manager that heard nobody lets the former task win when that returns.
+  return rivals.some(
+    (rival) => rival.created < created && silences.wasAlone(rival.created) && ranAt(scene, rival, created),
+  );
+}
+
+function ranAt({ hosts }: Scene, { task }: MemoryContainer, time: number): boolean {
+  return !hosts.some(({ containers }) =>
+    containers.history.some(
+      (one) => one.task === task && one.event === "stop" && firstMoment + one.time < time,
+    ),
+  );
+}

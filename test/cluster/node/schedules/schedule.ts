@@ -1,0 +1,105 @@
+// A random schedule: users change a cluster in memory while its hosts fail and one worker lies. One seed decides everything.
+import assert from "node:assert/strict";
+import { type TaskRecord, taskFolder } from "../../../../src/cluster/manager/services/service-records.ts";
+import { RecordChanges } from "../../../../src/cluster/protocol.ts";
+import type { MemoryCluster } from "../memory-cluster.ts";
+import { noLieBelieved } from "./believed-lies.ts";
+import { Dice } from "./dice.ts";
+import { faultSteps, heal, start } from "./fault-steps.ts";
+import { givenOnce } from "./given-once.ts";
+import { statesUsedOnce } from "./ipsec.ts";
+import { lyingGossip, stopLying } from "./lying-gossip.ts";
+import { lyingRequests } from "./lying-requests.ts";
+import { createNetwork, networkSteps, runContainer } from "./network-steps.ts";
+import { stoppedForReasons } from "./reasons.ts";
+import { lastingNetworks, Scene } from "./scene.ts";
+import { Secrets } from "./secrets.ts";
+import { createService, serviceSteps, trustedLabel } from "./service-steps.ts";
+import { checkSettled } from "./settled.ts";
+
+/** Each step as often as its weight says. */
+const steps = [...faultSteps, ...networkSteps, ...serviceSteps, ...lyingGossip, ...lyingRequests].flatMap(
+  ([weight, run]) => Array.from({ length: weight }, () => run),
+);
+
+/** How long the cluster may take to heal, in ms. Gossip compares all entries only twice a minute, each time with one other node. */
+const healingMs = 180_000;
+/** A manager may give a node up until the heartbeat timeout after the last fault. So the cluster has to be well after this time too, in ms. */
+const calmMs = 10_000;
+
+/** Runs the schedule of a seed in an empty cluster. Throws if an invariant is broken. */
+export async function runSchedule(cluster: MemoryCluster, seed: number): Promise<void> {
+  const dice = new Dice(seed);
+  const scene = await setUp(cluster, dice);
+  const secrets = new Secrets(scene);
+  logTasks(scene);
+  const checkStates = statesUsedOnce(scene);
+  scene.invariants.push(givenOnce(scene), stoppedForReasons(scene), noLieBelieved(scene), () =>
+    secrets.check(),
+  );
+  for (let i = 0; i < 2; i++) await createService(scene);
+  await scene.wait(500);
+  for (let left = dice.between(10, 60); left > 0; left--) {
+    await dice.pick(steps)(scene);
+    await scene.wait(dice.pick([1, 5, 30, 200]));
+    checkStates();
+  }
+  secrets.search();
+  heal(scene);
+  for (const host of scene.hosts) if (!host.isUp) await start(host, scene);
+  await stopLying(scene);
+  await untilSettled(scene);
+  checkStates();
+  secrets.search();
+  for (const host of scene.hosts) await host.kill();
+}
+
+/** Forms a cluster of one or three managers, with at least one honest worker and the liar. */
+async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
+  const [managers, size] = dice.pick([
+    [1, 3],
+    [1, 4],
+    [3, 5],
+  ] as const);
+  for (let i = 0; i < size; i++) await cluster.add();
+  const scene = new Scene(cluster, dice, managers);
+  const { node } = scene.hosts[0] ?? assert.fail("the cluster has no host");
+  for (const host of scene.hosts.slice(1, -1))
+    await scene.during(node.manager.updateNode(scene.idOf(host), { labels: trustedLabel }));
+  for (const host of scene.managers.slice(1)) await scene.during(node.setRole(scene.idOf(host), "manager"));
+  for (const name of lastingNetworks) {
+    assert.ok(await createNetwork(scene, name));
+    await scene.wait(100);
+    // The others take the liar's entries only on networks that it is on.
+    assert.ok(await scene.during(runContainer(scene, scene.liar, name)));
+  }
+  return scene;
+}
+
+/** Adds each change of a task that a node hears of to the log. It explains most failures. */
+function logTasks(scene: Scene): void {
+  scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+    if (operation !== "records") return;
+    const { Records } = RecordChanges.parse(answer);
+    for (const [key, value] of Object.entries(Records)) {
+      if (value === null || !key.startsWith(taskFolder)) continue;
+      const { name, state, wanted, message } = value as TaskRecord; // only managers write this folder
+      scene.cluster.log.push(
+        `${scene.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, wanted ${wanted} ${message}`,
+      );
+    }
+  });
+}
+
+async function untilSettled(scene: Scene): Promise<void> {
+  const end = scene.now + healingMs;
+  await scene.wait(calmMs);
+  for (;;) {
+    try {
+      return await checkSettled(scene);
+    } catch (error) {
+      if (scene.now > end) throw error;
+    }
+    await scene.wait(3000);
+  }
+}

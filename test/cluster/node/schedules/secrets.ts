@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import type { TaskRecord } from "../../../../src/cluster/index.ts";
+import { RecordChanges } from "../../../../src/cluster/protocol.ts";
+import type { MemoryHost } from "../memory-cluster.ts";
+import { readSecret, secretPrefix } from "./ordered-service.ts";
+import type { Scene } from "./scene.ts";
+
+/**
+ * The invariant that a task's variables reach only one node, and only one that fulfils the constraints that the schedule gave.
+ * It reads everything that the managers answer, the hosts' stores, and their containers.
+ */
+export class Secrets {
+  readonly #scene: Scene;
+  /** The host that was the first to see each task. */
+  readonly #hosts = new Map<string, MemoryHost>();
+  readonly #leaks: string[] = [];
+
+  constructor(scene: Scene) {
+    this.#scene = scene;
+    scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+      const values = operation === "records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+      for (const value of values) this.#inspect(caller, value, "an answer of a manager");
+    });
+  }
+
+  /** Throws if a secret has gone astray. */
+  check(): void {
+    if (this.#leaks.length > 0) assert.fail(this.#leaks[0]);
+  }
+
+  /** Looks into all stores and containers, which takes some time. Throws as {@link check} does. */
+  search(): void {
+    for (const host of this.#scene.hosts) {
+      const isManager = this.#scene.managers.includes(host);
+      for (const { key, value } of host.store.range(""))
+        if (!isManager || !key.startsWith("manager/")) this.#inspect(host, value, `its record ${key}`);
+      for (const { task, env } of host.containers.history) this.#see(host, task, env, "a container");
+    }
+    this.check();
+  }
+
+  #inspect(host: MemoryHost, value: unknown, where: string): void {
+    if (JSON.stringify(value)?.includes(secretPrefix) !== true) return;
+    const { id, node, sandbox } = value as Partial<TaskRecord>; // the next line finds out whether it is one
+    if (id === undefined || sandbox === undefined || node !== this.#scene.idOf(host))
+      this.#leaks.push(`${host.name} has a secret in ${where}, and that is no task of its own`);
+    else this.#see(host, id, sandbox.Command.Env, where);
+  }
+
+  #see(host: MemoryHost, task: string, env: readonly string[], where: string): void {
+    const { name } = readSecret(env);
+    const first = this.#hosts.get(task) ?? host;
+    this.#hosts.set(task, first);
+    if (first !== host) this.#leaks.push(`${host.name} has a task of ${first.name} in ${where}`);
+    if (!this.#scene.services.some(({ kind }) => kind.name === name && kind.hosts.includes(host)))
+      this.#leaks.push(`${host.name} has the secret of ${name} in ${where}, against its constraints`);
+  }
+}

@@ -1,0 +1,68 @@
+import { type Order, OrderedService, type ServiceKind } from "./ordered-service.ts";
+import { lastingNetworks, type Scene, type Step } from "./scene.ts";
+
+/** The label of every host except the first one and the liar. */
+export const trustedLabel = { trusted: "yes" };
+
+const mostServices = 4;
+
+function placement({ dice, hosts, liar }: Scene): Pick<ServiceKind, "constraints" | "hosts"> {
+  const named = dice.pick(hosts.filter((host) => host !== liar));
+  return dice.pick([
+    { constraints: [], hosts },
+    { constraints: [], hosts },
+    { constraints: ["node.labels.trusted==yes"], hosts: hosts.slice(1, -1) },
+    { constraints: [`node.hostname==${named.name}`], hosts: [named] },
+  ]);
+}
+
+/** Creates a service, unless there are enough. */
+export async function createService(scene: Scene): Promise<void> {
+  const { dice, services } = scene;
+  if (services.filter(({ last }) => last !== undefined).length >= mostServices) return;
+  const service = new OrderedService({
+    name: scene.newName("service"),
+    mode: dice.oneIn(4) ? "global" : "replicated",
+    network: dice.pick(lastingNetworks),
+    startsFirst: dice.oneIn(2),
+    ...placement(scene),
+  });
+  services.push(service);
+  const order = { replicas: dice.between(1, 3), edition: 1 };
+  const confirm = service.begin(order);
+  const { name, mode, constraints } = service.kind;
+  const what = `create ${name}, ${mode} ${order.replicas} ${constraints}`;
+  if (await scene.command(what, ({ services }) => services.create(service.specOf(order)))) confirm(scene.now);
+}
+
+/** Gives any service the order that `next` returns, or removes it if that is undefined. */
+async function change(scene: Scene, next: (last: Order) => Order | undefined): Promise<void> {
+  const service = scene.dice.any(scene.services.filter(({ last }) => last !== undefined));
+  if (service?.last === undefined || scene.deciding.length === 0) return;
+  const { name } = service.kind;
+  const order = next(service.last);
+  const confirm = service.begin(order);
+  const isDone = await scene.command(`make ${name} ${JSON.stringify(order) ?? "go"}`, ({ services }) =>
+    order === undefined
+      ? services.remove(name)
+      : services.update(name, service.specOf(order), services.find(name).version),
+  );
+  if (isDone) confirm(scene.now);
+}
+
+function exitTask(scene: Scene): void {
+  const host = scene.dice.pick(scene.hosts);
+  const container = scene.dice.any(host.containers.running());
+  if (container === undefined) return;
+  scene.note(`${container.name} exits on ${host.name}`);
+  host.containers.exit(container.task, scene.dice.between(0, 1));
+}
+
+/** What users and tasks do to services. */
+export const serviceSteps: readonly Step[] = [
+  [3, createService],
+  [3, (scene) => change(scene, (last) => ({ ...last, replicas: scene.dice.between(0, 4) }))],
+  [2, (scene) => change(scene, (last) => ({ ...last, edition: last.edition + 1 }))],
+  [1, (scene) => change(scene, () => undefined)],
+  [2, exitTask],
+];
