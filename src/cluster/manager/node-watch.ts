@@ -49,6 +49,8 @@ export class NodeWatch {
   readonly #firstSeen = new Map<Id, number>();
   /** When the silence of the nodes last said nothing about them, because this manager could not hear. */
   #deaf = Number.NEGATIVE_INFINITY;
+  /** The heartbeat timeout at the last look, in ms. */
+  #timeout = 0;
   #lastLook = Number.NEGATIVE_INFINITY;
   /** When this manager could last hear others. */
   #lastHearing = Number.NEGATIVE_INFINITY;
@@ -130,7 +132,9 @@ export class NodeWatch {
     if (hearsOthers || hasStalled) this.#lastHearing = now;
     // If several nodes fall silent at once and nobody is left, this manager is more likely cut off than they are dead.
     const doubtsItself = !hearsOthers && silent.length > 1 && now - this.#lastHearing < times.restartGrace;
-    if (doubtsItself || hasStalled || !hasQuorum) this.#deaf = now;
+    // After a shorter timeout was set, the nodes first have to hear of it.
+    if (doubtsItself || hasStalled || !hasQuorum || times.heartbeatTimeout < this.#timeout) this.#deaf = now;
+    this.#timeout = times.heartbeatTimeout;
     for (const node of silent) {
       const status = this.#judge(node, times, now, doubtsItself);
       if (status !== undefined) verdicts.set(node.id, hearsOthers ? status : { ...status, isDoubtful: true });

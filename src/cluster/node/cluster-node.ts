@@ -89,7 +89,7 @@ export class ClusterNode {
     const { store, log, clock, random } = init;
     this.#init = init;
     this.#records = new NodeRecords(new FolderStore(store, "node/"));
-    this.#dropped = new DroppedEntries({ records: this.#records, log });
+    this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#managerStore = new FolderStore(store, "manager/");
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock);
     this.overlay = new NodeOverlay({

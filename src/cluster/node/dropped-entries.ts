@@ -1,6 +1,9 @@
-import { type Id, shortId } from "../../core/index.ts";
+import { type Clock, type Id, shortId } from "../../core/index.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { NodeLog } from "./problems.ts";
+
+/** How long gossip and the records may disagree about an honest node, in ms. */
+const lateMs = 4000;
 
 /** Counts the entries of gossip that this node does not believe. Logs each reason once for each node. */
 export class DroppedEntries {
@@ -8,18 +11,31 @@ export class DroppedEntries {
   count = 0;
   readonly #records: NodeRecords;
   readonly #log: NodeLog;
-  readonly #counted = new WeakSet<object>();
+  readonly #clock: Clock;
+  /** When each contradicted entry counts, in ms of the monotonic clock. Infinity after it has. */
+  readonly #due = new WeakMap<object, number>();
   readonly #logged = new Set<string>();
 
-  constructor({ records, log }: { readonly records: NodeRecords; readonly log: NodeLog }) {
+  constructor({
+    records,
+    log,
+    clock,
+  }: { readonly records: NodeRecords; readonly log: NodeLog; readonly clock: Clock }) {
     this.#records = records;
     this.#log = log;
+    this.#clock = clock;
   }
 
-  /** Notes an entry. With `entry`, later calls for the same entry do not count. */
-  add(node: Id, why: string, entry: object = {}): void {
-    if (this.#counted.has(entry)) return;
-    this.#counted.add(entry);
+  /** Notes an entry that the records contradict. It counts once, if it is still there after a while: an honest node's entry is only late. */
+  addContradicted(node: Id, why: string, entry: object): void {
+    const now = this.#clock.monotonic();
+    const due = this.#due.get(entry) ?? now + lateMs;
+    this.#due.set(entry, now < due ? due : Number.POSITIVE_INFINITY);
+    if (now >= due) this.add(node, why);
+  }
+
+  /** Notes an entry that does not count. */
+  add(node: Id, why: string): void {
     this.count++;
     // A hostile node can make up any number of names.
     const known = this.#records.node(node);

@@ -27,6 +27,8 @@ export class Heartbeats {
   readonly #run: Id;
   #sent: Omit<Heartbeat, "Run"> | undefined;
   #pause = new AbortController();
+  /** The time between two heartbeats with which the last pause began, in ms. */
+  #pausedFor = 0;
 
   constructor(init: HeartbeatsInit) {
     this.#init = init;
@@ -35,13 +37,14 @@ export class Heartbeats {
 
   /** Sends heartbeats until `signal` fires. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { records, problems, clock } = this.#init;
+    const { problems, clock } = this.#init;
     signal.addEventListener("abort", () => this.#pause.abort(), { once: true });
     while (!signal.aborted) {
       this.#pause = new AbortController();
       const began = clock.monotonic();
       await problems.attempt("heartbeats", () => this.#send());
-      const everyMs = (records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
+      const everyMs = this.#everyMs;
+      this.#pausedFor = everyMs;
       const pauseMs = problems.has("heartbeats") ? Math.min(everyMs, retryMs) : everyMs;
       if (!this.#pause.signal.aborted)
         await clock
@@ -50,9 +53,9 @@ export class Heartbeats {
     }
   }
 
-  /** Sends the next heartbeat at once if it has news. */
+  /** Sends the next heartbeat at once if it has news, or if the cluster's timeout has changed. */
   hurry(): void {
-    if (!deepEqual(this.#sent, this.#init.words())) this.#pause.abort();
+    if (this.#pausedFor !== this.#everyMs || !deepEqual(this.#sent, this.#init.words())) this.#pause.abort();
   }
 
   /** Says that this node's daemon ends. Returns false if no manager has confirmed it in time. Throws a manager's errors. */
@@ -69,6 +72,10 @@ export class Heartbeats {
       said.then(() => true),
       clock.sleep(goodbyeMs, done.signal).then(() => false),
     ]).finally(() => done.abort());
+  }
+
+  get #everyMs(): number {
+    return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
   }
 
   #send(): Promise<void> {

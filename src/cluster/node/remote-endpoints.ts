@@ -188,7 +188,7 @@ export class RemoteEndpoints {
     const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
     const counted = believed([...told.values(), ...kept], this.#claimant(node, overlay), (endpoint, why) => {
       if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
-      this.#init.dropped.add(node.id, why, endpoint);
+      this.#init.dropped.addContradicted(node.id, why, endpoint);
       this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
     });
     if (heard.length === 0 && this.#hosts.isDead(node.id))

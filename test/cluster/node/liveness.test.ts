@@ -212,8 +212,6 @@ test("a node whose disk was full when a network was created gets the network whe
 test("a task that has started while no manager took reports stays when a manager is back", async () => {
   const scene = await ServiceScene.create(2);
   const { cluster } = scene;
-  const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"] } }, ...onHost2 });
-  await scene.manager.services.create(spec);
   await scene.run(2, "box"); // so host2 has spare addresses
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   await scene.manager.services.create(ServiceSpec.parse({ Name: "web", Sandbox, ...onHost2 }));
@@ -236,4 +234,24 @@ test("a node whose disk was full when its spare addresses were called back has n
   scene.host(2).isDiskFull = false;
   await scene.pass(6);
   assert.deepEqual((await cluster.during(scene.host(2).node.health()))?.problems, []);
+});
+
+test("a shorter heartbeat timeout costs no task, and no honest entry is ever logged as false", async () => {
+  const { scene, cluster, before } = await busyScene();
+  await cluster.during(scene.manager.update({ heartbeatTimeout: 3_600_000 }));
+  await scene.pass(20);
+  cluster.cut(scene.host(1), scene.host(3));
+  await cluster.during(scene.manager.update({ heartbeatTimeout: 8000 }));
+  await scene.pass(2);
+  cluster.heal();
+  await scene.pass(12);
+  assert.deepEqual([scene.statusOf(2), scene.statusOf(3), scene.tasks()], ["ready", "ready", before]);
+  await scene.host(2).stop("shutdown");
+  await scene.pass(1);
+  await cluster.during(scene.host(2).start());
+  await scene.pass(10);
+  assert.deepEqual(
+    cluster.hosts.map(({ node }) => node.droppedEntries),
+    [0, 0, 0],
+  );
 });
