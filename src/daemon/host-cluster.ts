@@ -199,7 +199,17 @@ export class HostCluster implements ClusterOperations {
     );
   }
 
-  #view({ id, hostname, version, role, availability, labels, address, joined }: NodeRecord): Node {
+  #view({
+    id,
+    hostname,
+    version,
+    role,
+    availability,
+    labels,
+    address,
+    joined,
+    isNamesake,
+  }: NodeRecord): Node {
     const { state, reason } = this.#node.manager.statusOf(id);
     return {
       Id: id,
@@ -209,7 +219,11 @@ export class HostCluster implements ClusterOperations {
       Availability: availability,
       Labels: { ...labels },
       Status: state,
-      Message: reason,
+      Message:
+        reason ||
+        (isNamesake
+          ? "another node had its name first, so node.hostname== skips it: see weft node update --hostname"
+          : ""),
       Address: address,
       Joined: timeText(joined),
       Self: id === this.#node.member?.node,

@@ -1,6 +1,5 @@
 import { setMaxListeners } from "node:events";
 import http from "node:http";
-import type { Server as HttpsServer } from "node:https";
 import type { AddressInfo, Server, Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import type { TlsOptions } from "node:tls";
@@ -13,6 +12,7 @@ import { defaultLimits, type HttpLimits, type HttpLog, type HttpOptions } from "
 import { metricsType } from "./routes/host-routes.ts";
 import { hostApplication } from "./routes/index.ts";
 import { claimSocketPath, listening, listenOnPath } from "./socket-file.ts";
+import { answerHandshake, type HandshakeLimits } from "./tls-handshake.ts";
 
 /** A running HTTP server. */
 export interface HttpServer {
@@ -89,7 +89,11 @@ export interface TlsServerOptions<Service> {
   readonly serviceOf: (connection: Socket) => Service;
   /** Makes the server listen on a TCP port. */
   readonly listen: (server: Server) => void;
+  /** The server asks each client for a certificate, and leaves its check to the service. */
   readonly tls: TlsOptions;
+  readonly handshake: HandshakeLimits;
+  /** Whether a new TCP connection gets a handshake. */
+  readonly accepts: (connection: Socket) => boolean;
   readonly log: HttpLog;
   readonly limits?: Partial<HttpLimits>;
 }
@@ -110,6 +114,23 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
   setMaxListeners(0, stop.signal); // one listener for each running request
   const listener = newServer(limits, log, tls);
   const { server, guard } = listener;
+  const { createSecureContext } = process.getBuiltinModule("node:tls");
+  let context = createSecureContext(tls);
+  const shaking = new Set<Socket>();
+  server.removeAllListeners("connection").on("connection", (connection: Socket) => {
+    if (!options.accepts(connection)) return void connection.destroy();
+    const socket = answerHandshake(connection, context, options.handshake);
+    const timer = setTimeout(() => socket.destroy(), limits.headersMs);
+    const end = () => {
+      clearTimeout(timer);
+      shaking.delete(socket);
+    };
+    shaking.add(socket);
+    socket.once("close", end).once("secure", () => {
+      end();
+      server.emit("secureConnection", socket);
+    });
+  });
   application.answerRequests(server, {
     serviceOf,
     limits,
@@ -121,9 +142,12 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
   await listening(server, () => listen(server));
   return {
     port: (server.address() as AddressInfo).port, // a TCP address
-    setTls: (renewed) => (server as HttpsServer).setSecureContext(renewed), // newServer() got `tls`
+    setTls: (renewed) => {
+      context = createSecureContext(renewed);
+    },
     async close(graceMs = 10_000, giveUp) {
       stop.abort();
+      for (const socket of shaking) socket.destroy();
       await closeAll([listener], graceMs, giveUp);
     },
   };
@@ -144,9 +168,7 @@ function newServer(limits: HttpLimits, log: HttpLog, tls?: TlsOptions): Listener
   const server =
     tls === undefined
       ? http.createServer(options)
-      : process
-          .getBuiltinModule("node:https")
-          .createServer({ ...options, ...tls, handshakeTimeout: limits.headersMs });
+      : process.getBuiltinModule("node:https").createServer({ ...options, ...tls });
   return { server, guard: new ConnectionGuard(server, limits, log) };
 }
 

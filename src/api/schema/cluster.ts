@@ -176,7 +176,7 @@ export const Node = z
     Availability,
     Labels: StringMap,
     Status: NodeState,
-    Message: z.string().meta({ description: "Why the node is not ready." }),
+    Message: z.string().meta({ description: "Why the node is not ready, or is skipped by constraints." }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
     Joined: Time,
     Self: z.boolean().meta({ description: "True for the node that answers." }),

@@ -9,6 +9,12 @@ import { digestOf, parseJoinToken } from "./join-token.ts";
 const minVersion = "TLSv1.3";
 
 /**
+ * What a node sends in a handshake, with some room, in bytes: a hello, perhaps twice and with post-quantum keys; then its own
+ * certificate and the CA's, which have about 1300 bytes with the rest.
+ */
+export const handshakeLimits = { plainBytes: 4096, encryptedBytes: 1500 };
+
+/**
  * Returns the options of a manager's TLS server. The server also accepts connections without a valid certificate, because
  * a joining node has none. So every request other than joining has to call {@link peerOf}.
  */
@@ -18,9 +24,10 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
     cert: `${certificate}\n${ca}`, // a joining node reads the CA's certificate, see fetchCa()
     ca,
     minVersion,
+    sigalgs: "ecdsa_secp256r1_sha256", // a stranger could choose a key whose signatures are slow to check
     requestCert: true,
     rejectUnauthorized: false,
-    // No resumed connections: Node calls them authorized even if the first one had no certificate.
+    // No resumed connections: each connection has to prove its key.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
 }
@@ -60,7 +67,7 @@ export interface Peer {
 }
 
 /** What was found of each connection's certificate. A stream asks before each message, and a signature is slow to check. */
-const verified = new WeakMap<TLSSocket, { readonly ca: string; readonly peer: Peer; readonly end: number }>();
+const verified = new WeakMap<TLSSocket, ReturnType<typeof verify>>();
 
 /**
  * Returns the node at the other end of a connection to a server with {@link serverTls}. `ca` has the cluster's CAs as they are now
@@ -71,18 +78,20 @@ export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock
   const known = verified.get(socket);
   const found = known?.ca === ca ? known : verify(socket, ca);
   verified.set(socket, found);
-  if (clock.now() > found.end) throw refused("CERT_HAS_EXPIRED");
+  if (clock.now() > found.end) throw refused("the node's certificate has expired: join the cluster again");
+  if (clock.now() < found.start)
+    throw refused("the node's certificate is not valid yet: set the clocks of both machines");
   return found.peer;
 }
 
 function verify(socket: TLSSocket, ca: string) {
   const sent = socket.getPeerCertificate(); // {} if there is none, null after the connection's end
   if (!sent?.subject) throw notANode();
-  if (!socket.authorized) throw refused(String(socket.authorizationError)); // a code of OpenSSL
   const certificate = new X509Certificate(sent.raw).toString();
-  const cas = ca.split(/(?=-----BEGIN)/);
-  if (!cas.some((one) => isSignedBy(certificate, one))) throw refused("its CA was replaced");
-  return { ca, peer: { id: identityIn(sent).id, key: keyOf(certificate) }, end: Date.parse(sent.valid_to) };
+  if (!ca.split(/(?=-----BEGIN)/).some((one) => isSignedBy(certificate, one)))
+    throw refused("the node's certificate is not of this cluster, or its CA was replaced");
+  const peer = { id: identityIn(sent).id, key: keyOf(certificate) };
+  return { ca, peer, start: Date.parse(sent.valid_from), end: Date.parse(sent.valid_to) };
 }
 
 /** The error for a machine without a certificate. */
@@ -93,8 +102,7 @@ export function notANode(): WeftError {
   );
 }
 
-function refused(reason: string): WeftError {
-  const message = certificateErrors[reason] ?? `the node's certificate is not of this cluster (${reason})`;
+function refused(message: string): WeftError {
   return new WeftError("CERTIFICATE_REFUSED", message);
 }
 
@@ -128,11 +136,6 @@ export async function fetchCa(
     `the machine at ${host}, port ${port}, is no manager of the join token's cluster: check the address and the token`,
   );
 }
-
-const certificateErrors: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: "the node's certificate has expired: join the cluster again",
-  CERT_NOT_YET_VALID: "the node's certificate is not valid yet: set the clocks of both machines",
-};
 
 function identityIn({ subject }: PeerCertificate): NodeIdentity {
   return { id: subject.CN as Id, role: subject.OU as Role }; // the CA signs no other subjects

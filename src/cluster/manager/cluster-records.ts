@@ -19,6 +19,8 @@ export interface ClusterRecord {
   readonly certificateExpiry: number;
   /** Whether a removed node, or the thief of a former certificate, may know the cluster's keys. */
   readonly areKeysKnown: boolean;
+  /** Whether that was the reason for the last replacement of the keys. */
+  readonly replacesKnownKeys?: boolean;
 }
 
 /** What all nodes need to know about the cluster. */

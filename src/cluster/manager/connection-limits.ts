@@ -1,50 +1,76 @@
-import type { Server, Socket } from "node:net";
-import type { TLSSocket } from "node:tls";
+import type { Socket } from "node:net";
 import type { Clock } from "../../core/index.ts";
+import type { Peer } from "../identity/index.ts";
 import { Quota } from "./quota.ts";
 
-/** The most connections of machines without a valid certificate. A joining node needs two, for some ms each. */
+/** The most connections on which no node was admitted yet. A joining node needs two, for some ms each. */
 const mostStrangers = 256;
-/** The most connections with one certificate. A node has one for the records, one for heartbeats, and one for each request that runs. */
+/** The most connections of a node. It has one for the records, one for heartbeats, and one for each request that runs. */
 const mostOfNode = 64;
 /** How long the list of the nodes' addresses counts, in ms. */
 const addressesMs = 1000;
 
 /**
  * Leaves room and time for every node, whatever strangers and other nodes do. When strangers have too many connections, the address
- * with the most loses its oldest one. So does a node that has too many. An address that belongs to no node gets only a few TLS
- * handshakes a second, because each costs about a millisecond.
+ * with the most loses its oldest one. So does a node that has too many. A TLS handshake costs some milliseconds, so each address
+ * gets only so many a second, and an address that belongs to no node only a few.
  */
-export function limitConnections(server: Server, clock: Clock, nodeAddresses: () => readonly string[]): void {
-  const strangers = new Connections();
-  const nodes = new Connections();
-  const ofAddress = new Quota(clock, { perSecond: 10, burst: 50 });
-  const ofAll = new Quota(clock, { perSecond: 100, burst: 500 });
-  /** The last address of each node. Behind a NAT it is not the recorded one. */
-  const sources = new Map<string, string>();
-  let known = { time: Number.NEGATIVE_INFINITY, addresses: new Set<string>() };
-  const isOfNode = (address: string) => {
-    if (clock.monotonic() - known.time > addressesMs)
-      known = { time: clock.monotonic(), addresses: new Set([...nodeAddresses(), ...sources.values()]) };
-    return known.addresses.has(address);
-  };
+export class ConnectionLimits {
+  readonly #clock: Clock;
+  readonly #nodes: () => readonly { readonly id: string; readonly addresses: readonly string[] }[];
+  readonly #strangers = new Connections();
+  readonly #ofNodes = new Connections();
+  readonly #handshakes: Readonly<Record<"node" | "stranger" | "allStrangers", Quota>>;
+  /** The address from which each node was last admitted. Behind a NAT it is not the recorded one. */
+  readonly #sources = new Map<string, string>();
+  #known = { time: Number.NEGATIVE_INFINITY, addresses: new Set<string>() };
 
-  server.on("connection", (socket: Socket) => {
+  /** `nodes` returns the cluster's nodes with their recorded addresses. */
+  constructor(
+    clock: Clock,
+    nodes: () => readonly { readonly id: string; readonly addresses: readonly string[] }[],
+  ) {
+    this.#clock = clock;
+    this.#nodes = nodes;
+    this.#handshakes = {
+      node: new Quota(clock, { perSecond: 100, burst: 1000 }),
+      stranger: new Quota(clock, { perSecond: 10, burst: 50 }),
+      allStrangers: new Quota(clock, { perSecond: 100, burst: 500 }),
+    };
+  }
+
+  /** Whether a new TCP connection gets a handshake. It counts as a stranger's until {@link admit}. */
+  accepts(socket: Socket): boolean {
+    const { node, stranger, allStrangers } = this.#handshakes;
     const address = sourceOf(socket);
-    if (!isOfNode(address) && !(ofAddress.take(address) && ofAll.take(""))) return void socket.destroy();
-    strangers.add(address, socket);
-    if (strangers.size > mostStrangers) strangers.closeOldest(strangers.largest());
-  });
-  server.on("secureConnection", (socket: TLSSocket) => {
-    if (!socket.authorized) return;
-    const { subject, fingerprint256 } = socket.getPeerCertificate();
+    if (!(this.#isOfNode(address) ? node.take(address) : stranger.take(address) && allStrangers.take("")))
+      return false;
+    this.#strangers.add(address, socket);
+    if (this.#strangers.size > mostStrangers) this.#strangers.closeOldest(this.#strangers.largest());
+    return true;
+  }
+
+  /** Notes that a request of a node was admitted on a connection. */
+  admit(socket: Socket, { id, key }: Peer): void {
     const address = sourceOf(socket);
-    strangers.delete(address, socket.remotePort);
-    sources.set(String(subject.CN), address);
-    known.addresses.add(address);
-    // By certificate, so that a thief with a former one cannot close the node's own connections.
-    if (nodes.add(fingerprint256, socket) > mostOfNode) nodes.closeOldest(fingerprint256);
-  });
+    if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
+    this.#sources.set(id, address);
+    this.#known.addresses.add(address);
+    // By key and address, so that a thief cannot close the node's own connections.
+    const group = `${key} ${address}`;
+    if (this.#ofNodes.add(group, socket) > mostOfNode) this.#ofNodes.closeOldest(group);
+  }
+
+  #isOfNode(address: string): boolean {
+    const time = this.#clock.monotonic();
+    if (time - this.#known.time > addressesMs) {
+      const all = this.#nodes().flatMap(({ id, addresses }) =>
+        [...addresses, this.#sources.get(id) ?? []].flat(),
+      );
+      this.#known = { time, addresses: new Set(all) };
+    }
+    return this.#known.addresses.has(address);
+  }
 }
 
 /** Returns the address of a connection's other end. An IPv4 address is written as such, also on a socket for both families. */
@@ -67,9 +93,9 @@ class Connections {
     return sockets.size;
   }
 
-  /** Forgets a connection in the group of its address. */
-  delete(address: string, port: number | undefined): void {
-    this.#remove(address, `${address} ${port}`);
+  /** Forgets a connection in the group of its address. Returns whether it was there. */
+  delete(address: string, port: number | undefined): boolean {
+    return this.#remove(address, `${address} ${port}`);
   }
 
   largest(): string {
@@ -83,9 +109,11 @@ class Connections {
     oldest[1].destroy();
   }
 
-  #remove(group: string, end: string): void {
+  #remove(group: string, end: string): boolean {
     const sockets = this.#groups.get(group);
-    if (sockets?.delete(end)) this.size--;
-    if (sockets?.size === 0) this.#groups.delete(group);
+    if (sockets?.delete(end) !== true) return false;
+    this.size--;
+    if (sockets.size === 0) this.#groups.delete(group);
+    return true;
   }
 }

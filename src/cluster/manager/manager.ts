@@ -36,7 +36,7 @@ import {
   newSecret,
 } from "./cluster-records.ts";
 import { giveAddresses } from "./give-addresses.ts";
-import { recordKey } from "./node-keys.ts";
+import { hasMovedLately, recordKey } from "./node-keys.ts";
 import {
   defaultTimes,
   goodbyeFolder,
@@ -59,6 +59,7 @@ import {
   overlaysIn,
   removedManagerFolder,
   retiredFolder,
+  votersAmong,
 } from "./records.ts";
 import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
 import { dropsNext, isSettled, newRing, type Ring, turned } from "./rings.ts";
@@ -79,6 +80,8 @@ const keyLifetime = 12 * hour;
 const keyPause = 3000;
 /** How long a manager waits until a node that answers follows a change of the keys, in ms. */
 const keyPatience = hour;
+/** The same while somebody outside the cluster may know the keys. */
+const urgentKeyPatience = 20_000;
 
 /** The settings of a new cluster. */
 export interface ClusterOptions {
@@ -215,15 +218,23 @@ export class Manager {
     const settled = isSettled(ring);
     if (isWanted && !settled)
       throw new WeftError("KEYS_CHANGING", "the keys are being replaced now: see weft cluster keys ls");
+    const { areKeysKnown, replacesKnownKeys } = this.#cluster;
+    const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
     const isDue = settled
-      ? isWanted || this.#cluster.areKeysKnown || age >= keyLifetime
-      : age >= (lagging.some(({ id }) => isAlive(id)) ? keyPatience : keyPause);
+      ? isWanted || areKeysKnown || age >= keyLifetime
+      : age >= (lagging.some(({ id }) => isAlive(id)) ? patience : keyPause);
     if (!isDue) return;
     await this.#store.transact((transaction) => {
       const fabric = fabricIn(transaction);
       if (fabric.keys.revision !== ring.revision) return; // another manager was faster
       transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
-      if (settled) transaction.put(clusterKey, { ...clusterIn(transaction), areKeysKnown: false });
+      const cluster = clusterIn(transaction);
+      if (settled)
+        transaction.put(clusterKey, {
+          ...cluster,
+          areKeysKnown: false,
+          replacesKnownKeys: cluster.areKeysKnown,
+        });
     });
   }
 
@@ -252,8 +263,12 @@ export class Manager {
       );
     }
     if (settled ? !isWanted : this.nodesWithOldCa().length > 0) return;
-    // If a thief has renewed a node's certificate first, the node needs the old CA for a moment to take its identity back.
-    if (dropsNext(cas) && Math.abs(this.#clock.now() - cas.changed) < keyPause) return;
+    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
+    if (
+      dropsNext(cas) &&
+      this.nodes().some((node) => hasMovedLately(this.#store, node.id, this.#clock.now()))
+    )
+      return;
     const created = settled ? await createCa(id, this.#clock) : undefined;
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
@@ -305,7 +320,11 @@ export class Manager {
     const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
     const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
     await this.#store.transact((transaction) => {
-      nodeOf(transaction, id);
+      if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
+        throw new WeftError(
+          "CERTIFICATE_REFUSED",
+          "a manager signs its own certificate: it has to reach a majority of the managers first",
+        );
       recordKey(transaction, id, certified, key);
     });
     return { Certificate };

@@ -17,6 +17,8 @@ export interface CertifiedKey {
 
 /** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
 const overlapMs = 10_000;
+/** How long a node may need to notice that a thief has renewed its certificate, and to take its identity back, in ms. */
+const takeBackMs = 60_000;
 /** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
 const mostKeys = 100;
 
@@ -30,6 +32,19 @@ export function nodeKeysKey(node: Id): StoreKey {
 
 function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
   return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only recordKey() writes it
+}
+
+/** Returns the address at which a node got its key. Undefined if the key is not recorded. */
+export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | undefined {
+  return keysOf(reader, id).find((one) => one.key === key)?.source;
+}
+
+/** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */
+export function hasMovedLately(reader: StoreReader, node: Id, now: number): boolean {
+  const keys = keysOf(reader, node).filter(({ source }) => source !== "");
+  return keys.some(
+    ({ source, signed }, i) => i > 0 && source !== keys[i - 1]?.source && Math.abs(now - signed) < takeBackMs,
+  );
 }
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */

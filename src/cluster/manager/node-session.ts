@@ -17,8 +17,9 @@ import type {
   Renewed,
   TaskReports,
 } from "../protocol.ts";
+import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
-import { checkKey } from "./node-keys.ts";
+import { checkKey, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
@@ -29,6 +30,8 @@ export interface NodeConnection {
   readonly source: string;
   /** Returns the node that the connection's certificate proves; see peerOf(). */
   readonly peer: (ca: string) => Peer;
+  /** Called when a request of a node was admitted. */
+  readonly onAdmitted?: (peer: Peer) => void;
 }
 
 /** What all sessions of a manager's server share. */
@@ -72,7 +75,7 @@ const patienceMs = 5000;
 export class NodeSession {
   readonly #parts: SessionParts;
   readonly #connection: NodeConnection;
-  #admitted: Peer | undefined;
+  #admitted: { readonly anyKey: boolean } | undefined;
   #token = "";
 
   constructor(parts: SessionParts, connection: NodeConnection) {
@@ -96,10 +99,10 @@ export class NodeSession {
     return this.#logged(async () => {
       const { quotas, clock } = this.#parts;
       const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
-      const waitMs = quotas.work.reserve(peer.id, tokens + bodyBytes / bytesPerToken, patienceMs);
+      const waitMs = quotas.work.reserve(this.#holder(peer), tokens + bodyBytes / bytesPerToken, patienceMs);
       if (waitMs === undefined) throw tooOften(peer.id, "asks");
       if (waitMs > 0) await clock.sleep(waitMs);
-      this.#admitted = await this.#identify(anyKey);
+      await this.#identify(anyKey);
     });
   }
 
@@ -107,9 +110,9 @@ export class NodeSession {
   admitHeartbeat(): Promise<void> {
     return this.#logged(async () => {
       const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
-      if (!this.#parts.quotas.heartbeats.take(`${peer.id} ${peer.key}`))
+      if (!this.#parts.quotas.heartbeats.take(this.#holder(peer)))
         throw tooOften(peer.id, "sends heartbeats");
-      this.#admitted = await this.#identify(false);
+      await this.#identify(false);
     });
   }
 
@@ -133,8 +136,12 @@ export class NodeSession {
     return this.#logged(() => this.#parts.manager.renew(this.#peer, signingRequest, this.#connection.source));
   }
 
-  certifyEtcd(signingRequest: string): Promise<Renewed> {
-    return this.#parts.manager.certifyEtcd(this.#node, signingRequest);
+  /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REFUSED then. */
+  async certifyEtcd(signingRequest: string): Promise<Renewed> {
+    const { manager } = this.#parts;
+    const certified = await manager.certifyEtcd(this.#node, signingRequest);
+    this.#connection.peer(fabricIn(manager.records).cas.members[0]);
+    return certified;
   }
 
   status(): ManagerStatus {
@@ -197,22 +204,31 @@ export class NodeSession {
     }
   }
 
+  /** Checks the certificate again, because a body can take long to come. */
   get #peer(): Peer {
     if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
-    return this.#admitted;
+    const refusal = this.#refusal(this.#admitted.anyKey);
+    if (refusal !== undefined) throw refusal;
+    return this.#connection.peer(this.#parts.manager.cluster.ca);
+  }
+
+  /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
+  #holder(peer: Peer): string {
+    const isAtHome = sourceOfKey(this.#parts.manager.records, peer) === this.#connection.source;
+    return `${peer.id} ${isAtHome ? peer.key : "elsewhere"}`;
   }
 
   get #node(): Id {
     return this.#peer.id;
   }
 
-  async #identify(anyKey: boolean): Promise<Peer> {
+  async #identify(anyKey: boolean): Promise<void> {
     const { manager } = this.#parts;
     // The node may have joined or renewed its certificate a moment ago, at another manager.
     if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
-    const refusal = this.#refusal(anyKey);
-    if (refusal !== undefined) throw refusal;
-    return this.#connection.peer(manager.cluster.ca);
+    this.#admitted = { anyKey };
+    const peer = this.#peer;
+    this.#connection.onAdmitted?.(peer);
   }
 
   /** Returns why the connection's certificate does not count now. */

@@ -62,7 +62,7 @@ export function addNode(
   const node: NodeRecord = {
     id,
     number,
-    hostname: checkedName(facts.Hostname),
+    ...named(facts.Hostname, others),
     role: others.length === 0 ? role : "worker",
     availability: "active",
     labels: {},
@@ -75,7 +75,6 @@ export function addNode(
     (other) => other.address === source || statusOf(transaction, other.id).state === "down",
   );
   transaction.put(nodeKey(id), node);
-  markNamesakes(transaction);
   if (role !== node.role) updateNode(transaction, id, { role });
 }
 
@@ -108,14 +107,10 @@ function refuseTaken(
   }
 }
 
-/** Marks each node whose name an older node has too. */
-function markNamesakes(transaction: Transaction): void {
-  const names = new Set<string>();
-  for (const node of nodesIn(transaction).toSorted((a, b) => a.joined - b.joined || a.number - b.number)) {
-    const isNamesake = names.has(node.hostname) || undefined;
-    if (isNamesake !== node.isNamesake) transaction.put(nodeKey(node.id), { ...node, isNamesake });
-    names.add(node.hostname);
-  }
+/** Returns a node's name. If another node has it already, the node stays marked even after that node's removal: it may be an impostor. */
+function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord, "hostname" | "isNamesake"> {
+  const isNamesake = others.some((other) => other.hostname === hostname && !other.isNamesake) || undefined;
+  return { hostname: checkedName(hostname), isNamesake };
 }
 
 /**
@@ -131,7 +126,11 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
   const changed = {
     ...withRole(transaction, node, change.role),
-    hostname: checkedName(change.hostname ?? node.hostname),
+    ...(change.hostname !== undefined &&
+      named(
+        change.hostname,
+        nodesIn(transaction).filter((other) => other.id !== id),
+      )),
     availability,
     labels: Object.fromEntries(labels),
   };
@@ -142,7 +141,6 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
   transaction.put(nodeKey(id), changed);
-  if (change.hostname !== undefined) markNamesakes(transaction);
 }
 
 function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
@@ -173,7 +171,6 @@ export function removeNode(transaction: Transaction, id: Id): void {
     );
   for (const key of [nodeKey(id), nodeKeysKey(id), closedPortsKey(id), ...statusKeys(id)])
     transaction.delete(key);
-  markNamesakes(transaction);
   releaseRetired(
     transaction,
     id,

@@ -12,7 +12,7 @@ export interface NodeRecord {
   readonly number: number;
   /** The host's name when it joined. Only a user can change it, because constraints and commands rely on it. */
   readonly hostname: string;
-  /** Set if a node that joined earlier has the same name. The constraint `node.hostname==NAME` means only that node. */
+  /** Set if another node had the name when this node got it. The constraint `node.hostname==NAME` does not mean this node then. */
   readonly isNamesake?: true | undefined;
   /** Whether the node can be one of several managers. */
   readonly hasEtcd?: boolean;

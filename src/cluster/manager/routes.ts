@@ -7,8 +7,8 @@ import {
   serveTls,
   type TlsServer,
 } from "../../api/index.ts";
-import { type Clock, parseAddress, systemClock } from "../../core/index.ts";
-import { type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
+import { type Clock, isWeftError, parseAddress, systemClock } from "../../core/index.ts";
+import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
 import {
   Addresses,
   AddressesRequest,
@@ -28,7 +28,7 @@ import {
   RenewRequest,
   TaskReports,
 } from "../protocol.ts";
-import { limitConnections, sourceOf } from "./connection-limits.ts";
+import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
 import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
@@ -168,7 +168,7 @@ export const managerRoutes: readonly AnyRoute<NodeSession>[] = [
   }),
 ];
 
-/** Limits for all nodes and strangers together; see limitConnections() for those of each. */
+/** Limits for all nodes and strangers together; see ConnectionLimits for those of each. */
 const limits = {
   bodyBytes: 131_072,
   connections: 140_000, // each node keeps two open
@@ -207,19 +207,28 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   } = options;
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
   const parts = sessionParts(manager, clock, log, quorum);
+  const connections = new ConnectionLimits(clock, () =>
+    manager.nodes().map(({ id, address, vtep }) => ({ id, addresses: [address, vtep] })),
+  );
   return serveTls({
     application: new Application(managerRoutes),
     serviceOf: (connection) =>
       new NodeSession(parts, {
         source: sourceOf(connection),
         peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
+        onAdmitted: (peer) => connections.admit(connection, peer),
       }),
-    listen: (server) => {
-      limitConnections(server, clock, () => manager.nodes().flatMap(({ address, vtep }) => [address, vtep]));
-      listenForNodes(server, parseAddress(host), port, silenceMs);
-    },
+    listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
+    accepts: (connection) => connections.accepts(connection),
     tls: serverTls(credentials),
-    log,
+    handshake: handshakeLimits,
+    log: {
+      debug: (fields, message) => log.debug(fields, message),
+      // A node that has used up its quota, or a manager without a quorum, would fill the log with the same error.
+      error: (fields, message) => {
+        if (!isWeftError(fields.err) || fields.err.kind !== "Unavailable") log.error(fields, message);
+      },
+    },
     limits: { ...limits, heartbeatMs: silenceMs / 3 },
   });
 }

@@ -154,10 +154,13 @@ function refuseGateway({ gateway }: PoolConfig): void {
     );
 }
 
-function refuseSubnetOfNode({ subnet }: PoolConfig, nodes: readonly NodeRecord[]): void {
+function refuseSubnetOfNode({ subnet, family }: PoolConfig, nodes: readonly NodeRecord[]): void {
   if (subnet === undefined) return;
-  for (const { hostname, subnets, role } of nodes) {
-    const own = subnets.find((one) => overlaps(one, subnet) && (role === "manager" || isLan(one)));
+  const believed = nodes.filter(
+    (node) => node.role === "manager" || claimOf(node, family) <= largestClaim[family],
+  );
+  for (const { hostname, subnets } of believed) {
+    const own = subnets.find((one) => overlaps(one, subnet));
     if (own !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
@@ -166,10 +169,15 @@ function refuseSubnetOfNode({ subnet }: PoolConfig, nodes: readonly NodeRecord[]
   }
 }
 
-/** Whether a worker's subnet is small enough to be believed. Otherwise a worker could forbid every subnet. */
-function isLan(subnet: Prefix): boolean {
-  return lengthOf(subnet) >= (rangeOf(subnet).family === 4 ? 16 : 48);
+/** Returns how many addresses of a family a node's subnets have. */
+function claimOf({ subnets }: NodeRecord, family: Family): number {
+  return subnets
+    .map(rangeOf)
+    .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
 }
+
+/** The largest claims of a worker that count against a subnet that a user chooses: a /11, and a /44. */
+const largestClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
 function refuseRetired({ ipv6, subnets }: OverlayRequest, retired: readonly OverlayRecord[]): void {
   const chosen = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets }).flatMap(
@@ -194,12 +202,10 @@ function besideNodes<T>(
   family: Family,
   allocate: (exclude: readonly Prefix[]) => T,
 ): T {
-  const claimOf = ({ subnets }: NodeRecord) =>
-    subnets
-      .map(rangeOf)
-      .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
   const managers = nodes.filter(({ role }) => role === "manager");
-  const workers = nodes.filter(({ role }) => role !== "manager").sort((a, b) => claimOf(b) - claimOf(a));
+  const workers = nodes
+    .filter(({ role }) => role !== "manager")
+    .sort((a, b) => claimOf(b, family) - claimOf(a, family));
   for (let passed = 0; ; passed = passed * 2 || 1) {
     try {
       return allocate([...managers, ...workers.slice(passed)].flatMap(({ subnets }) => subnets));

@@ -3,6 +3,7 @@ import type { RemoteRecord } from "../../cnm/index.ts";
 import { contains, type Id, type IpAddress, isIpv4, macToBytes, parseAddress } from "../../core/index.ts";
 import { nodeMac } from "../../drivers/index.ts";
 import { type NodeRecord, type OverlayRecord, weightOf } from "../manager/records.ts";
+import type { TaskCounts } from "../manager/services/service-records.ts";
 import { mostEndpoints } from "../protocol.ts";
 
 /** What the managers' records say about one node on one network. */
@@ -11,8 +12,8 @@ export interface Claimant {
   readonly overlay: OverlayRecord;
   /** Returns the node or service that has an address of the network. Undefined if the records know of none. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
-  /** Returns how many tasks of a service the node has. */
-  readonly tasksOf: (service: Id) => number;
+  /** Returns how many tasks of a service the node has, or undefined if it has none. */
+  readonly tasksOf: (service: Id) => TaskCounts | undefined;
   /** Set if the node has said that its host shuts down. Its backends get no new connections then. */
   readonly isShuttingDown: boolean;
 }
@@ -45,15 +46,17 @@ export function believed(
       kept.push(endpoint);
       continue;
     }
-    const serves = backend.weight > 0;
-    const count = (backends.get(backend.service) ?? 0) + (serves ? 1 : 0);
-    if (claimant.tasksOf(backend.service) < Math.max(1, count)) {
+    const tasks = claimant.tasksOf(backend.service);
+    if (tasks === undefined) {
       refuse(endpoint, "its node has no such task of the service");
       kept.push(plain);
       continue;
     }
+    // Further backends count as stopping: they keep their connections, and get no new ones while others serve.
+    const count = (backends.get(backend.service) ?? 0) + Math.sign(backend.weight);
     backends.set(backend.service, count);
-    const weight = serves && !claimant.isShuttingDown ? weightOf(claimant.node) : 0;
+    const serves = backend.weight > 0 && count <= tasks.serving && !claimant.isShuttingDown;
+    const weight = serves ? weightOf(claimant.node) : 0;
     kept.push({ ...plain, backend: { ...backend, weight } });
   }
   return kept;

@@ -17,6 +17,7 @@ import {
   backendKey,
   type LogRequest,
   logRequestFolder,
+  type TaskCounts,
   type TaskRecord,
   tasksIn,
   virtualsIn,
@@ -130,9 +131,9 @@ export class NodeRecords {
     return this.#all.retired;
   }
 
-  /** Returns how many tasks of a service a node has. */
-  taskCount(service: Id, node: Id): number {
-    return Number(this.#copies.get(backendKey(service, node)) ?? 0);
+  /** Returns how many tasks of a service a node has, or undefined if it has none. */
+  taskCounts(service: Id, node: Id): TaskCounts | undefined {
+    return this.#copies.get(backendKey(service, node)) as TaskCounts | undefined; // a manager wrote it
   }
 
   get #all() {

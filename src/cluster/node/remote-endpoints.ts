@@ -221,7 +221,7 @@ export class RemoteEndpoints {
       overlay,
       holderOf: (address) => records.addresses.holderOf(overlay.id, address),
       tasksOf: (service) =>
-        service.endsWith(overlay.id.slice(0, 32)) ? records.taskCount(service, node.id) : 0, // see virtualIdOf()
+        service.endsWith(overlay.id.slice(0, 32)) ? records.taskCounts(service, node.id) : undefined, // see virtualIdOf()
       isShuttingDown: records.goodbyes.get(node.id)?.Reason === "shutdown",
     };
   }

@@ -5,8 +5,9 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { Connection } from "../../../src/api/index.ts";
-import { clientTls, createSigningRequest, signRequest } from "../../../src/cluster/identity/index.ts";
+import { clientTls, createSigningRequest, keyOf, signRequest } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
 import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { parseConstraint } from "../../../src/cluster/manager/services/constraints.ts";
@@ -15,6 +16,11 @@ import { LogBatch } from "../../../src/cluster/protocol.ts";
 import { systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
+
+function asking(socket: Socket): Socket {
+  socket.write("GET /v1/records HTTP/1.1\r\n\r\n");
+  return socket.resume();
+}
 
 /** Opens connections one after the other, and returns them when the server has closed the first one. */
 async function openUntilClosed(open: () => Socket, event: string, most: number): Promise<readonly Socket[]> {
@@ -39,7 +45,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
     const tls = clientTls(one.credentials, isRemoved);
     const sockets = [
       ...(await openUntilClosed(() => connect(address), "connect", 400)),
-      ...(await openUntilClosed(() => connectTls({ ...address, ...tls }), "secureConnect", 100)),
+      ...(await openUntilClosed(() => asking(connectTls({ ...address, ...tls })), "data", 100)),
     ];
     assert.ok(sockets.length > 300 && sockets.length < 400, `${sockets.length} connections`);
     await join(server, 3);
@@ -173,13 +179,9 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
     await stream.next();
     await thief.heartbeat(heartbeat); // this connection stays open
-    const old = manager.cluster.ca;
     await manager.turnCa(true);
     for (const CasRevision of [1, 2]) await manager.heartbeat(node, { ...heartbeat, CasRevision });
-    assert.ok(manager.cluster.ca.includes(old), "the node has a moment to take its identity back");
-    const later = new Manager(server.store, { ...systemClock, now: () => Date.now() + 3000 }, systemRandom);
-    await later.turnCa();
-    await later.turnKeys(() => true);
+    await manager.turnKeys(() => true);
     assert.equal(manager.keys().ring.members.length, 2, "the thief knows the keys too");
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
       assert.ok(!JSON.stringify(next.value).includes(manager.keys().ring.members[1] ?? ""));
@@ -200,7 +202,7 @@ test("the CA's key is not enough to act as a node", () =>
     await client.status();
   }));
 
-test("an address of no node gets only some handshakes, and a node's address gets all", () =>
+test("an address of no node gets only some handshakes, and a node's address gets more", () =>
   withManager(
     async (server) => {
       await (await join(server, 1)).client.status();
@@ -240,9 +242,87 @@ test("of two nodes with one name, a constraint means the older one, and only a u
     await first.client.update({ ...facts(1), Hostname: "other" });
     assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
     await manager.updateNode(first.node, { hostname: "other" });
+    assert.deepEqual(fitting("node.hostname==host1"), [], "it may be an impostor that has waited for this");
+    await manager.updateNode(second.node, { hostname: "host1" });
     assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
     await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
     await assert.rejects(join(server, 1), /node other has its address 192.0.2.1/);
+  }));
+
+test("OpenSSL never sees a certificate chain that is longer than a node's", () =>
+  withManager(async (server) => {
+    const { credentials } = await join(server, 1);
+    const answer = async (certificate: string) => {
+      const socket = asking(
+        connectTls({ ...server.address, ...clientTls({ ...credentials, certificate }, isRemoved) }),
+      );
+      const said = new Promise((resolve) =>
+        socket.once("data", () => resolve("answer")).once("close", () => resolve("end")),
+      );
+      await once(
+        socket.on("error", () => {}),
+        "secureConnect",
+      ); // the server resets it
+      return { said };
+    };
+    const long = await answer([credentials.certificate, credentials.ca, credentials.ca].join("\n"));
+    const honest = await answer(credentials.certificate);
+    assert.equal(await honest.said, "answer");
+    await server.server.close(0);
+    assert.equal(await long.said, "end");
+  }));
+
+test("a thief cannot use up the node's quota, and the old CA stays for a minute after a renewal at another address", () =>
+  withManager(async (server) => {
+    const { manager, store } = server;
+    const { node, credentials } = await join(server, 1);
+    let now = Date.now();
+    const clock = { now: () => now, monotonic: () => 0, sleep: async () => {} };
+    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const peer = { id: node, key: keyOf(credentials.certificate) };
+    const from = (source: string) => new NodeSession(parts, { source, peer: () => peer });
+    const head = { token: "", bodyBytes: 0 };
+    await from("192.0.2.66").admitNode(head, { tokens: 3000 });
+    await assert.rejects(from("192.0.2.67").admitNode(head), { code: "QUOTA_EXCEEDED" });
+    await from("127.0.0.1").admitNode(head);
+
+    const later = new Manager(store, clock, systemRandom);
+    await later.turnCa(true);
+    await later.heartbeat(node, { ...heartbeat, CasRevision: 1 });
+    await later.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
+    await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
+    assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
+    now += 60_000;
+    await later.turnCa();
+    assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
+  }));
+
+test("a manager's stolen certificate gets no certificate of the new CA, for a node or for etcd", () =>
+  withManager(async ({ manager, address }) => {
+    const { node, credentials } = await joinCluster(address, manager.joinToken("manager"), facts(1));
+    const thief = new ManagerClient(address, credentials, isRemoved);
+    const { request } = await createSigningRequest();
+    await thief.certifyEtcd(request); // the control
+    await manager.turnCa(true);
+    await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
+    await assert.rejects(thief.certifyEtcd(request), { code: "CERTIFICATE_REFUSED" });
+    await assert.rejects(thief.renew(request), /a manager signs its own/);
+  }));
+
+test("keys that a removed node knows do not wait long for a node that lags", () =>
+  withManager(async (server) => {
+    const [gone] = [await join(server, 1), await join(server, 2)];
+    let now = Date.now();
+    const manager = new Manager(server.store, { ...systemClock, now: () => now }, systemRandom);
+    const steps = async () => {
+      const before = manager.keys().ring.revision;
+      for (let i = 0; i < 3; i++, now += 20_000) await manager.turnKeys(() => true);
+      return manager.keys().ring.revision - before;
+    };
+    await manager.removeNode(gone.node);
+    assert.equal(await steps(), 3);
+    await manager.turnKeys(() => true, true);
+    assert.equal(await steps(), 0);
   }));
 
 test("each refused machine is logged once, and no more than one a second", () => {

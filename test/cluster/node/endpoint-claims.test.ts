@@ -22,7 +22,7 @@ const claimant: Claimant = {
   node: node as NodeRecord, // believed() reads no other fields of both
   overlay: overlay as OverlayRecord,
   holderOf: (address) => holders.get(address),
-  tasksOf: (service) => (service === web ? 2 : 0),
+  tasksOf: (service) => (service === web ? { serving: 2, stopping: 1 } : undefined),
   isShuttingDown: false,
 };
 
@@ -86,7 +86,7 @@ test("a node has as many backends as tasks, each with the recorded weight", () =
       claimed.map((weight, i) => endpoint(i + 10, { backend: { service, weight } })),
       by,
     ).kept.map(({ backend }) => backend?.weight);
-  assert.deepEqual(weights(web, [100, 0, 1, 1]), [3, 0, 3, undefined]);
+  assert.deepEqual(weights(web, [100, 0, 1, 1]), [3, 0, 3, 0]);
   assert.deepEqual(weights(other, [1, 0]), [undefined, undefined]);
   assert.deepEqual(weights(web, [1], { ...claimant, isShuttingDown: true }), [0]);
 });

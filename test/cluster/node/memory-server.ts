@@ -41,7 +41,6 @@ export class MemoryServer {
   /** Returns the session of a new connection. A node that joins has no certificate. */
   accept(source: string, certificate: string | undefined): NodeSession {
     const fake = {
-      authorized: certificate !== undefined,
       getPeerCertificate: () => (certificate === undefined ? {} : parse(certificate)),
     };
     const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket

@@ -5,7 +5,7 @@ import { mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
 import { hasEnded, type ServiceRecord, servicesIn, type TaskRecord } from "./service-records.ts";
 import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
-import { giveUpLost, moveWaiting, settleOrphans } from "./silent-nodes.ts";
+import { endUnstopped, giveUpLost, moveWaiting, settleOrphans } from "./silent-nodes.ts";
 import { TaskBoard } from "./task-board.ts";
 import { continueUpdate } from "./update.ts";
 
@@ -38,6 +38,7 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
     stopReplaced(tasks);
   }
   endRemoved(board, services);
+  endUnstopped(board);
   place(board, nodes, services);
   forgetOld(board, nodes, services);
   return board;

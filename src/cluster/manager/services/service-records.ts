@@ -87,6 +87,8 @@ export interface TaskRecord extends TaskTemplate {
   readonly after?: Id;
   /** How many tasks of the slot have failed one after the other before this one. */
   readonly failures: number;
+  /** Since when a ready node should have stopped the task, in ms since 1970. */
+  readonly stopAsked?: number | undefined;
   /** Set on an orphaned task whose node has said since then that it still runs. */
   readonly stillRuns?: true | undefined;
   /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
@@ -109,10 +111,16 @@ export interface LogRequest {
 /** Folders that all nodes get. They have no commands and no variables, which may be secret. */
 export const virtualFolder = "virtual-services/";
 export const logRequestFolder = "log-requests/";
-/** The number of a service's tasks on a node: `backends/SERVICE/NODE`. A node's gossip cannot announce more backends. */
+/** The {@link TaskCounts} of each service on each node: `backends/SERVICE/NODE`. A node's gossip cannot announce more backends. */
 export const backendFolder = "backends/";
 
-/** Returns the key of the number of a service's tasks on a node. `service` may be the id of a {@link VirtualService}. */
+/** How many tasks of a service a node has that should run, and that it is stopping. */
+export interface TaskCounts {
+  readonly serving: number;
+  readonly stopping: number;
+}
+
+/** Returns the key of the {@link TaskCounts} of a service on a node. `service` may be the id of a {@link VirtualService}. */
 export function backendKey(service: Id, node: Id): StoreKey {
   return `${backendFolder}${service.slice(0, 32)}/${node}`; // the half that virtualIdOf() keeps
 }

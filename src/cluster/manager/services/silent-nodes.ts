@@ -8,6 +8,8 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** How long a ready node may take to say that it has got a task, in ms. */
 const assignedMs = 30_000;
+/** How much longer than its grace period a task may take to stop, in ms. Before the signal, its clients have to leave. */
+const stoppingMs = 30_000;
 
 /** Marks the tasks of nodes that are down or removed. The next steps replace them. A task that was running may still return. */
 export function giveUpLost(board: TaskBoard, nodes: ReadonlyMap<Id, NodeRecord>): void {
@@ -73,6 +75,19 @@ function whyStuck(
   const due = Math.max(task.changed, leadsSince) + assignedMs;
   board.lookAgainAt(due);
   return board.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
+}
+
+/** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */
+export function endUnstopped(board: TaskBoard): void {
+  for (const task of board.all) {
+    if (task.node === undefined || task.wanted === "running" || hasEnded(task)) continue;
+    const stopAsked = board.statusOf(task.node).state === "ready" ? (task.stopAsked ?? board.now) : undefined;
+    const due = (stopAsked ?? Number.POSITIVE_INFINITY) + task.sandbox.StopTimeout * 1000 + stoppingMs;
+    board.lookAgainAt(due);
+    if (board.now >= due)
+      board.change(task, { state: "orphaned", message: "its node has not stopped it in time" });
+    else if (stopAsked !== task.stopAsked) board.change(task, { stopAsked });
+  }
 }
 
 /** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */

@@ -9,6 +9,7 @@ import {
   mayReturn,
   type ServiceRecord,
   serviceKey,
+  type TaskCounts,
   type TaskRecord,
   taskKey,
   tasksIn,
@@ -112,21 +113,25 @@ export class TaskBoard {
     for (const task of this.#tasks.values())
       if (!deepEqual(task, this.#stored.get(task.id))) transaction.put(taskKey(task), task);
     for (const [key, count] of this.#changedBackends())
-      if (count === 0) transaction.delete(key);
+      if (count === undefined) transaction.delete(key);
       else transaction.put(key, count);
   }
 
   /** Returns the entries of {@link backendFolder} that do not match the tasks, with their right values. */
-  #changedBackends(): ReadonlyMap<string, number> {
-    const counts = new Map<string, number>();
+  #changedBackends(): ReadonlyMap<string, TaskCounts | undefined> {
+    const counts = new Map<string, TaskCounts | undefined>();
     for (const task of this.#tasks.values()) {
       if (task.node === undefined || (hasEnded(task) && !mayReturn(task))) continue;
       const key = backendKey(task.service, task.node);
-      counts.set(key, (counts.get(key) ?? 0) + 1);
+      const { serving, stopping } = counts.get(key) ?? { serving: 0, stopping: 0 };
+      counts.set(
+        key,
+        task.wanted === "running" ? { serving: serving + 1, stopping } : { serving, stopping: stopping + 1 },
+      );
     }
     for (const { key, value } of this.#reader.range(backendFolder))
-      if (counts.get(key) === value) counts.delete(key);
-      else counts.set(key, counts.get(key) ?? 0);
+      if (deepEqual(counts.get(key), value)) counts.delete(key);
+      else counts.set(key, counts.get(key));
     return counts;
   }
 }

@@ -85,3 +85,15 @@ test("a task that a ready node does not take goes elsewhere after 30 s, with the
     world.services.tasks().some(({ message }) => message === "node host1 has not taken the task within 30 s"),
   );
 });
+
+test("a ready node that does not stop a task loses its backend at once, and holds the update up for 40 s", async () => {
+  const { world, node, task } = await oneTask(false);
+  const counts = () => [...world.store.range(backendFolder)].find(({ key }) => key.endsWith(node.id))?.value;
+  world.statuses.set(node.id, { state: "ready", reason: "" }); // it does nothing
+  await world.put({ Constraints: ["node.hostname!=host2"] });
+  await world.run(39_000);
+  assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
+  await world.run(3000);
+  assert.deepEqual([counts(), task()?.message], [undefined, "its node has not stopped it in time"]);
+  assert.equal(world.running.length, 1);
+});
