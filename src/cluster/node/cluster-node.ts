@@ -106,7 +106,7 @@ export class ClusterNode {
         return isWeftError(problem, "NODE_REMOVED") ? problem : undefined;
       },
       onJoin: (network) => this.#session?.remotes.check(network),
-      onLeave: () => void this.#session?.update(),
+      onEncryptionChange: () => void this.#session?.update(),
     });
   }
 

@@ -16,24 +16,29 @@ const goingBackMs = 60_000;
 /**
  * The hosts with which this one exchanges encrypted packets, and the epochs from which they derive their keys; see
  * EncryptingHost. A peer stays while this host is on any encrypted network, so that no IPsec state is deleted and then
- * created again. If this host cannot record a change, it forgets the change at its next start and finds that states are
- * missing.
+ * created again. If this host cannot record a change, it leaves the recorded epoch at once. The next start then finds that the states
+ * of the recorded epoch are missing, and chooses a new one too.
  */
 export class IpsecPeers {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "now">;
   readonly #random: Random;
+  readonly #onRenew: () => void;
   #record: PeersRecord;
+  #storedEpoch: string;
   /** When another host last caused a new epoch, in ms since 1970. */
   #wentBack = Number.NEGATIVE_INFINITY;
   /** Counts the changes. */
   revision = 0;
 
-  constructor(store: Store, clock: Pick<Clock, "now">, random: Random) {
+  /** `onRenew` is called when this host has a new epoch because the store has refused a change. */
+  constructor(store: Store, clock: Pick<Clock, "now">, random: Random, onRenew = () => {}) {
+    this.#onRenew = onRenew;
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
     this.#record = (store.get(key) as PeersRecord | undefined) ?? this.#fresh(); // only #put() writes it
+    this.#storedEpoch = this.#record.epoch;
   }
 
   /** The epoch of this host. */
@@ -93,6 +98,16 @@ export class IpsecPeers {
   #put(record: PeersRecord): void {
     this.#record = record;
     this.revision++;
-    this.#store.transact((transaction) => transaction.put(key, record)).catch(() => {});
+    this.#store
+      .transact((transaction) => transaction.put(key, record))
+      .then(() => {
+        this.#storedEpoch = record.epoch;
+      })
+      .catch(() => {
+        // The node reports the store's error by its other writes.
+        if (this.#storedEpoch !== this.epoch) return;
+        this.renew();
+        this.#onRenew();
+      });
   }
 }

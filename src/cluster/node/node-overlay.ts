@@ -44,8 +44,8 @@ export interface NodeOverlayInit extends Pick<ReserveParts, "ask"> {
   readonly removal: () => WeftError | undefined;
   /** Called when this host has begun to hear of a network. */
   readonly onJoin: (network: Id) => void;
-  /** Called when this host may have left its last encrypted network. */
-  readonly onLeave: () => void;
+  /** Called when this host may have left its last encrypted network, or has a new epoch. */
+  readonly onEncryptionChange: () => void;
 }
 
 /**
@@ -64,7 +64,7 @@ export class NodeOverlay implements OverlayFacts {
   constructor(init: NodeOverlayInit) {
     const { store, clock, random, ask, onReserveError } = init;
     this.#init = init;
-    this.peers = new IpsecPeers(new FolderStore(store, "ipsec/"), clock, random);
+    this.peers = new IpsecPeers(new FolderStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
     const reserves = new FolderStore(store, "reserves/");
     const records = Array.from(
       reserves.range(""),
@@ -169,13 +169,13 @@ export class NodeOverlay implements OverlayFacts {
   leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
     this.#heard.delete(endpoint);
     if (this.#networksInUse().includes(id)) return;
-    const { gossip, controller, records, onLeave } = this.#init;
+    const { gossip, controller, records, onEncryptionChange } = this.#init;
     gossip()?.leaveNetwork(id);
     const remotes = controller()?.remotes(id) ?? [];
     controller()
       ?.hear(remotes.map((remote) => ({ news: "end", id: remote.id })))
       .catch(() => {}); // it is closed
-    if (records.encrypted.has(id)) onLeave();
+    if (records.encrypted.has(id)) onEncryptionChange();
   }
 
   /** Gives a network's spare addresses back. The routing mesh needs the host's own address, even without endpoints. */

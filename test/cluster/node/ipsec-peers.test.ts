@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import { IpsecPeers } from "../../../src/cluster/node/ipsec-peers.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
@@ -46,4 +47,19 @@ test("an honest epoch wins again when a forged one is gone, but a host cannot fo
   assert.deepEqual([isRenewed(), isRenewed()], [true, false]);
   now += 60_000;
   assert.ok(isRenewed());
+});
+
+test("a host that cannot record a new peer leaves the recorded epoch, once", async () => {
+  assert.ok(one !== undefined && two !== undefined);
+  const store = new MemoryStore();
+  let renewals = 0;
+  const peers = new IpsecPeers(store, { now: () => 1_000_000 }, seededRandom("peers"), () => renewals++);
+  peers.meet([one]);
+  const { epoch } = peers;
+  await store.close();
+  for (const hosts of [[two], [{ ...two, epoch: "b" }]]) {
+    peers.meet(hosts);
+    await turn();
+    assert.deepEqual([peers.epoch > epoch, renewals], [true, 1]);
+  }
 });
