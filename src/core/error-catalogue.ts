@@ -249,7 +249,7 @@ export const errorCatalogue = {
   NODE_NOT_FOUND: entry("NotFound", "The cluster has no node with this name or id."),
   NODE_IN_USE: entry(
     "Conflict",
-    "The node is ready, or it is the one that answers. Let it leave the cluster.",
+    "The node is not down, or it is the one that answers. Let it leave the cluster.",
   ),
   NODE_REMOVED: entry(
     "Forbidden",

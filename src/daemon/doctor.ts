@@ -97,7 +97,7 @@ function clusterFindings({
 
 const nodeAdvice: Readonly<Record<NodeState, string>> = {
   ready: "",
-  unready: "weft doctor on that node says more; the node takes tasks again by itself",
+  unready: "remove the cause on that node; it then takes tasks again by itself",
   away: "start weft there before the cluster's restart grace ends, or its tasks move",
   disconnected:
     "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
@@ -221,7 +221,7 @@ function diskFindings(root: string): readonly Finding[] {
     {
       Check: "disk",
       Level: "problem",
-      Found: `${Math.floor(free / 1024 / 1024)} MB are free for ${root}: when the disk is full, nothing new can be created`,
+      Found: `${Math.floor(Math.max(0, free) / 1024 / 1024)} MB are free for ${root}: when the disk is full, nothing new can be created`,
       Advice: "free some space there",
     },
   ];

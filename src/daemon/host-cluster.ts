@@ -15,7 +15,6 @@ import type {
   NodeUpdate,
 } from "../api/index.ts";
 import {
-  answers,
   backupOf,
   type ClusterNode,
   type ManagerAddress,
@@ -178,10 +177,11 @@ export class HostCluster implements ClusterOperations {
     const { id, hostname } = this.#find(reference);
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
-    if (!force && answers(this.#node.manager.statusOf(id)))
+    const { state } = this.#node.manager.statusOf(id);
+    if (!force && state !== "down")
       throw new WeftError(
         "NODE_IN_USE",
-        `node ${hostname} is ready: run weft cluster leave there first, or remove it with --force`,
+        `node ${hostname} is ${state}: run weft cluster leave there first, or remove it with --force`,
       );
     await this.#node.manager.removeNode(id);
   }

@@ -16,6 +16,13 @@ export function quorumFinding({ voters, needed, silent, joining, standing }: Quo
     Advice,
   });
   const names = silent.join(", ");
+  // A worker cannot tell a lost quorum from its own lost connection, and a restore beside living managers splits the cluster.
+  if (answering < needed && standing === undefined)
+    return finding(
+      "problem",
+      `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp`,
+      "this node reaches too few, so it may get no changes",
+    );
   if (answering < needed)
     return finding(
       "problem",

@@ -158,10 +158,18 @@ export class NodeWatch {
     if (!isOverdue(excused)) return undefined;
     if (isOverdue(answered)) return { state: "down", reason: "its host does not answer" };
     // Nobody has started a crashed daemon again, so nobody will look after its tasks.
-    if (!isAway && isOverdue(accepted))
+    // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
+    if (!isAway && isOverdue(accepted) && heard > this.#deaf)
       return { state: "down", reason: "its daemon has ended without a word" };
     if (now - heard > restartGrace) return { state: "down", reason: "its daemon has not returned in time" };
-    return isAway ? undefined : { state: "disconnected", reason: "its daemon runs, but no manager hears it" };
+    return isAway
+      ? undefined
+      : {
+          state: "disconnected",
+          reason: isOverdue(accepted)
+            ? "its daemon has ended while no manager listened"
+            : "its daemon runs, but no manager hears it",
+        };
   }
 
   #lastHeard(node: Id): number {

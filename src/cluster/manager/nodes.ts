@@ -184,7 +184,10 @@ export function removeNode(transaction: Transaction, id: Id): void {
 export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
   const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only this file writes it
   if (node === undefined)
-    throw new WeftError("NODE_REMOVED", `node ${shortId(id)} was removed from the cluster`);
+    throw new WeftError(
+      "NODE_REMOVED",
+      `node ${shortId(id)} was removed from the cluster: run weft cluster leave --force there`,
+    );
   return node;
 }
 

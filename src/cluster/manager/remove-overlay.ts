@@ -88,6 +88,6 @@ function inUse(reader: StoreReader, id: Id, users: readonly NodeRecord[]): WeftE
       ? `has active endpoints on ${names(ready)}`
       : unready !== undefined
         ? `may be in use on ${unready.hostname}, which is not ready: ${statusOf(reader, unready.id).reason}`
-        : `may be in use on ${names(users)}, which no manager hears: wait for the node, or use --force if it is lost`;
+        : `may be in use on ${names(users)}, which no manager hears: wait for the node, or if it is lost, run weft network rm --force ${name}`;
   return new WeftError("NETWORK_HAS_ENDPOINTS", `network ${name} ${message}`);
 }

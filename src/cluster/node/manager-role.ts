@@ -9,6 +9,7 @@ import { fabricIn } from "../manager/cluster-records.ts";
 import { Manager } from "../manager/manager.ts";
 import { watchEveryMs } from "../manager/node-watch.ts";
 import type { NodeRecord } from "../manager/records.ts";
+import type { Goodbye } from "../protocol.ts";
 import { anyAddress } from "./first-manager.ts";
 import type { Managers } from "./managers.ts";
 import type { NodeNetwork } from "./node-network.ts";
@@ -40,6 +41,8 @@ const retryMs = 200;
 const firstStartMs = 15_000;
 /** How long a manager that ends goes on after its goodbye, in ms, so that the nodes get the last records. */
 const handOverMs = 200;
+/** How long it waits at most for the successors of its tasks, when its host shuts down, in ms. */
+const successorsMs = 5000;
 /** How long new keys wait for a node that is down, in ms. */
 const keysPatienceMs = 45_000;
 
@@ -126,11 +129,19 @@ export class ManagerRole {
   }
 
   /** Acts on this host's own goodbye, if this host is the leader: there may be no other manager to do it. Throws the store's errors. */
-  async handOver(): Promise<void> {
+  async handOver(reason: Goodbye["Reason"]): Promise<void> {
     const { records, clock } = this.#init;
     if (this.standing !== "leader" || records.nodes.length === 1) return;
-    await this.manager?.services.decide();
-    await clock.sleep(handOverMs);
+    const { manager } = this;
+    await manager?.services.decide();
+    // The tasks that take the place of this host's may need addresses from this manager.
+    const isPreparing = () =>
+      manager?.services
+        .tasks()
+        .some(({ state, wanted }) => wanted === "running" && ["assigned", "preparing"].includes(state));
+    const end = clock.monotonic() + (reason === "shutdown" ? successorsMs : 0);
+    do await clock.sleep(handOverMs);
+    while (clock.monotonic() < end && isPreparing());
   }
 
   /** Stops the manager and its etcd. */

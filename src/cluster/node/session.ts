@@ -194,7 +194,7 @@ export class Session {
     }));
     const unheard = "no manager knows that this daemon ends in order: its tasks may move to other nodes";
     try {
-      if (await this.#heartbeats.goodbye(reason, entries)) await this.role.handOver();
+      if (await this.#heartbeats.goodbye(reason, entries)) await this.role.handOver(reason);
       else log.warn({}, unheard);
     } catch (error) {
       log.warn({ err: error }, unheard);

@@ -109,8 +109,10 @@ export class LazyStore implements Store {
     if (this.#pending.length > 0) await this.#withDeferred(() => {});
   }
 
+  /** Deferred writes that the store refuses are reported and lost, as in a crash. */
   async close(): Promise<void> {
-    await this.flush();
+    await this.flush().catch((error: unknown) => this.#failed(error));
+    this.#pending = [];
     this.#timer?.abort();
     await this.#store.close();
   }

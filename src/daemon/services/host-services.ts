@@ -17,7 +17,7 @@ import {
   type ServiceRecord,
   type TaskRecord,
 } from "../../cluster/index.ts";
-import { type Clock, compact, type Id } from "../../core/index.ts";
+import { type Clock, compact, type Id, shortId } from "../../core/index.ts";
 import { checkRequest } from "../containers/container-request.ts";
 import { filterBy, hasLabel, identityKeys } from "../listing-filters.ts";
 import { overlayRequest } from "../networks/host-networks.ts";
@@ -64,7 +64,7 @@ export class HostServices implements ServiceOperations {
     const { services } = this.#node.manager;
     const service = services.find(reference);
     const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
-    const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? node));
+    const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? shortId(node)));
     const trouble = (task: TaskRecord) => {
       const status =
         task.node === undefined || hasEnded(task) ? undefined : this.#node.manager.statusOf(task.node);

@@ -47,7 +47,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
       ...(await openUntilClosed(() => connect(address), "connect", 400)),
       ...(await openUntilClosed(() => asking(connectTls({ ...address, ...tls })), "data", 100)),
     ];
-    assert.ok(sockets.length > 300 && sockets.length < 400, `${sockets.length} connections`);
+    assert.ok(sockets.length > 320 && sockets.length < 350, `${sockets.length} connections`);
     await join(server, 3);
     assert.equal((await changes.next()).done, false);
     for (const socket of sockets) socket.destroy();
@@ -160,6 +160,10 @@ test("a worker that asks without end is refused, but its heartbeats and the othe
         return count;
       };
       assert.equal(await untilRefused(() => one.client.update(facts(1))), 30);
+      assert.equal(
+        await untilRefused(() => one.client.goodbye({ Run: one.node, Reason: "restart", Endpoints: [] })),
+        30,
+      );
       const Lines = new Array(15).fill({ ...line, Text: "x".repeat(8000) });
       assert.ok(
         (await untilRefused(() =>
@@ -324,6 +328,16 @@ test("keys that a removed node knows do not wait long for a node that lags", () 
     await manager.turnKeys(() => true, true);
     assert.equal(await steps(), 0);
   }));
+
+test("a manager without a quorum hears a heartbeat, but sends the node to another manager", () =>
+  withManager(
+    async (server) => {
+      const { node, client } = await join(server, 1);
+      await assert.rejects(client.heartbeat(heartbeat), { code: "NO_QUORUM" });
+      assert.deepEqual([server.manager.watch.heard()[0]?.Node, server.log], [node, []]);
+    },
+    { quorum: () => AbortSignal.abort() },
+  ));
 
 test("each refused machine is logged once, and no more than one a second", () => {
   const lines: unknown[] = [];

@@ -84,7 +84,7 @@ test("a removed node is cut off and refused, also by a new manager, and its addr
     const returned = new ManagerClient(restarted.address, credentials, isRemoved);
     await assert.rejects(returned.update(facts(1)), { code: "NODE_REMOVED" });
     await assert.rejects(follow(returned)(), { code: "NODE_REMOVED" });
-    assert.match(restarted.log[0] ?? "", /^a machine was refused: node .* was removed from the cluster$/);
+    assert.match(restarted.log[0] ?? "", /^a machine was refused: node .* was removed from the cluster: /);
     const given = await (await join(restarted, 2)).client.assignAddresses(id, request);
     assert.equal(given.Addresses.length, 2);
   }));

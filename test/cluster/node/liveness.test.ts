@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
+import { goodbyeFolder } from "../../../src/cluster/manager/node-status.ts";
 import { targetsOf } from "../../../src/cnm/services/service-plans.ts";
+import { HostCluster } from "../../../src/daemon/host-cluster.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 
 /** Returns a cluster with one task on each host, and the plain container `box` on host2. */
@@ -254,4 +256,28 @@ test("a shorter heartbeat timeout costs no task, and no honest entry is ever log
     cluster.hosts.map(({ node }) => node.droppedEntries),
     [0, 0, 0],
   );
+});
+
+test("a worker that is stopped while the manager is away keeps its tasks", async () => {
+  const { scene, cluster, before } = await busyScene();
+  for (const number of [1, 2]) await scene.host(number).stop();
+  await cluster.during(scene.host(1).start());
+  await scene.pass(20);
+  assert.deepEqual(
+    [scene.statusOf(2), scene.tasks()],
+    ["disconnected: its daemon has ended while no manager listened", before],
+  );
+  const operations = new HostCluster(scene.host(1).node);
+  await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);
+});
+
+test("the goodbye of a host that is down or removed gives no names to a new listener", async () => {
+  const { scene, cluster } = await busyScene();
+  for (const number of [2, 3]) await scene.host(number).stop();
+  await scene.host(2).powerOff();
+  await scene.pass(12);
+  const id = scene.idOf(3);
+  assert.deepEqual([...scene.host(1).node.records.goodbyes.keys()], [id]);
+  await cluster.during(scene.manager.removeNode(id));
+  assert.deepEqual([...scene.manager.records.range(goodbyeFolder)], []);
 });

@@ -72,3 +72,15 @@ for (const end of ["returns", "is removed"])
     } else await scene.cluster.during(scene.manager.removeNode(scene.idOf(2)));
     assert.equal(await create(scene, "next"), "8388608 10.0.0.0/24");
   });
+
+test("the subnet of a network that two lost nodes may use stays taken until both have let go", async () => {
+  const scene = await ServiceScene.create();
+  for (const number of [2, 3]) await scene.run(number, `box${number}`);
+  for (const number of [2, 3]) await scene.host(number).kill();
+  await scene.pass(12);
+  await remove(scene, true);
+  await scene.cluster.during(scene.manager.removeNode(scene.idOf(2)));
+  assert.equal(await create(scene, "first"), "8388609 10.0.1.0/24");
+  await scene.cluster.during(scene.manager.removeNode(scene.idOf(3)));
+  assert.equal(await create(scene, "second"), "8388608 10.0.0.0/24");
+});

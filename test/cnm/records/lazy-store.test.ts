@@ -33,3 +33,18 @@ test("a transaction that throws does not lose the deferred writes", async () => 
   await store.flush();
   assert.deepEqual(keysOf(store), ["deferred"]);
 });
+
+test("a store on a full disk closes, and leaves no timer that would keep the process alive", async (t) => {
+  const disk = new MemoryStore();
+  t.mock.method(disk, "transact", () => Promise.reject(new Error("the disk is full")));
+  const errors: unknown[] = [];
+  const timers: (AbortSignal | undefined)[] = [];
+  const sleep = (_ms: number, signal?: AbortSignal) => new Promise<void>(() => timers.push(signal));
+  const store = new LazyStore(disk, { now: () => 0, monotonic: () => 0, sleep }, (error) =>
+    errors.push(error),
+  );
+  store.transactLater((transaction) => transaction.put("deferred", 1));
+  await store.close();
+  assert.deepEqual([errors.length, timers.map((signal) => signal?.aborted)], [1, [true]]);
+  assert.throws(() => disk.get("deferred"), /closed/);
+});

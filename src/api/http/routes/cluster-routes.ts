@@ -156,7 +156,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/nodes/{node}",
     operation: "removeNode",
     summary: "Removes a node from the cluster.",
-    query: z.strictObject({ force: flag("Remove the node also if it is ready.") }),
+    query: z.strictObject({ force: flag("Remove the node also if it is not down.") }),
     answer: { kind: "nothing" },
     notPlanned: true,
     run: ({ cluster }, { reference, query }) => cluster.removeNode(reference, query),
