@@ -6,7 +6,7 @@ import { repositoryFolder } from "../fixture-file.ts";
 import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 
 /** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
-const commit = "1c127722d363a23174a81ea69b5d76a9014d0c5d";
+const commit = "bc80986939425978289d23de20666edbcc7f315a";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
