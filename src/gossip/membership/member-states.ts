@@ -223,7 +223,9 @@ export class MemberStates {
     const { awareness, counters, table, peerLog } = this.#context;
     counters.refutations++;
     awareness.apply(1);
-    this.#incarnation = Math.min(maxIncarnation, Math.max(this.#incarnation, reported) + 1);
+    // Nothing beats the highest incarnation. The node starts again at 0, which the others accept once they have
+    // forgotten it. If it stayed there, it could never refute again.
+    this.#incarnation = (Math.max(this.#incarnation, reported) + 1) % (maxIncarnation + 1);
     peerLog.warn("refuting a false report about this node", reporter, { incarnation: this.#incarnation });
     const alive = this.#ownAlive();
     table.put({ ...known, incarnation: this.#incarnation, meta: alive.meta });

@@ -260,6 +260,21 @@ test("floods of invented nodes, ping requests and false reports are limited and 
     assertWell(scene);
   }));
 
+test("a node can refute again after forged reports have used up its incarnations", () =>
+  withScene(10, ({ cluster, target, packet }) => {
+    const suspect = (incarnation: number) => {
+      const report = encodeFailureReport("suspect", { incarnation, node: "n1", from: "n3" });
+      packet(wrapPacket(envelope, bodyOf(report), false));
+      cluster.timers.advance(500);
+    };
+    for (let i = 1; i <= 256; i++) suspect(i * 2 ** 24 - 1);
+    cluster.timers.advance(60_000);
+    const before = target.membership.incarnation;
+    suspect(before);
+    assert.equal(target.membership.incarnation, before + 1);
+    assert.ok(target.sees(["n1", "n2", "n3"]));
+  }));
+
 test("an invented node with strange versions does not stop the exchanges of the others", () =>
   withScene(9, async ({ cluster, target, packet }) => {
     const phantom = {
