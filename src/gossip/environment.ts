@@ -8,6 +8,11 @@ export interface Environment {
   /** Chooses, for example, the members that receive a message. Never used for keys. */
   readonly random: Random;
   readonly log: GossipLog;
+  /**
+   * Returns the ms since 1970. The network database derives its highest Lamport time from it. Without it, the monotonic
+   * clock serves, which suits nodes that share their timers.
+   */
+  readonly wallClock?: () => number;
 }
 
 /** Clock and timers. All times are in ms. */

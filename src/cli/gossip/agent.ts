@@ -51,7 +51,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const advertise = advertisedAddress(bind, options.advertise);
   const keyring = keyringOf(options);
   const log = agentLog(options.quiet ?? false);
-  const environment: Environment = { timers: systemTimers, random: systemRandom, log };
+  const environment: Environment = { timers: systemTimers, random: systemRandom, log, wallClock: Date.now };
   const layer = layerOf(options, environment, keyring);
   const profile = profileOf(options);
   const transport = await openSocketTransport({ bind, advertise });

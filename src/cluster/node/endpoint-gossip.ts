@@ -48,9 +48,12 @@ export const databaseOptions = {
   maxNameLength: 64,
   maxKeyLength: 64,
   maxValueBytes: longestEntry,
+  maxTombstones: 8192,
+  keepsDeletedValues: false, // only libnetwork needs them
+  acceptsTable: (name: string) => name === table,
 };
-/** The most entries of a node on a network. Deleted ones count for half an hour, so a node can start ten containers a second. */
-const mostOfNode = 20_000;
+/** The most entries of a node on a network. Deleted ones do not count. */
+const mostOfNode = 2048;
 /** Names that the records do not know get room only in small networks. They may be new nodes, or made up. */
 const roomForUnknown = 2000;
 

@@ -302,7 +302,7 @@ export class Session {
   }
 
   async #keepGossip(): Promise<void> {
-    const { records, random, log, overlay, network } = this.#init;
+    const { records, random, log, overlay, network, clock } = this.#init;
     const { fabric, nodes } = records;
     const own = records.own;
     if (fabric === undefined || own === undefined) return;
@@ -319,7 +319,7 @@ export class Session {
         vtep: own.vtep,
         epoch: () => this.#init.overlay.peers.epoch,
         transport,
-        environment: { timers: network.timers, random, log: gossipLog(log) },
+        environment: { timers: network.timers, random, log: gossipLog(log), wallClock: () => clock.now() },
         keys,
         isNode: (name) => isId(name) && records.node(name) !== undefined,
         onChange: (...change) => this.remotes.hear(...change),

@@ -304,8 +304,9 @@ export class BulkSyncs {
     // Sends the attachments first: the receiver refuses an entry unless it knows that the owner is on the network.
     for (const { leaving, ...rest } of this.#state.nodes.attachmentsOf(networks.map(({ id }) => id)))
       yield encodeMessage({ kind: "network", change: leaving ? "leave" : "join", ...rest });
+    // Sends the tombstones before the other entries, for which they may make room.
     for (const { id, tables } of networks)
-      for (const [entryKey, entry] of tables.all()) {
+      for (const [entryKey, entry] of tables.tombstonesFirst()) {
         const event = eventOf({ network: id, ...entryKey }, entry, this.#state.now());
         if (event !== undefined) yield encodeMessage(event);
       }

@@ -12,6 +12,7 @@ const refusals = [
   "time-out-of-range",
   "unknown-node",
   "unknown-network",
+  "unknown-table",
   "owner-not-attached",
   "owner-failed",
   "invalid-name",

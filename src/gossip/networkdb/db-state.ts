@@ -1,9 +1,9 @@
 import { BroadcastQueue } from "../broadcast-queue.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Environment } from "../environment.ts";
-import { LamportClock } from "../lamport-clock.ts";
 import { sample } from "../random.ts";
 import { RateLimit } from "../rate-limit.ts";
+import { BoundedClock } from "./bounded-clock.ts";
 import { Counters } from "./counters.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { Nodes } from "./nodes.ts";
@@ -26,9 +26,9 @@ export class DbState {
   /** The networks that this node is on, by id. */
   readonly networks = new Map<string, LocalNetwork>();
   /** Clock of node and network events. */
-  readonly networkClock = new LamportClock();
+  readonly networkClock: BoundedClock;
   /** Clock of table events. */
-  readonly tableClock = new LamportClock();
+  readonly tableClock: BoundedClock;
   readonly watchers: Watchers;
   readonly counters: Counters;
   /** Node and network events that wait to be sent. They travel in the packets of the membership layer. */
@@ -41,6 +41,8 @@ export class DbState {
     this.environment = environment;
     this.options = options;
     this.cluster = cluster;
+    this.networkClock = new BoundedClock(environment);
+    this.tableClock = new BoundedClock(environment);
     this.watchers = new Watchers(environment.log);
     this.counters = new Counters(environment.log, environment.timers);
     this.clusterQueue = new BroadcastQueue(options.maxQueued);

@@ -13,7 +13,7 @@ export class LocalNetwork {
   readonly joinedAt: number;
   /** When this node last announced that it is on the network, in ms of the monotonic clock. */
   announcedAt: number;
-  readonly tables = new Tables();
+  readonly tables: Tables;
   readonly ownQueue: BroadcastQueue;
   readonly receivedQueue: BroadcastQueue;
   /** Messages that are too long for a packet. */
@@ -30,8 +30,9 @@ export class LocalNetwork {
   /** Largest message that fits a packet, in bytes. */
   readonly #maxPacketMessage: number;
 
-  constructor(id: string, now: number, { maxQueued, packetBytes }: NetworkDbOptions) {
+  constructor(id: string, now: number, { maxQueued, packetBytes, maxTombstones }: NetworkDbOptions) {
     this.id = id;
+    this.tables = new Tables(maxTombstones);
     this.joinedAt = now;
     this.announcedAt = now;
     this.#maxPacketMessage = packetBytes - compoundOverhead - partOverhead;

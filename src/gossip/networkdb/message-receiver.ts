@@ -43,7 +43,7 @@ export class MessageReceiver {
 
   #merge(message: Message): void {
     if (message.kind !== "push-pull") throw unexpected(message);
-    if (!this.#state.networkClock.witness(message.time))
+    if (!this.#state.networkClock.accepts(message.time))
       this.#state.counters.refuse("time-out-of-range", { node: message.node, time: message.time });
     else {
       this.#handlers.nodeEvents.handle({
@@ -82,8 +82,9 @@ export class MessageReceiver {
     const { node, time, payload } = message;
     const state = nodes.get(node)?.state;
     if (node === self || state === undefined || state === "left") counters.refuse("unknown-node", { node });
-    else if (!tableClock.witness(time)) counters.refuse("time-out-of-range", { node, time });
+    else if (!tableClock.accepts(time)) counters.refuse("time-out-of-range", { node, time });
     else {
+      tableClock.witness(time);
       if (payload.length > 0) this.#isValid(() => this.#handle(payload, "sync"));
       this.#handlers.bulkSyncs.handle(message);
     }

@@ -138,8 +138,9 @@ export class NetworkDb implements ClusterDelegate {
         "TABLE_ENTRY_EXISTS",
         `table ${table} of network ${network} already has an entry ${key}`,
       );
-    if (known === undefined && local.tables.size >= state.options.maxEntries)
-      throw new WeftError("TABLE_FULL", `network ${network} is full: it has ${local.tables.size} entries`);
+    const owned = local.tables.countOf(state.self);
+    if (owned >= state.options.maxEntries)
+      throw new WeftError("TABLE_FULL", `network ${network} is full: this node has ${owned} entries on it`);
     tableEvents.write(local, { table, key }, "create", value.slice());
   }
 

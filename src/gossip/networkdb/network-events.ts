@@ -1,4 +1,5 @@
 import { unprintable } from "../../core/index.ts";
+import { highestHonestTime } from "./bounded-clock.ts";
 import type { DbState } from "./db-state.ts";
 import type { NetworkEvent, PushPull } from "./messages.ts";
 import { maxQueuedFromSync } from "./options.ts";
@@ -48,9 +49,9 @@ export class NetworkEvents {
    */
   handle(event: NetworkEvent, fromSync: boolean): void {
     const { counters, networkClock, self, clusterQueue } = this.#state;
-    if (!networkClock.witness(event.time))
+    if (event.node === self) this.#handleOwn(event);
+    else if (!networkClock.accepts(event.time))
       counters.refuse("time-out-of-range", { node: event.node, time: event.time });
-    else if (event.node === self) this.#handleOwn(event);
     else if (this.#apply(event) && !(fromSync && clusterQueue.size > maxQueuedFromSync))
       this.#broadcast(event);
   }
@@ -88,6 +89,8 @@ export class NetworkEvents {
       if (outcome === "full") counters.refuse("networks-full", { node });
       else if (outcome === "stale") counters.stale++;
       else counters.applied++;
+      if (outcome === "stale") this.#repeatForged(event);
+      else if (outcome !== "full") this.#state.networkClock.witness(event.time);
       if (outcome === "left") this.#tableEvents.dropEntriesOf(network, node);
       if (outcome === "attached" && networks.has(network)) this.#memberJoined(network);
       return outcome !== "full" && outcome !== "stale";
@@ -105,12 +108,27 @@ export class NetworkEvents {
     const known = record?.attachments.get(network);
     const isOn = networks.has(network);
     if (known !== undefined && known.time > time) return;
+    if (network.length > options.maxNameLength) return;
+    const isReached = this.#state.networkClock.witness(time);
     if (isOn === (change === "join")) {
-      if (isOn) record?.attachments.set(network, { time, forgetAt: undefined });
+      if (isOn && isReached) record?.attachments.set(network, { time, forgetAt: undefined });
       return;
     }
-    if (network.length <= options.maxNameLength && this.#state.mayRefute({ network }))
-      this.announce(network, isOn ? "join" : "leave");
+    if (!this.#state.mayRefute({ network })) return;
+    const actual = isOn ? "join" : "leave";
+    this.announce(network, actual);
+    if (isReached || !Number.isSafeInteger(time + 1)) return;
+    // Only this copy wins where the claim was accepted. It is not stored, because other nodes may refuse its time.
+    const echo = encodeMessage({ kind: "network", change: actual, time: time + 1, node: self, network });
+    this.#state.broadcast(`${self}\0${network}\0echo`, echo);
+  }
+
+  /** Gossips the known state again if a forged time may have made it win over `stale`, so that its node outbids it. */
+  #repeatForged(stale: NetworkEvent): void {
+    const known = this.#state.nodes.get(stale.node)?.attachments.get(stale.network);
+    if (known === undefined || known.time <= highestHonestTime) return;
+    const change = known.forgetAt === undefined ? "join" : "leave";
+    if (change !== stale.change) this.#broadcast({ ...stale, change, time: known.time });
   }
 
   #broadcast(event: NetworkEvent): void {

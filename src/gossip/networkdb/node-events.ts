@@ -33,10 +33,11 @@ export class NodeEvents {
     this.#nodeReturned = nodeReturned;
   }
 
-  /** Announces this node to the cluster, or its departure. Returns the encoded message. */
-  announce(change: NodeEvent["change"]): Uint8Array {
+  /** Announces this node to the cluster, or its departure. Returns the encoded message. Its time is later than `after`. */
+  announce(change: NodeEvent["change"], after = 0): Uint8Array {
     const { networkClock, self } = this.#state;
-    const message = encodeMessage({ kind: "node", change, time: networkClock.increment(), node: self });
+    const time = Math.max(networkClock.increment(), after + 1);
+    const message = encodeMessage({ kind: "node", change, time, node: self });
     this.#state.broadcast(self, message);
     return message;
   }
@@ -75,11 +76,12 @@ export class NodeEvents {
     const { networkClock, counters, nodes, self } = this.#state;
     const { node, time, change } = event;
     const record = nodes.get(node);
-    if (!networkClock.witness(time)) counters.refuse("time-out-of-range", { node, time });
+    if (!networkClock.accepts(time)) counters.refuse("time-out-of-range", { node, time });
     else if (node === self) this.#handleOwn(event);
     else if (record === undefined) counters.refuse("unknown-node", { node });
     else if (record.time >= time) counters.stale++;
     else {
+      networkClock.witness(time);
       record.time = time;
       if (change === "leave" ? !this.#leave(record) : !this.#rejoin(record)) return;
       counters.applied++;
@@ -171,10 +173,11 @@ export class NodeEvents {
    */
   #handleOwn({ change, time }: NodeEvent): void {
     const own = this.#state.nodes.get(this.#state.self);
+    const isReached = this.#state.networkClock.witness(time);
     if (change !== "leave" || this.#state.isLeaving || own === undefined || own.time >= time) return;
     if (!this.#state.mayRefute({ time })) return;
-    own.time = time;
-    this.announce("join");
+    if (isReached) own.time = time; // a higher time would silence all later corrections
+    this.announce("join", time);
     this.#networkEvents.announceAll();
   }
 }

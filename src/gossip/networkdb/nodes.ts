@@ -37,6 +37,8 @@ export interface NodeRecord {
   replacedBy: string | undefined;
   /** By network id. Includes networks that the node left. */
   readonly attachments: Map<string, Attachment>;
+  /** The networks in `attachments` that the node left, the oldest first. */
+  readonly leftNetworks: Set<string>;
 }
 
 /**
@@ -71,6 +73,7 @@ export class Nodes {
       isEmptied: false,
       replacedBy: undefined,
       attachments: new Map(),
+      leftNetworks: new Set(),
     };
     this.#records.set(name, record);
     return record;
@@ -114,10 +117,13 @@ export class Nodes {
     const { network, change, time } = event;
     const known = record.attachments.get(network);
     if (known !== undefined && known.time >= time) return "stale";
-    if (known === undefined && record.attachments.size >= limit) return "full";
+    const isFull = known === undefined && record.attachments.size >= limit;
+    if (isFull && !(change === "join" && forgetOldestLeave(record))) return "full";
     const was = known !== undefined && known.forgetAt === undefined;
     const is = change === "join";
     record.attachments.set(network, { time, forgetAt: is ? undefined : forgetAt });
+    if (is) record.leftNetworks.delete(network);
+    else record.leftNetworks.add(network);
     if (was === is) return "renewed";
     if (is) this.#onNetwork.add(network, record);
     else this.#onNetwork.remove(network, record);
@@ -129,6 +135,7 @@ export class Nodes {
     const known = record.attachments.get(network);
     if (known === undefined) return;
     record.attachments.set(network, { time: known.time, forgetAt });
+    record.leftNetworks.add(network);
     this.#onNetwork.remove(network, record);
   }
 
@@ -137,13 +144,14 @@ export class Nodes {
     const networks = [...record.attachments.keys()].filter((network) => this.isOn(record.name, network));
     for (const network of networks) this.#onNetwork.remove(network, record);
     record.attachments.clear();
+    record.leftNetworks.clear();
     return networks;
   }
 
   /** Forgets expired records of networks that the node left. */
   reapAttachments(record: NodeRecord, now: number): void {
     for (const [network, { forgetAt }] of record.attachments)
-      if (forgetAt !== undefined && forgetAt <= now) record.attachments.delete(network);
+      if (forgetAt !== undefined && forgetAt <= now) forgetLeave(record, network);
   }
 
   /**
@@ -186,6 +194,18 @@ class NodeIndex {
     records?.delete(record);
     if (records?.size === 0) this.#records.delete(key);
   }
+}
+
+/** Makes room for a join, so that forged leaves cannot keep a node off a network. Returns whether there was a leave. */
+function forgetOldestLeave(record: NodeRecord): boolean {
+  const [oldest] = record.leftNetworks;
+  if (oldest !== undefined) forgetLeave(record, oldest);
+  return oldest !== undefined;
+}
+
+function forgetLeave(record: NodeRecord, network: string): void {
+  record.attachments.delete(network);
+  record.leftNetworks.delete(network);
 }
 
 function recordOf(record: NodeRecord, network: string, attachment: Attachment): AttachmentRecord {

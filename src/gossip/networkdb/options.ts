@@ -41,14 +41,20 @@ export interface NetworkDbOptions {
   /** In UTF-16 code units. */
   readonly maxKeyLength: number;
   readonly maxValueBytes: number;
-  /** Largest number of entries of one network, including tombstones. */
+  /** A node refuses other nodes' entries when a network has this many, and its own when it owns this many. Tombstones do not count. */
   readonly maxEntries: number;
+  /** Largest number of tombstones of one network. A further one takes the place of the oldest. */
+  readonly maxTombstones: number;
+  /** Whether a tombstone keeps the value of its entry. libnetwork's nodes need the value in a deletion. */
+  readonly keepsDeletedValues: boolean;
+  /** Whether this node accepts other nodes' entries for a table. */
+  readonly acceptsTable: (table: string) => boolean;
   /**
-   * Whether another node may add an entry to a network. It has `owned` of the network's `all` entries, tombstones included.
+   * Whether another node may add an entry to a network. It has `owned` of the network's `all` entries, without tombstones.
    * Without such a quota, one node can take the room of all others.
    */
   readonly hasRoomFor: (node: string, owned: number, all: number) => boolean;
-  /** Limit on the networks that the database remembers for each other node. Networks that the node left count too. */
+  /** Limit on the networks that the database remembers for each other node. Networks that the node left count too, but give way to a join. */
   readonly maxNetworks: number;
   /** Capacity of each queue of messages that wait to be gossiped. */
   readonly maxQueued: number;
@@ -75,6 +81,9 @@ export const defaultOptions: NetworkDbOptions = {
   maxKeyLength: 1024,
   maxValueBytes: 65_536,
   maxEntries: 1_000_000,
+  maxTombstones: 100_000,
+  keepsDeletedValues: true,
+  acceptsTable: () => true,
   hasRoomFor: () => true,
   maxNetworks: 16_384,
   maxQueued: 16_384,

@@ -1,15 +1,17 @@
 import { unprintable } from "../../core/index.ts";
+import { highestHonestTime } from "./bounded-clock.ts";
 import type { Refusal } from "./counters.ts";
 import type { DbState } from "./db-state.ts";
 import type { Dissemination } from "./dissemination.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { TableEvent } from "./messages.ts";
 import { maxQueuedFromSync } from "./options.ts";
-import { compareVersions, type Entry, type EntryKey, eventOf, isTombstone } from "./tables.ts";
+import { compareVersions, type Entry, type EntryKey, eventOf, isTombstone, saysTheSame } from "./tables.ts";
 import { encodeMessage } from "./wire/codec.ts";
 
 /** How long a tombstone that arrives with no time left is kept, in ms. Its sender was about to forget it. */
 const minTombstoneTime = 60_000;
+const noValue = new Uint8Array();
 
 /** Writes the entries of this node, and applies the table events of other nodes. */
 export class TableEvents {
@@ -25,8 +27,11 @@ export class TableEvents {
   write(network: LocalNetwork, entryKey: EntryKey, change: TableEvent["change"], value: Uint8Array): void {
     const now = this.#state.now();
     const reapAt = change === "delete" ? now + this.#state.options.tombstoneTime : undefined;
-    const entry = { owner: this.#state.self, time: this.#state.tableClock.increment(), value, reapAt };
-    this.#replace(network, entryKey, network.tables.get(entryKey.table, entryKey.key), entry);
+    const time = this.#state.tableClock.increment();
+    const entry = { owner: this.#state.self, time, value: this.#keptValue(change, value), reapAt };
+    const known = network.tables.get(entryKey.table, entryKey.key);
+    this.#replace(network, entryKey, known, entry);
+    if (known !== undefined && known.time >= time) this.#echo(network, entryKey, entry, known.time);
     const event = eventOf({ network: network.id, ...entryKey }, entry, now);
     if (event === undefined) return;
     const message = encodeMessage(reapAt === undefined ? { ...event, change } : event);
@@ -48,9 +53,15 @@ export class TableEvents {
     }
     const { table, key } = event;
     const known = network.tables.get(table, key);
+    // Nodes with too many tombstones would otherwise replace each other's in every bulk sync.
+    if (fromSync && known === undefined && event.change === "delete" && network.tables.isFullOfTombstones)
+      return;
     if (event.node === this.#state.self) this.#handleOwn(network, event, known);
+    else if (!this.#state.tableClock.accepts(event.time)) this.#refuseTime(network, event, known);
     else if (this.#apply(network, event, known) && this.#shouldForward(network, event, known, fromSync)) {
-      if (!network.queue("received", table, key, message.slice())) this.#state.counters.queueOverflows++;
+      const value = this.#keptValue(event.change, event.value);
+      const copy = value.length === event.value.length ? message.slice() : encodeMessage({ ...event, value });
+      if (!network.queue("received", table, key, copy)) this.#state.counters.queueOverflows++;
       if (!fromSync) this.#dissemination.sendSoon(network);
     }
   }
@@ -84,14 +95,14 @@ export class TableEvents {
 
   /** Returns the reason to refuse an event, or undefined. */
   #refusalOf(event: TableEvent): Refusal | undefined {
-    const { nodes, networks, options, self, tableClock } = this.#state;
+    const { nodes, networks, options, self } = this.#state;
     const isTooLong =
       event.table.length > options.maxNameLength ||
       event.key.length > options.maxKeyLength ||
       event.value.length > options.maxValueBytes;
     if (isTooLong) return "too-long";
     if (unprintable.test(event.table) || unprintable.test(event.key)) return "invalid-name";
-    if (!tableClock.witness(event.time)) return "time-out-of-range";
+    if (!options.acceptsTable(event.table)) return "unknown-table";
     if (!networks.has(event.network)) return "unknown-network";
     if (event.node === self) return undefined;
     if (!nodes.isOn(event.node, event.network)) return "owner-not-attached";
@@ -101,9 +112,15 @@ export class TableEvents {
     return isLost ? "owner-failed" : undefined;
   }
 
+  /** Refuses an event whose time is too high. Other nodes may have accepted it in place of an entry of this node. */
+  #refuseTime(network: LocalNetwork, event: TableEvent, known: Entry | undefined): void {
+    this.#state.counters.refuse("time-out-of-range", { node: event.node, time: event.time });
+    if (known?.owner === this.#state.self && !isTombstone(known)) this.#outbid(network, event, known);
+  }
+
   /** Stores the entry of an event if it is newer than the known version. Returns whether it was stored. */
   #apply(network: LocalNetwork, event: TableEvent, known: Entry | undefined): boolean {
-    const { counters, options } = this.#state;
+    const { counters, tableClock } = this.#state;
     const entry = this.#entryOf(event);
     if (known !== undefined) {
       const isTie = known.time === entry.time && known.owner !== entry.owner;
@@ -113,18 +130,37 @@ export class TableEvents {
         // Of two versions with the same time, libnetwork keeps the one that arrived first. All nodes agree once
         // this node writes its version again with a later time.
         if (isTie && known.owner === this.#state.self) this.#rewrite(network, event, known);
+        else if (!saysTheSame(entry, known)) this.#repeatForged(network, event, known);
         return false;
       }
-    } else if (
-      network.tables.size >= options.maxEntries ||
-      !options.hasRoomFor(entry.owner, network.tables.countOf(entry.owner), network.tables.size)
-    ) {
-      counters.refuse("tables-full", { network: network.id, entries: network.tables.size });
+    }
+    if (!this.#hasRoomFor(network, entry, known)) {
+      counters.refuse("tables-full", { network: network.id, entries: network.tables.live });
       return false;
     }
-    this.#replace(network, event, known, { ...entry, value: event.value.slice() });
+    tableClock.witness(entry.time);
+    this.#replace(network, event, known, { ...entry, value: entry.value.slice() });
     counters.applied++;
     return true;
+  }
+
+  /** Whether the limits allow `entry` in place of `known`. Tombstones have their own limit, see Tables. */
+  #hasRoomFor({ tables }: LocalNetwork, entry: Entry, known: Entry | undefined): boolean {
+    const { maxEntries, hasRoomFor } = this.#state.options;
+    const replacesLive = known !== undefined && !isTombstone(known);
+    if (isTombstone(entry) || (replacesLive && known.owner === entry.owner)) return true;
+    const others = tables.live - (replacesLive ? 1 : 0);
+    return (
+      (replacesLive || others < maxEntries) && hasRoomFor(entry.owner, tables.countOf(entry.owner), others)
+    );
+  }
+
+  /** Gossips a version again if a forged time may have made it win, so that the owner of the entry outbids it. */
+  #repeatForged(network: LocalNetwork, { table, key }: EntryKey, known: Entry): void {
+    if (known.time <= highestHonestTime) return;
+    const event = eventOf({ network: network.id, table, key }, known, this.#state.now());
+    if (event === undefined) return;
+    if (!network.queue("received", table, key, encodeMessage(event))) this.#state.counters.queueOverflows++;
   }
 
   /**
@@ -139,12 +175,44 @@ export class TableEvents {
       return;
     }
     const isOwn = known?.owner === this.#state.self;
-    if (isOwn && isTombstone(known) === isTombstone(entry) && Buffer.compare(known.value, entry.value) === 0)
+    if (!this.#state.tableClock.witness(entry.time)) this.#outbid(network, event, isOwn ? known : undefined);
+    else if (isOwn && saysTheSame(known, entry))
       network.tables.set(event.table, event.key, { ...known, time: entry.time });
     else if (isOwn) this.#rewrite(network, event, known);
     else if (isTombstone(entry))
-      this.#replace(network, event, known, { ...entry, value: event.value.slice() });
+      this.#replace(network, event, known, { ...entry, value: entry.value.slice() });
     else this.#rewrite(network, event, { value: event.value.slice(), reapAt: 0 });
+  }
+
+  /** Corrects a claim whose time this node's clock does not follow. `own` is this node's version, if it has one. */
+  #outbid(network: LocalNetwork, claim: TableEvent, own: Entry | undefined): void {
+    const { self, options } = this.#state;
+    const value = this.#keptValue("delete", claim.value);
+    const deletion = { owner: self, time: 0, value, reapAt: this.#state.now() + options.tombstoneTime };
+    const truth = own === undefined || isTombstone(own) ? deletion : own;
+    if (saysTheSame(truth, this.#entryOf(claim)) || !this.#state.mayRefute({ network: network.id })) return;
+    this.#echo(network, claim, truth, claim.time);
+  }
+
+  /**
+   * Sends a copy of an entry with the time that follows `after`, for the nodes that have accepted a version with that
+   * time. This node does not store the copy, because other nodes may refuse its time.
+   */
+  #echo(network: LocalNetwork, { table, key }: EntryKey, entry: Entry, after: number): void {
+    const event = eventOf(
+      { network: network.id, table, key },
+      { ...entry, time: after + 1 },
+      this.#state.now(),
+    );
+    if (event === undefined || !Number.isSafeInteger(event.time)) return;
+    // The copy waits under a name that no key can have, so that it does not replace the message of the entry itself.
+    if (!network.queue("own", table, `${key}\0echo`, encodeMessage(event)))
+      this.#state.counters.queueOverflows++;
+    this.#dissemination.sendSoon(network);
+  }
+
+  #keptValue(change: TableEvent["change"], value: Uint8Array): Uint8Array {
+    return change === "delete" && !this.#state.options.keepsDeletedValues ? noValue : value;
   }
 
   /**
@@ -172,7 +240,8 @@ export class TableEvents {
     const { nodes, options } = this.#state;
     // Reuses the string of the node's record: the entries of an owner then share one copy of the name.
     const owner = nodes.get(event.node)?.name ?? event.node;
-    const { time, value, change, residualSeconds } = event;
+    const { time, change, residualSeconds } = event;
+    const value = this.#keptValue(change, event.value);
     const left = residualSeconds > 0 ? residualSeconds * 1000 : minTombstoneTime;
     const reapAt = this.#state.now() + Math.min(left, options.tombstoneTime);
     return { owner, time, value, reapAt: change === "delete" ? reapAt : undefined };

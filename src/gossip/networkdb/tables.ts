@@ -54,30 +54,49 @@ export function eventOf(
   return { kind: "table", change, time, node, ...entryKey, value, residualSeconds };
 }
 
-interface Table {
-  readonly entries: Map<string, Entry>;
-  /** Keys of the deleted entries, so that `reap` need not visit all entries. */
-  readonly tombstones: Set<string>;
+/**
+ * Whether two versions say the same, whatever their times are. All tombstones do.
+ */
+export function saysTheSame(a: Entry, b: Entry): boolean {
+  if (isTombstone(a) || isTombstone(b)) return isTombstone(a) && isTombstone(b);
+  return a.owner === b.owner && Buffer.compare(a.value, b.value) === 0;
 }
 
 /** The tables of one network, including tombstones. */
 export class Tables {
-  readonly #tables = new Map<string, Table>();
-  /** Number of entries that each node owns, tombstones included. */
+  readonly #tables = new Map<string, Map<string, Entry>>();
+  /** The tombstones by table and key, the oldest first. */
+  readonly #tombstones = new Map<string, [entryKey: EntryKey, entry: Entry]>();
+  readonly #maxTombstones: number;
+  /** Number of entries that each node owns, without tombstones. */
   readonly #owned = new Map<string, number>();
-  #size = 0;
+  #live = 0;
+
+  constructor(maxTombstones = Number.POSITIVE_INFINITY) {
+    this.#maxTombstones = maxTombstones;
+  }
 
   /** Number of entries, including tombstones. */
   get size(): number {
-    return this.#size;
+    return this.#live + this.#tombstones.size;
   }
 
-  /** Whether a node owns an entry or a tombstone. */
+  /** Number of entries, without tombstones. */
+  get live(): number {
+    return this.#live;
+  }
+
+  /** Whether a further tombstone would take the place of the oldest. */
+  get isFullOfTombstones(): boolean {
+    return this.#tombstones.size >= this.#maxTombstones;
+  }
+
+  /** Whether a node owns an entry that is no tombstone. */
   hasOwner(node: string): boolean {
     return this.#owned.has(node);
   }
 
-  /** Returns how many entries and tombstones a node owns. */
+  /** Returns how many entries a node owns, without tombstones. */
   countOf(node: string): number {
     return this.#owned.get(node) ?? 0;
   }
@@ -88,35 +107,28 @@ export class Tables {
   }
 
   get(table: string, key: string): Entry | undefined {
-    return this.#tables.get(table)?.entries.get(key);
+    return this.#tables.get(table)?.get(key);
   }
 
+  /** Stores a version. Forgets the oldest tombstone if there are too many. */
   set(table: string, key: string, entry: Entry): void {
-    let found = this.#tables.get(table);
-    if (found === undefined) {
-      found = { entries: new Map(), tombstones: new Set() };
-      this.#tables.set(table, found);
-    }
-    const before = found.entries.get(key);
-    found.entries.set(key, entry);
-    if (before?.owner !== entry.owner) {
-      this.#count(entry.owner, 1);
-      if (before !== undefined) this.#count(before.owner, -1);
-    }
-    if (before === undefined) this.#size++;
-    if (isTombstone(entry)) found.tombstones.add(key);
-    else found.tombstones.delete(key);
+    const entries = this.#tables.get(table) ?? new Map<string, Entry>();
+    this.#tables.set(table, entries);
+    const before = entries.get(key);
+    if (before !== undefined) this.#uncount(table, key, before);
+    entries.set(key, entry);
+    if (isTombstone(entry)) this.#tombstones.set(`${table}\0${key}`, [{ table, key }, entry]);
+    else this.#count(entry.owner, 1);
+    if (this.#tombstones.size > this.#maxTombstones) this.#removeOldestTombstone();
   }
 
   remove(table: string, key: string): void {
-    const found = this.#tables.get(table);
-    const entry = found?.entries.get(key);
-    if (found === undefined || entry === undefined) return;
-    found.entries.delete(key);
-    found.tombstones.delete(key);
-    this.#count(entry.owner, -1);
-    this.#size--;
-    if (found.entries.size === 0) this.#tables.delete(table);
+    const entries = this.#tables.get(table);
+    const entry = entries?.get(key);
+    if (entries === undefined || entry === undefined) return;
+    entries.delete(key);
+    this.#uncount(table, key, entry);
+    if (entries.size === 0) this.#tables.delete(table);
   }
 
   /**
@@ -124,7 +136,7 @@ export class Tables {
    * may not include the modified entries.
    */
   list(table: string): Iterable<[key: string, entry: Entry]> {
-    return this.#tables.get(table)?.entries ?? [];
+    return this.#tables.get(table) ?? [];
   }
 
   /**
@@ -132,11 +144,28 @@ export class Tables {
    * include the modified entries.
    */
   *all(): Generator<[entryKey: EntryKey, entry: Entry]> {
-    for (const [table, { entries }] of this.#tables)
+    for (const [table, entries] of this.#tables)
       for (const [key, entry] of entries) yield [{ table, key }, entry];
   }
 
+  /** Like {@link Tables.all}, but yields the tombstones before the other entries. */
+  *tombstonesFirst(): Generator<[entryKey: EntryKey, entry: Entry]> {
+    yield* [...this.#tombstones.values()]; // a copy, because a flood of deletions would never let the loop end
+    for (const one of this.all()) if (!isTombstone(one[1])) yield one;
+  }
+
+  #removeOldestTombstone(): void {
+    const [oldest] = this.#tombstones.values();
+    if (oldest !== undefined) this.remove(oldest[0].table, oldest[0].key);
+  }
+
+  #uncount(table: string, key: string, entry: Entry): void {
+    if (isTombstone(entry)) this.#tombstones.delete(`${table}\0${key}`);
+    else this.#count(entry.owner, -1);
+  }
+
   #count(owner: string, change: number): void {
+    this.#live += change;
     const owned = (this.#owned.get(owner) ?? 0) + change;
     if (owned === 0) this.#owned.delete(owner);
     else this.#owned.set(owner, owned);
@@ -145,13 +174,11 @@ export class Tables {
   /** Removes expired tombstones. Returns their number. */
   reap(now: number): number {
     let reaped = 0;
-    for (const [table, { entries, tombstones }] of this.#tables)
-      for (const key of tombstones) {
-        const reapAt = entries.get(key)?.reapAt;
-        if (reapAt === undefined || reapAt > now) continue;
-        this.remove(table, key);
-        reaped++;
-      }
+    for (const [{ table, key }, { reapAt }] of this.#tombstones.values()) {
+      if (reapAt === undefined || reapAt > now) continue;
+      this.remove(table, key);
+      reaped++;
+    }
     return reaped;
   }
 }

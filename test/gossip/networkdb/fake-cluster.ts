@@ -44,6 +44,8 @@ export class FakeCluster {
   readonly time = new VirtualTime();
   readonly random: Random;
   readonly nodes = new Map<string, FakeNode>();
+  /** How far the wall clock of a node is ahead, in ms; 0 by default. */
+  readonly clockErrors = new Map<string, number>();
   readonly warnings: string[] = [];
   conditions: NetworkConditions = goodConditions;
   /** The latest packets, for tests that inspect or replay them. */
@@ -64,8 +66,9 @@ export class FakeCluster {
       info: () => {},
       warn: (message, facts) => this.warnings.push(`${message} ${JSON.stringify(facts)}`),
     };
+    const wallClock = () => Date.UTC(2026, 0) + this.time.monotonic() + (this.clockErrors.get(name) ?? 0);
     const db = new NetworkDb(
-      { timers: this.time, random: seededRandom(randomBelow(this.random, 2 ** 32)), log },
+      { timers: this.time, random: seededRandom(randomBelow(this.random, 2 ** 32)), log, wallClock },
       this.#options,
     );
     const node: FakeNode = { name, db, port, view: new Map(), isUp: true };

@@ -187,7 +187,7 @@ function mutated(below: RandomBelow, message: Uint8Array): Uint8Array {
 
 test("messages with an implausible Lamport time have no effect", async () => {
   const cluster = await clusterOf(2);
-  for (const time of [2 ** 53, 2 ** 64 - 2048, maxAdvance * 2]) {
+  for (const time of [2 ** 53, 2 ** 64 - 2048, 2 ** 52]) {
     const base = { node: "b", network: "n1", time };
     cluster.db("a").received(encodeMessage({ kind: "network", change: "leave", ...base }));
     cluster.db("a").received(encodeMessage({ kind: "node", change: "leave", node: "b", time }));
@@ -287,7 +287,7 @@ test("names with control characters are refused and not logged", async () => {
   a.received(encodeMessage({ ...entry, ...rest, table: forged }));
   a.received(encodeMessage({ kind: "network", change: "join", node: "b", network: forged, time: 1_000 }));
   assert.equal(a.counters().refused["invalid-name"], 3);
-  a.received(encodeMessage({ kind: "node", change: "join", node: forged, time: 2 ** 50 }));
+  a.received(encodeMessage({ kind: "node", change: "join", node: forged, time: 2 ** 52 }));
   a.received(encodeMessage({ ...entry, ...rest, time: 2 ** 50, network: forged }));
   assert.deepEqual(a.tables("n1"), []);
   assert.ok(cluster.warnings.length >= 2);
