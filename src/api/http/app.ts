@@ -288,6 +288,10 @@ function refuse(context: AppContext, error: unknown, methodsOf: MethodFinder): R
   if (status === 405) headers.Allow = methodsOf(context.req.path).join(", ");
   if (exchange !== undefined && leaveUnread(exchange.incoming, exchange.limits.lingerMs))
     headers.Connection = "close";
+  // Nobody has admitted a client that asks for no route. Over TLS it may be a stranger.
+  const isRouteless = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
+  if (isRouteless && exchange !== undefined && "encrypted" in exchange.incoming.socket)
+    headers.Connection = "close";
   const vanished = isWeftError(error, "ABORTED") && signal.aborted;
   if (status >= 500 && !vanished)
     log?.error({ err: error, method: context.req.method, path: context.req.path, status }, "request failed");

@@ -15,14 +15,18 @@ export class ConnectionGuard {
   readonly #refused = new WeakSet<Socket>();
   readonly #answers = new WeakMap<Socket, ServerResponse>();
   readonly #open = new Set<Socket>();
+  /** Strangers reach a server with TLS. */
+  readonly #hasTls: boolean;
 
   constructor(server: Server, limits: HttpLimits, log: HttpLog) {
     this.#limits = limits;
     this.#log = log;
     server.maxConnections = limits.connections + refusedAtATime;
+    this.#hasTls = "setSecureContext" in server;
     // Requests over TLS arrive on another socket than that of the TCP connection.
-    const event = "setSecureContext" in server ? "secureConnection" : "connection";
-    server.on(event, (socket: Socket) => this.#take(socket));
+    server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#take(socket));
+    // Node answers an unknown Expect header itself, any number of times. No node sends one.
+    if (this.#hasTls) server.on("checkExpectation", ({ socket }) => this.#drop(socket));
     // An http server always passes a Socket.
     server.on("clientError", (error: NodeJS.ErrnoException, socket) => this.#fault(error, socket as Socket));
   }
@@ -34,6 +38,8 @@ export class ConnectionGuard {
 
   /** Records the answer that a connection waits for. Returns false when the connection was refused instead. */
   admit(socket: Socket, answer: ServerResponse): boolean {
+    // One packet holds thousands of requests, and Node begins them all at once. A node waits for each answer.
+    if (this.#hasTls && this.#answers.get(socket)?.writableEnded === false) this.#drop(socket);
     if (this.#refused.has(socket)) return false;
     this.#answers.set(socket, answer);
     return true;
@@ -65,6 +71,11 @@ export class ConnectionGuard {
     if (error.code === "ECONNRESET" || (begun?.headersSent === true && !begun.writableFinished))
       return void socket.destroy();
     this.#refuse(socket, refusalOf(error, this.#limits));
+  }
+
+  #drop(socket: Socket): void {
+    this.#refused.add(socket);
+    socket.destroy();
   }
 
   #refuse(socket: Socket, error: WeftError): void {

@@ -439,7 +439,7 @@ export class Manager {
     return createOverlay(transaction, newId(this.#random), request, { cluster, pools }, this.#clock);
   }
 
-  /** Removes an overlay network; see {@link removeOverlay}. */
+  /** Removes an overlay network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
   removeOverlay(id: Id, { force = false } = {}): Promise<void> {
     return removeOverlay(this.#store, this.#clock, id, force);
   }

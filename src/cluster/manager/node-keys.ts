@@ -66,7 +66,9 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   const keys = keysOf(transaction, node);
   const latest = keys.at(-1);
   if (latest?.key === next.key) return; // the answer was lost
-  const at = keys.findLastIndex(({ key }) => key === proved);
+  // With a former key as its new one, a thief would become the machine that got that key.
+  if (proved !== undefined && keys.some(({ key }) => key === next.key)) throw replaced();
+  const at = keys.findIndex(({ key }) => key === proved);
   const isLatest = proved === undefined || latest === undefined || latest.key === proved;
   const isOwner = keys[at]?.source === next.source && latest?.source !== next.source;
   if (!isLatest && !isOwner) throw replaced();

@@ -49,13 +49,12 @@ export const databaseOptions = {
   maxKeyLength: 64,
   maxValueBytes: longestEntry,
   maxTombstones: 8192,
+  maxForeignNetworks: 512,
   keepsDeletedValues: false, // only libnetwork needs them
   acceptsTable: (name: string) => name === table,
 };
 /** The most entries of a node on a network. Deleted ones do not count. */
 const mostOfNode = 2048;
-/** Names that the records do not know get room only in small networks. They may be new nodes, or made up. */
-const roomForUnknown = 2000;
 
 /** Tells the nodes on an overlay network about this node's endpoints, and hears of theirs. */
 export class EndpointGossip {
@@ -73,7 +72,7 @@ export class EndpointGossip {
     this.#keyring = new Keyring(keys);
     this.#database = new NetworkDb(environment, {
       ...databaseOptions,
-      hasRoomFor: (node, owned, all) => (init.isNode(node) ? owned < mostOfNode : all < roomForUnknown),
+      hasRoomFor: (_node, owned) => owned < mostOfNode,
     });
     this.#membership = new Membership({
       name,
@@ -82,6 +81,8 @@ export class EndpointGossip {
       keyring: this.#keyring,
       delegate: this.#database,
       profile: membershipProfile,
+      // Every node can make up members. A new node loses nothing: this one joins it when its record arrives.
+      hooks: { refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node") },
     });
   }
 

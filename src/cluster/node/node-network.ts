@@ -38,7 +38,7 @@ export interface NodeNetwork {
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the name by which the other nodes know this host. */
   hostname(): string;
-  /** See {@link hasEtcd}. */
+  /** Whether the program etcd is installed on this host. A manager of several needs it. */
   hasEtcd(): boolean;
   /** Returns this host's etcd, which does not run yet. It keeps its data in `folder`. */
   etcd(folder: string, clock: Clock): EtcdProcess;

@@ -85,7 +85,8 @@ export class NetworkEvents {
     else if (unprintable.test(network)) counters.refuse("invalid-name", { node });
     else {
       const forgetAt = this.#state.now() + options.leftNetworkTime;
-      const outcome = nodes.attach(record, event, forgetAt, options.maxNetworks);
+      const foreign = networks.has(network) ? Number.POSITIVE_INFINITY : options.maxForeignNetworks;
+      const outcome = nodes.attach(record, event, forgetAt, Math.min(options.maxNetworks, foreign));
       if (outcome === "full") counters.refuse("networks-full", { node });
       else if (outcome === "stale") counters.stale++;
       else counters.applied++;

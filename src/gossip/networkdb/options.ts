@@ -56,6 +56,8 @@ export interface NetworkDbOptions {
   readonly hasRoomFor: (node: string, owned: number, all: number) => boolean;
   /** Limit on the networks that the database remembers for each other node. Networks that the node left count too, but give way to a join. */
   readonly maxNetworks: number;
+  /** The limit that holds instead for a network that this node is not on. Other nodes can make up such networks. */
+  readonly maxForeignNetworks: number;
   /** Capacity of each queue of messages that wait to be gossiped. */
   readonly maxQueued: number;
 }
@@ -86,6 +88,7 @@ export const defaultOptions: NetworkDbOptions = {
   acceptsTable: () => true,
   hasRoomFor: () => true,
   maxNetworks: 16_384,
+  maxForeignNetworks: 16_384,
   maxQueued: 16_384,
 };
 

@@ -53,6 +53,23 @@ test("strangers and single nodes with many connections lose their oldest ones, a
     for (const socket of sockets) socket.destroy();
   }));
 
+test("a stranger gets at most one answer on a connection, whatever it asks", () =>
+  withManager(async ({ address }) => {
+    const heads = ["GET /x", "GET /v1/join", "HEAD /v1/records", "GET /v1/records", "POST /v1/join"].map(
+      (start) => `${start} HTTP/1.1\r\n\r\n`,
+    );
+    for (const head of [...heads, "GET /x HTTP/1.1\r\nExpect: more\r\n\r\n"])
+      for (const count of [1, 500]) {
+        const socket = connectTls({ ...address, rejectUnauthorized: false });
+        let answers = "";
+        socket.on("error", () => {}).on("data", (data) => (answers += data)); // the server may reset it
+        socket.write(head.repeat(count));
+        await new Promise((resolve) => socket.once("close", resolve));
+        if (count > 1 || head.includes("Expect")) assert.equal(answers, "", head);
+        else assert.match(answers, /^HTTP\/1.1 4.*connection: close/is, head);
+      }
+  }));
+
 const addresses = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recall: false };
 const line = { Time: "", Stream: "stdout", Text: "" };
 const many = (count: number) => new Array(count).fill("10.0.0.9");

@@ -50,6 +50,14 @@ test("the machine that got a stolen key takes the identity back for good", async
     await assert.rejects(renew(proved, "stolen3", "elsewhere"), replaced);
 });
 
+test("a thief cannot get the node's former key certified again, to pass for its owner", async () => {
+  const { renew, counts } = await joined();
+  await renew("first", "stolen1", "elsewhere");
+  await assert.rejects(renew("stolen1", "first", "elsewhere"), replaced);
+  await renew("first", "second", "home");
+  assert.ok(counts("second"));
+});
+
 test("a thief cannot make the managers forget the node's key, but expired keys go", async () => {
   const { renew } = await joined();
   for (let i = 1; i < 100; i++) await renew(i === 1 ? "first" : `key${i - 1}`, `key${i}`, "elsewhere");

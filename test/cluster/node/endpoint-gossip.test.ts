@@ -25,18 +25,27 @@ class Nodes {
   readonly #random = seededRandom(3);
   readonly network = new MemoryNetwork(this.time, this.#random, { delay: [1, 5] });
   readonly heard = new Map<number, string[]>();
+  /** The nodes that the records do not have. */
+  readonly unrecorded = new Set<string>();
+  /** The reasons for which a node has refused a message. */
+  readonly warnings: string[] = [];
 
-  async start(node: number): Promise<EndpointGossip> {
+  async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
     const heard: string[] = [];
     this.heard.set(node, heard);
+    if (!isRecorded) this.unrecorded.add(id(node));
     const gossip: EndpointGossip = new EndpointGossip({
       node: id(node),
       vtep: socket(node).address,
       epoch: () => "e".repeat(28),
       transport: this.network.transport(socket(node)),
-      environment: { timers: this.time, random: this.#random, log: { warn: () => {}, info: () => {} } },
+      environment: {
+        timers: this.time,
+        random: this.#random,
+        log: { warn: (_message, { reason }) => this.warnings.push(String(reason)), info: () => {} },
+      },
       keys,
-      isNode: () => true,
+      isNode: (name) => name === id(node) || !this.unrecorded.has(name),
       onChange: (_network, owner, ended) => {
         const shown = gossip.endpoints(network).filter((one) => one.node === owner);
         if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);
@@ -85,4 +94,31 @@ test("nodes hear of endpoints on their networks, of their end, and of a node tha
   one.leaveNetwork(network);
   await nodes.time.run(2000);
   assert.deepEqual(nodes.news(2), ["end of web"]);
+});
+
+test("a member counts only when the records have it, and its endpoints arrive then", async () => {
+  const nodes = new Nodes();
+  const [one, two] = [await nodes.start(1), await nodes.start(2)];
+  one.tell(endpoint(1, web, "web"));
+  const three = await nodes.start(3, { isRecorded: false });
+  three.tell(endpoint(3, db, "db"));
+  await nodes.time.run(60_000);
+  assert.deepEqual([one.isAlive(id(3)), two.isAlive(id(3)), nodes.news(1)], [false, false, []]);
+  nodes.unrecorded.clear();
+  const joined = one.join([socket(3)]);
+  await nodes.time.run(2000);
+  await joined;
+  assert.deepEqual(nodes.news(1), ["db at 10.0.0.3 on 192.0.2.3"]);
+});
+
+test("a node remembers only some networks of another that it is not on, and all that it is on", async () => {
+  const nodes = new Nodes();
+  const [one, two] = [await nodes.start(1), await nodes.start(2)];
+  for (let i = 0; i < 600; i++) void two.joinNetwork(id(0x100 + i));
+  await nodes.time.run(60_000);
+  assert.ok(nodes.warnings.includes("networks-full"), nodes.warnings.join());
+  one.tell(endpoint(1, web, "web"));
+  two.tell(endpoint(2, db, "db"));
+  await nodes.time.run(2000);
+  assert.deepEqual(nodes.news(1), ["db at 10.0.0.2 on 192.0.2.2"]);
 });
