@@ -117,7 +117,7 @@ export class Launcher {
     await this.clear(id);
     try {
       const pid = await this.#runtimeCalls.run(() => this.#createContainer(id, init, programs));
-      return this.#follow(id, identityOf(pid), false);
+      return this.#follow(id, identityOfCreated(pid), false);
     } catch (error) {
       await (init.id === undefined ? this.remove(id) : this.clear(id));
       throw error;
@@ -358,4 +358,17 @@ function findInit(): string {
 
 function entriesOf(folder: string): readonly string[] {
   return existsSync(folder) ? readdirSync(folder) : [];
+}
+
+/** Returns the identity of a container's first process. Throws LAUNCH if it has ended before its command began. */
+function identityOfCreated(pid: number): ProcessIdentity {
+  try {
+    return identityOf(pid);
+  } catch (cause) {
+    throw new WeftError(
+      "LAUNCH",
+      "the OCI runtime ended before it began the command: it counts against --pids-limit and --memory, so raise these limits if they are low",
+      { cause },
+    );
+  }
 }

@@ -38,8 +38,14 @@ suite("limits of a sandbox", () => {
       const killed = await inSandbox(daemon, ["-m", "20m"], greedy);
       assert.doesNotMatch(killed.stdout, /no/);
       assert.notEqual(killed.status, 0);
-      const forks = ["busybox", "sh", "-c", "for i in 1 2 3 4 5 6 7 8; do busybox sleep 9 & done; echo all"];
-      const refused = await inSandbox(daemon, ["--pids-limit", "5"], forks);
+      const forks = [
+        "busybox",
+        "sh",
+        "-c",
+        "for i in $(busybox seq 40); do busybox sleep 9 & done; echo all",
+      ];
+      // The threads of runc count too, until the command begins. It starts more of them on a busy machine.
+      const refused = await inSandbox(daemon, ["--pids-limit", "20"], forks);
       assert.doesNotMatch(refused.stdout, /all/);
       assert.match(refused.stderr, /fork/);
     }));
