@@ -33,6 +33,12 @@ export class Silences {
   constructor(scene: Scene) {
     this.#scene = scene;
     scene.cluster.exchanges.subscribe((exchange) => this.#listen(exchange));
+    // The schedule does not look while a daemon stops. A manager that shuts down still judges for some seconds.
+    const keepLooking = () => {
+      this.look();
+      scene.cluster.time.after(blurMs / 4, keepLooking);
+    };
+    keepLooking();
   }
 
   /** Whether a host was lost at any time since `time`, in ms since 1970. The word of a manager that was cut off alone does not count. */
@@ -45,7 +51,7 @@ export class Silences {
     return this.#alone >= time;
   }
 
-  /** Has to be called several times a second. */
+  /** Notes the state of the wires and the hosts now. */
   look(): void {
     const { cluster, hosts, managers, deciding, now } = this.#scene;
     if (deciding.length === 0) this.#headless = now;
