@@ -16,6 +16,8 @@ export function noLieBelieved(scene: Scene): () => void {
   return () => {
     for (const { server } of scene.managers)
       for (const { service } of server === undefined ? [] : tasksIn(server.records, id)) given.add(service);
+    // A manager that shuts down gives tasks away while nobody looks.
+    for (const { service } of liar.isUp ? liar.node.records.tasks.values() : []) given.add(service);
     for (const host of scene.up)
       for (const network of overlaysOn(host))
         for (const { node, vtep, backend } of host.controller.remotes(network.id)) {
