@@ -96,7 +96,8 @@ function machine() {
     folders,
     cgroups: folders.flatMap(cgroupsCalled),
     mounts: mounts.filter((mount) => mount.includes(ours)),
-    files: ["/etc/docker", "/opt/containerd", "/var/lib/docker", "/run/docker"].map((path) =>
+    // The tests of plugins run meanwhile, and make /run/docker itself.
+    files: ["/etc/docker", "/opt/containerd", "/var/lib/docker", "/run/docker/containerd"].map((path) =>
       existsSync(path) ? statSync(path).mtimeMs : "not there",
     ),
   };
