@@ -44,7 +44,7 @@ const sets = {
   /** The addresses of the tunnels' ends on all hosts of the cluster, also on this one. */
   nodes4: { key: ["ipv4_addr"] },
   nodes6: { key: ["ipv6_addr"] },
-  /** Those of the other hosts that share a network with this one. */
+  /** The addresses of the other hosts that share a network with this host. */
   peers4: { key: ["ipv4_addr"] },
   peers6: { key: ["ipv6_addr"] },
   /** Bridges of overlay networks. */
@@ -178,7 +178,7 @@ const ownMarkTable: NftTableObject = {
   },
 };
 
-/** The ends of a cluster's tunnels, as one of its hosts sees them. */
+/** The VTEPs that a host of a cluster knows. */
 export interface TunnelEnds {
   /** The cluster's data path port; see {@link tunnelPorts}. */
   readonly port: number;
