@@ -83,10 +83,12 @@ function overheard(wire: RawLink) {
 for (const underlay of ["192.0.2.", "fd99::"])
   test(`marked packets from ${underlay}1 to ${underlay}2 leave only as ESP, and new keys lose none`, () =>
     onEncryptedHosts(underlay, async (one, two) => {
+      // A new link can lose the first neighbour solicitation. Packets would then wait a second, and their keys would be gone.
+      ping(one.host);
       const wire = RawLink.open(two.host.path, "eth0");
       try {
-        const ping = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
-        const child = one.host.start("busybox", [...ping, "150"], { stdio: ["ignore", "pipe", "inherit"] });
+        const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
+        const child = one.host.start("busybox", [...pings, "150"], { stdio: ["ignore", "pipe", "inherit"] });
         let printed = "";
         child.stdout?.on("data", (chunk: Buffer) => {
           printed += String(chunk);
@@ -105,7 +107,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
         assert.ok(generation > 3, `the keys changed ${generation - 1} times`);
         assert.deepEqual(overheard(wire), { udp: false, esp: true, text: false });
         one.host.exec("nft", "delete table inet marking");
-        one.host.exec("busybox", ...ping, "1");
+        one.host.exec("busybox", ...pings, "1");
         assert.deepEqual(overheard(wire), { udp: true, esp: false, text: true }, "without the mark");
       } finally {
         await wire.close();
