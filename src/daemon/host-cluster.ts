@@ -123,7 +123,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   async keys(): Promise<ClusterKeys> {
-    const { ring, lagging } = this.#node.manager.keys();
+    const { ring, lagging } = this.#node.manager.rotation.keys();
     return {
       Keys: ring.members.map((key, i) => ({
         Id: createHash("sha256").update(key).digest("hex").slice(0, 12),
@@ -135,11 +135,11 @@ export class HostCluster implements ClusterOperations {
   }
 
   rotateKeys(): Promise<void> {
-    return this.#node.manager.turnKeys(() => true, true);
+    return this.#node.manager.rotation.turnKeys(() => true, true);
   }
 
   rotateCa(): Promise<void> {
-    return this.#node.manager.turnCa(true);
+    return this.#node.manager.rotation.turnCa(true);
   }
 
   async nodes(filters: Filters): Promise<readonly Node[]> {

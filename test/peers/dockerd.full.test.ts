@@ -96,11 +96,22 @@ function machine() {
     folders,
     cgroups: folders.flatMap(cgroupsCalled),
     mounts: mounts.filter((mount) => mount.includes(ours)),
-    // The tests of plugins run meanwhile, and make /run/docker itself.
-    files: ["/etc/docker", "/opt/containerd", "/var/lib/docker", "/run/docker/containerd"].map((path) =>
+    files: ["/etc/docker", "/opt/containerd", "/var/lib/docker"].map((path) =>
       existsSync(path) ? statSync(path).mtimeMs : "not there",
     ),
+    // The tests of plugins run meanwhile. They make and remove /run/docker/plugins and its parent.
+    runFiles: namesIn("/run/docker").filter((name) => name !== "plugins"),
   };
+}
+
+/** Returns the names in a folder, and none if the folder is missing. */
+function namesIn(folder: string): readonly string[] {
+  try {
+    return readdirSync(folder);
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "ENOENT") return [];
+    throw error;
+  }
 }
 
 /** The commands of the processes in a network namespace. */

@@ -2,10 +2,8 @@ import { type Clock, compact, type Id, newId, type Random, WeftError } from "../
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import {
-  type CertificateAuthority,
   caLifetime,
   createCa,
-  createJoinToken,
   defaultLifetime,
   keyOf,
   type NodeIdentity,
@@ -36,7 +34,7 @@ import {
   newSecret,
 } from "./cluster-records.ts";
 import { giveAddresses } from "./give-addresses.ts";
-import { hasMovedLately, recordKey } from "./node-keys.ts";
+import { recordKey } from "./node-keys.ts";
 import {
   defaultTimes,
   goodbyeFolder,
@@ -44,7 +42,6 @@ import {
   type LivenessTimes,
   type NodeStatus,
   recordHeartbeat,
-  reportedBy,
   statusOf,
 } from "./node-status.ts";
 import { NodeWatch } from "./node-watch.ts";
@@ -62,7 +59,8 @@ import {
   votersAmong,
 } from "./records.ts";
 import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
-import { dropsNext, isSettled, newRing, type Ring, turned } from "./rings.ts";
+import { newRing } from "./rings.ts";
+import { certificatesOf, newTokens, Rotation } from "./rotation.ts";
 import { backendFolder, logRequestFolder, tasksOfNode, virtualFolder } from "./services/service-records.ts";
 import { Services } from "./services/services.ts";
 import { createOverlay, type OverlayRequest } from "./subnets.ts";
@@ -74,14 +72,6 @@ const shared = [
   ...[virtualFolder, backendFolder, logRequestFolder],
 ];
 const hour = 3_600_000;
-/** How long the nodes use a key, in ms. */
-const keyLifetime = 12 * hour;
-/** The shortest time between two changes of the keys, in ms. Packets that are on their way still arrive. */
-const keyPause = 3000;
-/** How long a manager waits until a node that answers follows a change of the keys, in ms. */
-const keyPatience = hour;
-/** The same while somebody outside the cluster may know the keys. */
-const urgentKeyPatience = 20_000;
 
 /** The settings of a new cluster. */
 export interface ClusterOptions {
@@ -108,12 +98,14 @@ export class Manager {
   readonly #random: Random;
   readonly services: Services;
   readonly watch: NodeWatch;
+  readonly rotation: Rotation;
 
   constructor(store: Store, clock: Clock, random: Random) {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
     this.watch = new NodeWatch(store, clock);
+    this.rotation = new Rotation(store, clock, random);
     this.services = new Services(store, {
       clock,
       newId: () => newId(random),
@@ -127,7 +119,7 @@ export class Manager {
     checkSettings(settings);
     const id = newId(this.#random);
     const cas = newRing(await createCa(id, this.#clock), this.#clock.now());
-    const tokens = this.#newTokens(cas, dataPort);
+    const tokens = newTokens(cas, dataPort, this.#random);
     const keys = newRing(newSecret(this.#random), this.#clock.now());
     await this.#store.transact((transaction) => {
       if (transaction.get(clusterKey) !== undefined)
@@ -190,105 +182,12 @@ export class Manager {
 
   /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
   async rotateToken(role: Role): Promise<string> {
-    const token = this.#newTokens(this.#cluster.cas, this.info().dataPort)[role];
+    const token = newTokens(this.#cluster.cas, this.info().dataPort, this.#random)[role];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       transaction.put(clusterKey, { ...cluster, tokens: { ...cluster.tokens, [role]: token } });
     });
     return token;
-  }
-
-  /** Returns the keys of the cluster, and the nodes that do not follow their last change. */
-  keys(): { readonly ring: Ring<string>; readonly lagging: readonly NodeRecord[] } {
-    const { keys: ring } = fabricIn(this.#store);
-    return {
-      ring,
-      lagging: this.nodes().filter(({ id }) => reportedBy(this.#store, id).KeysRevision !== ring.revision),
-    };
-  }
-
-  /**
-   * Does the next step of a replacement of the keys, if all nodes that answer have followed the last one. Begins a new
-   * replacement when the keys are old, when a removed node knows them, or with `isWanted`. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
-   */
-  async turnKeys(isAlive: (node: Id) => boolean, isWanted = false): Promise<void> {
-    const { ring, lagging } = this.keys();
-    const now = this.#clock.now();
-    const age = Math.abs(now - ring.changed); // the clock may have been set back
-    const settled = isSettled(ring);
-    if (isWanted && !settled)
-      throw new WeftError("KEYS_CHANGING", "the keys are being replaced now: see weft cluster keys ls");
-    const { areKeysKnown, replacesKnownKeys } = this.#cluster;
-    const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
-    const isDue = settled
-      ? isWanted || areKeysKnown || age >= keyLifetime
-      : age >= (lagging.some(({ id }) => isAlive(id)) ? patience : keyPause);
-    if (!isDue) return;
-    await this.#store.transact((transaction) => {
-      const fabric = fabricIn(transaction);
-      if (fabric.keys.revision !== ring.revision) return; // another manager was faster
-      transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
-      const cluster = clusterIn(transaction);
-      if (settled)
-        transaction.put(clusterKey, {
-          ...cluster,
-          areKeysKnown: false,
-          replacesKnownKeys: cluster.areKeysKnown,
-        });
-    });
-  }
-
-  /** Returns the nodes that do not trust a new CA yet, or have no certificate from it. None if no CA is being replaced. */
-  nodesWithOldCa(): readonly NodeRecord[] {
-    const { cas } = this.#cluster;
-    return isSettled(cas)
-      ? []
-      : this.nodes().filter(({ id }) => reportedBy(this.#store, id).CasRevision !== cas.revision);
-  }
-
-  /**
-   * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isWanted`. The
-   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
-   */
-  async turnCa(isWanted = false): Promise<void> {
-    const { id, cas } = this.#cluster;
-    const settled = isSettled(cas);
-    if (isWanted && !settled) {
-      const names = this.nodesWithOldCa()
-        .map(({ hostname }) => hostname)
-        .join(", ");
-      throw new WeftError(
-        "KEYS_CHANGING",
-        `the CA is being replaced already, and waits for ${names || "its next step"}`,
-      );
-    }
-    if (settled ? !isWanted : this.nodesWithOldCa().length > 0) return;
-    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
-    if (
-      dropsNext(cas) &&
-      this.nodes().some((node) => hasMovedLately(this.#store, node.id, this.#clock.now()))
-    )
-      return;
-    const created = settled ? await createCa(id, this.#clock) : undefined;
-    await this.#store.transact((transaction) => {
-      const cluster = clusterIn(transaction);
-      if (cluster.cas.revision !== cas.revision) return; // another manager was faster
-      const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
-      const isNew = next.members[0] !== cas.members[0];
-      const fabric = fabricIn(transaction);
-      transaction.put(clusterKey, {
-        ...cluster,
-        cas: next,
-        areKeysKnown: cluster.areKeysKnown || isSettled(next),
-        ...(isNew ? { tokens: this.#newTokens(next, fabric.dataPort) } : {}),
-      });
-      transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
-    });
-  }
-
-  #newTokens({ members: [ca] }: Ring<CertificateAuthority>, dataPort: number): ClusterRecord["tokens"] {
-    const token = () => createJoinToken(ca.certificate, dataPort, this.#random);
-    return { manager: token(), worker: token() };
   }
 
   /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
@@ -382,7 +281,7 @@ export class Manager {
       recordHeartbeat(transaction, id, heartbeat);
       releaseRetired(transaction, id, heartbeat.Released);
     });
-    await this.turnCa(); // perhaps this node was the last one to follow
+    await this.rotation.turnCa(); // perhaps this node was the last one to follow
   }
 
   /** Records that a node's daemon ends in order. Throws NODE_REMOVED. */
@@ -491,11 +390,6 @@ export class Manager {
   get #cluster(): ClusterRecord {
     return clusterIn(this.#store);
   }
-}
-
-function certificatesOf(cas: Ring<CertificateAuthority>): Ring<string> {
-  const [first, ...others] = cas.members;
-  return { ...cas, members: [first.certificate, ...others.map(({ certificate }) => certificate)] };
 }
 
 function checkSettings({ pools, certificateExpiry }: Omit<ClusterSettings, keyof LivenessTimes>): void {

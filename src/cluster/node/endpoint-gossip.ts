@@ -81,7 +81,7 @@ export class EndpointGossip {
       keyring: this.#keyring,
       delegate: this.#database,
       profile: membershipProfile,
-      // Every node can make up members. A new node loses nothing: this one joins it when its record arrives.
+      // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
       hooks: { refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node") },
     });
   }

@@ -51,8 +51,8 @@ export class IpsecPeers {
   }
 
   /**
-   * Takes what all present entries of other hosts say about these hosts. A host tells a new epoch entry by entry, so the latest one
-   * counts. An epoch that no entry has any more does not, because it may have been forged.
+   * Records the epoch of each peer. `hosts` has one item for each present entry of another host. A host tells a new epoch entry by
+   * entry, so its latest epoch counts. An epoch that no entry has any more is dropped, because it may have been forged.
    */
   meet(hosts: readonly EncryptingHost[]): void {
     const { epoch: own, peers } = this.#record;

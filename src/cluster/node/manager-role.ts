@@ -278,9 +278,9 @@ export class ManagerRole {
       const now = clock.monotonic();
       for (const { id } of records.nodes)
         if (isAlive(id) || !heard.has(id) || manager.statusOf(id).state !== "down") heard.set(id, now);
-      return manager.turnKeys((node) => now - (heard.get(node) ?? now) < keysPatienceMs);
+      return manager.rotation.turnKeys((node) => now - (heard.get(node) ?? now) < keysPatienceMs);
     });
-    void problems.repeat("CA", lookEveryMs, signal, () => manager.turnCa());
+    void problems.repeat("CA", lookEveryMs, signal, () => manager.rotation.turnCa());
     void problems.repeat("members of etcd", lookEveryMs / 2, signal, async () => {
       const {
         etcd: held,

@@ -45,7 +45,7 @@ export interface ForwardingSpec {
 
 /** The names of an endpoint or a service in its network. */
 export interface NameSpec {
-  /** Who has the names, if it is no endpoint of this host. `tasks` stands for all tasks of a service. */
+  /** The owner of the names: an endpoint of another host, a service, or all tasks of a service. Absent for an endpoint of this host. */
   readonly of?: "remote" | "service" | "tasks";
   readonly network: Id;
   readonly endpoint: Id;

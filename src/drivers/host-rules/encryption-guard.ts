@@ -30,7 +30,7 @@ function portTable(port: number): KernelObject {
       rules: rules("inet", [
         // A program may use this port of machines that are no nodes. The overlay's guard judges its packets.
         [...isFromProgram, accept],
-        // No policy may exist yet for a host that this one has only just heard of.
+        // No policy may exist yet for a peer that this host has only just heard of.
         [isSecret, ...hasNoIpsec, drop],
       ]),
     },

@@ -41,7 +41,7 @@ export function tunnelPorts(port: number): TunnelPorts {
 }
 
 const sets = {
-  /** The addresses of the tunnels' ends on all hosts of the cluster, also on this one. */
+  /** The VTEP address of each node. This host's own address is among them. */
   nodes4: { key: ["ipv4_addr"] },
   nodes6: { key: ["ipv6_addr"] },
   /** The addresses of the other hosts that share a network with this host. */
@@ -184,7 +184,7 @@ export interface TunnelEnds {
   readonly port: number;
   /** The address of this host's end (VTEP). */
   readonly own: IpAddress;
-  /** The addresses of all hosts of the cluster, also of this one and of those without a network. */
+  /** The VTEP address of each node, `own` included. A node counts also while it has no network. */
   readonly all: readonly IpAddress[];
 }
 

@@ -42,7 +42,7 @@ export class StreamPool {
     else if (this.#streams.size > streams) this.#evict(countOf, `${streams} streams`);
   }
 
-  /** Counts more bytes of a stream. While there are too many, evicts the largest stream, which may be this one. */
+  /** Counts more bytes of a stream. While the pool holds too many bytes, evicts its largest stream. The counted stream may be the largest. */
   grow(stream: UnprovenStream, bytes: number): void {
     this.#streams.set(stream, this.#sizeOf(stream) + bytes);
     this.#bytes += bytes;

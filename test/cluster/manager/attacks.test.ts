@@ -200,12 +200,12 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
     await stream.next();
     await thief.heartbeat(heartbeat); // this connection stays open
-    await manager.turnCa(true);
+    await manager.rotation.turnCa(true);
     for (const CasRevision of [1, 2]) await manager.heartbeat(node, { ...heartbeat, CasRevision });
-    await manager.turnKeys(() => true);
-    assert.equal(manager.keys().ring.members.length, 2, "the thief knows the keys too");
+    await manager.rotation.turnKeys(() => true);
+    assert.equal(manager.rotation.keys().ring.members.length, 2, "the thief knows the keys too");
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
-      assert.ok(!JSON.stringify(next.value).includes(manager.keys().ring.members[1] ?? ""));
+      assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().ring.members[1] ?? ""));
     await assert.rejects(thief.heartbeat(heartbeat), {
       code: "CERTIFICATE_REFUSED",
       message: /CA was replaced/,
@@ -308,13 +308,13 @@ test("a thief cannot use up the node's quota, and the old CA stays for a minute 
     await from("127.0.0.1").admitNode(head);
 
     const later = new Manager(store, clock, systemRandom);
-    await later.turnCa(true);
+    await later.rotation.turnCa(true);
     await later.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await later.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
     await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
     now += 60_000;
-    await later.turnCa();
+    await later.rotation.turnCa();
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));
 
@@ -324,7 +324,7 @@ test("a manager's stolen certificate gets no certificate of the new CA, for a no
     const thief = new ManagerClient(address, credentials, isRemoved);
     const { request } = await createSigningRequest();
     await thief.certifyEtcd(request); // the control
-    await manager.turnCa(true);
+    await manager.rotation.turnCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await assert.rejects(thief.certifyEtcd(request), { code: "CERTIFICATE_REFUSED" });
     await assert.rejects(thief.renew(request), /a manager signs its own/);
@@ -336,13 +336,13 @@ test("keys that a removed node knows do not wait long for a node that lags", () 
     let now = Date.now();
     const manager = new Manager(server.store, { ...systemClock, now: () => now }, systemRandom);
     const steps = async () => {
-      const before = manager.keys().ring.revision;
-      for (let i = 0; i < 3; i++, now += 20_000) await manager.turnKeys(() => true);
-      return manager.keys().ring.revision - before;
+      const before = manager.rotation.keys().ring.revision;
+      for (let i = 0; i < 3; i++, now += 20_000) await manager.rotation.turnKeys(() => true);
+      return manager.rotation.keys().ring.revision - before;
     };
     await manager.removeNode(gone.node);
     assert.equal(await steps(), 3);
-    await manager.turnKeys(() => true, true);
+    await manager.rotation.turnKeys(() => true, true);
     assert.equal(await steps(), 0);
   }));
 

@@ -216,10 +216,10 @@ test("the keys are replaced although the manager's clock was set back meanwhile"
   let now = Date.now();
   const manager = new Manager(new MemoryStore(), { ...systemClock, now: () => now }, systemRandom);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
-  await manager.turnKeys(() => true, true);
+  await manager.rotation.turnKeys(() => true, true);
   for (const ms of [-86_400_000, 10_000]) {
     now += ms;
-    await manager.turnKeys(() => true);
+    await manager.rotation.turnKeys(() => true);
   }
-  assert.ok(isSettled(manager.keys().ring));
+  assert.ok(isSettled(manager.rotation.keys().ring));
 });

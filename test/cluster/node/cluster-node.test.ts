@@ -173,15 +173,15 @@ test("the keys are replaced in steps that no node misses, also one that was away
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
     const { manager } = one.node;
-    const before = manager.keys().ring;
+    const before = manager.rotation.keys().ring;
     await three.kill();
     await cluster.time.run(20_000); // until the others know that it is down
     const isAlive = (node: Id) => one.node.isAlive(node);
-    await cluster.during(manager.turnKeys(isAlive, true));
-    await assert.rejects(cluster.during(manager.turnKeys(isAlive, true)), { code: "KEYS_CHANGING" });
+    await cluster.during(manager.rotation.turnKeys(isAlive, true));
+    await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), { code: "KEYS_CHANGING" });
     await cluster.time.run(60_000);
-    assert.ok(isSettled(manager.keys().ring));
-    assert.notDeepEqual(manager.keys().ring.members, before.members);
+    assert.ok(isSettled(manager.rotation.keys().ring));
+    assert.notDeepEqual(manager.rotation.keys().ring.members, before.members);
     await cluster.during(three.start());
     await cluster.time.run(30_000);
     for (const host of [one, two, three])
@@ -190,7 +190,7 @@ test("the keys are replaced in steps that no node misses, also one that was away
         2,
         host.name,
       );
-    assert.deepEqual(manager.keys().lagging, []);
+    assert.deepEqual(manager.rotation.keys().lagging, []);
   }));
 
 test("the CA is replaced when every node has a certificate of the new one, also those that were away", () =>
@@ -198,9 +198,9 @@ test("the CA is replaced when every node has a certificate of the new one, also 
     const { manager } = one.node;
     const [old, token] = [manager.cluster.ca, manager.joinToken("worker")];
     await three.kill();
-    await cluster.during(manager.turnCa(true));
-    await settled(cluster, () => manager.nodesWithOldCa().length === 1);
-    await assert.rejects(manager.turnCa(true), /waits for/);
+    await cluster.during(manager.rotation.turnCa(true));
+    await settled(cluster, () => manager.rotation.nodesWithOldCa().length === 1);
+    await assert.rejects(manager.rotation.turnCa(true), /waits for/);
     await cluster.during(three.start());
     await settled(cluster, () => !manager.cluster.ca.includes(old));
     await cluster.time.run(1000);

@@ -160,9 +160,9 @@ function thiefOf(scene: ServiceScene) {
 test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
-  const [stolenKey] = scene.manager.keys().ring.members;
+  const [stolenKey] = scene.manager.rotation.keys().ring.members;
   assert.ok((await thief.renews()) && (await thief.isAdmitted()));
-  await scene.cluster.during(scene.manager.turnCa(true));
+  await scene.cluster.during(scene.manager.rotation.turnCa(true));
   for (let i = 0; i < 30; i++) {
     await thief.renews();
     await scene.pass(0.1);
@@ -172,8 +172,8 @@ test("a thief who renews a node's certificate all the time is out after the CA's
     [await thief.isAdmitted(), await thief.renews(), scene.statusOf(3)],
     [false, false, "ready"],
   );
-  assert.ok(!scene.manager.keys().ring.members.includes(stolenKey));
-  assert.deepEqual(scene.manager.keys().lagging, []);
+  assert.ok(!scene.manager.rotation.keys().ring.members.includes(stolenKey));
+  assert.deepEqual(scene.manager.rotation.keys().lagging, []);
 });
 
 test("a node takes its identity back from a thief who has renewed its certificate", async () => {

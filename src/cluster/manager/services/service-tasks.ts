@@ -29,7 +29,7 @@ export class ServiceTasks {
     this.#facts = facts;
   }
 
-  /** The tasks that should run, the oldest first, by {@link slotKey}. Ended ones are there until they are replaced, but no orphans. */
+  /** The tasks that should run, the oldest first, by {@link slotKey}. An ended task stays until it is replaced. Orphans are left out. */
   slots(): ReadonlyMap<string, readonly TaskRecord[]> {
     return bySlot(
       this.board

@@ -55,7 +55,7 @@ export class Services {
     return findIn(this.#store, reference);
   }
 
-  /** Returns how services are. */
+  /** Returns the status of each service, as listings show it. */
   status(services: readonly ServiceRecord[]): readonly ServiceStatus[] {
     return statusOf(this.#store, services);
   }

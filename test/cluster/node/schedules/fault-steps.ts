@@ -80,8 +80,11 @@ export const faultSteps: readonly Step[] = [
   [
     1,
     async (scene) =>
-      void (await scene.command("rotate the keys", (manager) => manager.turnKeys(() => true, true))),
+      void (await scene.command("rotate the keys", (manager) => manager.rotation.turnKeys(() => true, true))),
   ],
-  [1, async (scene) => void (await scene.command("rotate the CA", (manager) => manager.turnCa(true)))],
+  [
+    1,
+    async (scene) => void (await scene.command("rotate the CA", (manager) => manager.rotation.turnCa(true))),
+  ],
   [14, wait],
 ];

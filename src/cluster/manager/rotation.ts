@@ -1,0 +1,143 @@
+import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
+import type { Store } from "../../store/index.ts";
+import { type CertificateAuthority, createCa, createJoinToken } from "../identity/index.ts";
+import {
+  type ClusterRecord,
+  clusterIn,
+  clusterKey,
+  fabricIn,
+  fabricKey,
+  newSecret,
+} from "./cluster-records.ts";
+import { hasMovedLately } from "./node-keys.ts";
+import { reportedBy } from "./node-status.ts";
+import { type NodeRecord, nodesIn } from "./records.ts";
+import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
+
+/** How long the nodes use a key, in ms. */
+const keyLifetime = 12 * 3_600_000;
+/** The shortest time between two changes of the keys, in ms. Packets that are on their way still arrive. */
+const keyPause = 3000;
+/** How long a manager waits until a node that answers follows a change of the keys, in ms. */
+const keyPatience = 3_600_000;
+/** How long a manager waits for such a node while somebody outside the cluster may know the keys, in ms. */
+const urgentKeyPatience = 20_000;
+
+/** Replaces the cluster's keys and its CA. It takes one step at a time, so that any two nodes still understand each other. */
+export class Rotation {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #random: Random;
+
+  constructor(store: Store, clock: Clock, random: Random) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#random = random;
+  }
+
+  /** Returns the keys of the cluster, and the nodes that do not follow their last change. */
+  keys(): { readonly ring: Ring<string>; readonly lagging: readonly NodeRecord[] } {
+    const { keys: ring } = fabricIn(this.#store);
+    return {
+      ring,
+      lagging: nodesIn(this.#store).filter(
+        ({ id }) => reportedBy(this.#store, id).KeysRevision !== ring.revision,
+      ),
+    };
+  }
+
+  /**
+   * Does the next step of a replacement of the keys, if all nodes that answer have followed the last one. Begins a new
+   * replacement when the keys are old, when a removed node knows them, or with `isWanted`. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
+   */
+  async turnKeys(isAlive: (node: Id) => boolean, isWanted = false): Promise<void> {
+    const { ring, lagging } = this.keys();
+    const now = this.#clock.now();
+    const age = Math.abs(now - ring.changed); // the clock may have been set back
+    const settled = isSettled(ring);
+    if (isWanted && !settled)
+      throw new WeftError("KEYS_CHANGING", "the keys are being replaced now: see weft cluster keys ls");
+    const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
+    const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
+    const isDue = settled
+      ? isWanted || areKeysKnown || age >= keyLifetime
+      : age >= (lagging.some(({ id }) => isAlive(id)) ? patience : keyPause);
+    if (!isDue) return;
+    await this.#store.transact((transaction) => {
+      const fabric = fabricIn(transaction);
+      if (fabric.keys.revision !== ring.revision) return; // another manager was faster
+      transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
+      const cluster = clusterIn(transaction);
+      if (settled)
+        transaction.put(clusterKey, {
+          ...cluster,
+          areKeysKnown: false,
+          replacesKnownKeys: cluster.areKeysKnown,
+        });
+    });
+  }
+
+  /** Returns the nodes that do not trust a new CA yet, or have no certificate from it. None if no CA is being replaced. */
+  nodesWithOldCa(): readonly NodeRecord[] {
+    const { cas } = clusterIn(this.#store);
+    return isSettled(cas)
+      ? []
+      : nodesIn(this.#store).filter(({ id }) => reportedBy(this.#store, id).CasRevision !== cas.revision);
+  }
+
+  /**
+   * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isWanted`. The
+   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
+   */
+  async turnCa(isWanted = false): Promise<void> {
+    const { id, cas } = clusterIn(this.#store);
+    const settled = isSettled(cas);
+    if (isWanted && !settled) {
+      const names = this.nodesWithOldCa()
+        .map(({ hostname }) => hostname)
+        .join(", ");
+      throw new WeftError(
+        "KEYS_CHANGING",
+        `the CA is being replaced already, and waits for ${names || "its next step"}`,
+      );
+    }
+    if (settled ? !isWanted : this.nodesWithOldCa().length > 0) return;
+    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
+    if (
+      dropsNext(cas) &&
+      nodesIn(this.#store).some((node) => hasMovedLately(this.#store, node.id, this.#clock.now()))
+    )
+      return;
+    const created = settled ? await createCa(id, this.#clock) : undefined;
+    await this.#store.transact((transaction) => {
+      const cluster = clusterIn(transaction);
+      if (cluster.cas.revision !== cas.revision) return; // another manager was faster
+      const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
+      const isNew = next.members[0] !== cas.members[0];
+      const fabric = fabricIn(transaction);
+      transaction.put(clusterKey, {
+        ...cluster,
+        cas: next,
+        areKeysKnown: cluster.areKeysKnown || isSettled(next),
+        ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
+      });
+      transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
+    });
+  }
+}
+
+/** Returns a new join token for each role. A token pins the CA that signs, and names the data path port. */
+export function newTokens(
+  { members: [ca] }: Ring<CertificateAuthority>,
+  dataPort: number,
+  random: Random,
+): ClusterRecord["tokens"] {
+  const token = () => createJoinToken(ca.certificate, dataPort, random);
+  return { manager: token(), worker: token() };
+}
+
+/** Returns the CAs without their private keys, as all nodes may have them. */
+export function certificatesOf(cas: Ring<CertificateAuthority>): Ring<string> {
+  const [first, ...others] = cas.members;
+  return { ...cas, members: [first.certificate, ...others.map(({ certificate }) => certificate)] };
+}

@@ -1,0 +1,98 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { connect as connectTls, createSecureContext, type TLSSocket } from "node:tls";
+import { answerHandshake, type HandshakeLimits } from "../../../src/api/http/tls-handshake.ts";
+import { clientTls, createCa, handshakeLimits, serverTls } from "../../../src/cluster/identity/index.ts";
+import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { newNode } from "../../cluster/identity/cluster-fixture.ts";
+
+const ca = await createCa(newId(systemRandom), systemClock);
+const context = createSecureContext(serverTls(await newNode(ca, "manager")));
+const worker = clientTls(await newNode(ca, "worker"), () => false);
+
+/** Both ends of a TCP connection, and the server's TLS socket. */
+interface Ends {
+  readonly client: Socket;
+  readonly connection: Socket;
+  readonly socket: TLSSocket;
+}
+
+async function withConnection(limits: HandshakeLimits, work: (ends: Ends) => Promise<void>): Promise<void> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo; // it listens on a port
+  const client = connect(port, "127.0.0.1").on("error", () => {}); // the server may reset it
+  const [connection] = (await once(server, "connection")) as [Socket]; // the event's argument
+  try {
+    await work({ client, connection, socket: answerHandshake(connection, context, limits) });
+  } finally {
+    client.destroy();
+    connection.destroy();
+    server.close();
+  }
+}
+
+const shakeHands = (socket: Socket) => connectTls({ socket, ...worker }).on("error", () => {}); // as above
+
+/** Returns the header of a TLS record that announces so many bytes. */
+const header = (type: number, length: number) => Buffer.from([type, 3, 3, length >> 8, length & 255]);
+
+test("a request that follows the handshake at once arrives whole, however long it is, and so does its end", () =>
+  withConnection(handshakeLimits, async ({ client, socket }) => {
+    const request = systemRandom.bytes(300_000);
+    shakeHands(client).end(request);
+    await once(socket, "secure");
+    assert.deepEqual([socket.remoteAddress, socket.remotePort], ["127.0.0.1", client.localPort]);
+    assert.ok(socket.getPeerCertificate().raw.length > 0);
+    assert.ok((await buffer(socket)).equals(request));
+  }));
+
+test("a handshake stops where it passes one of its two limits", async () => {
+  for (const limit of [{ plainBytes: 100 }, { encryptedBytes: 400 }])
+    await withConnection({ ...handshakeLimits, ...limit }, async ({ client, connection, socket }) => {
+      shakeHands(client);
+      const outcome = (emitter: Socket, event: string) => once(emitter, event).then(() => event);
+      assert.equal(await Promise.race([outcome(connection, "pause"), outcome(socket, "secure")]), "pause");
+    });
+});
+
+test("the limit counts all records together, also those that come in pieces", () =>
+  withConnection({ plainBytes: 30, encryptedBytes: 0 }, async ({ client, connection }) => {
+    // Each record is a part of a hello of 1000 bytes, so OpenSSL waits for more.
+    const record = Buffer.concat([header(22, 10), Buffer.from([1, 0, 3, 232, 3, 3, 0, 0, 0, 0])]);
+    const paused: boolean[] = [];
+    for (const piece of [
+      record.subarray(0, 3),
+      record.subarray(3, 9),
+      record.subarray(9),
+      record,
+      header(22, 1),
+    ]) {
+      client.write(piece);
+      await once(connection, "data");
+      await nextTurn();
+      paused.push(connection.isPaused());
+    }
+    assert.deepEqual([paused, connection.destroyed], [[false, false, false, false, true], false]);
+  }));
+
+test("the TCP connection and the TLS socket end together", async () => {
+  const endings: readonly ((ends: Ends) => unknown)[] = [
+    ({ client }) => client.resetAndDestroy(),
+    ({ connection }) => connection.destroy(),
+    ({ socket }) => socket.destroy(),
+    ({ client }) => client.write(Buffer.concat([header(22, 4), Buffer.from([99, 0, 0, 0])])), // no hello
+  ];
+  for (const end of endings)
+    await withConnection(handshakeLimits, async (ends) => {
+      const closed = [ends.connection, ends.socket].map(
+        (one) => new Promise((resolve) => one.once("close", resolve)),
+      );
+      end(ends);
+      await Promise.all(closed);
+    });
+});

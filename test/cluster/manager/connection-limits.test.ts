@@ -1,0 +1,101 @@
+import assert from "node:assert/strict";
+import { Socket } from "node:net";
+import { test } from "node:test";
+import type { Peer } from "../../../src/cluster/identity/index.ts";
+import { ConnectionLimits, sourceOf } from "../../../src/cluster/manager/connection-limits.ts";
+import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+
+const peer: Peer = { id: newId(systemRandom), key: "its key" };
+const recorded = "192.0.2.1";
+
+/** Returns the limits of a manager that knows one node, on a clock that stands still between the calls of `pass`. */
+function manager() {
+  let now = 0;
+  let remotePort = 0;
+  const nodes = [{ id: peer.id, addresses: [recorded] }];
+  const limits = new ConnectionLimits({ ...systemClock, monotonic: () => now }, () => nodes);
+  const from = (address: string): Socket =>
+    Object.defineProperties(new Socket(), {
+      remoteAddress: { value: address },
+      remotePort: { value: ++remotePort },
+    });
+  /** Returns the connections that got a handshake. */
+  const connect = (address: string, count: number) =>
+    Array.from({ length: count }, () => from(address)).filter((socket) => limits.accepts(socket));
+  const admit = (address: string, count: number, who = peer) =>
+    connect(address, count).map((socket) => {
+      limits.admit(socket, who);
+      return socket;
+    });
+  const pass = (ms: number) => {
+    now += ms;
+  };
+  return { nodes, connect, admit, pass };
+}
+
+const closedOf = (sockets: readonly Socket[]) =>
+  sockets.flatMap(({ destroyed }, i) => (destroyed ? [i] : []));
+
+test("an address gets its burst of handshakes and then its rate, and a node's address gets more", () => {
+  for (const [address, burst, perSecond] of [
+    ["198.51.100.1", 50, 10],
+    [recorded, 1000, 100],
+    [`::ffff:${recorded}`, 1000, 100],
+  ] as const) {
+    const { connect, pass } = manager();
+    assert.equal(connect(address, 1100).length, burst, address);
+    pass(1000);
+    assert.equal(connect(address, 1100).length, perSecond, address);
+  }
+});
+
+test("many strangers share one quota of handshakes, and the nodes are outside of it", () => {
+  const { connect, pass } = manager();
+  const flood = () => Array.from({ length: 30 }, (_, i) => connect(`198.51.100.${i}`, 20)).flat().length;
+  assert.deepEqual([flood(), connect(recorded, 1).length], [500, 1]);
+  pass(1000);
+  assert.equal(flood(), 100);
+});
+
+test("the address behind a NAT counts as the node's from its first admitted request until the node is removed", () => {
+  const { nodes, connect, admit, pass } = manager();
+  const nat = "198.51.100.1";
+  admit(nat, 1);
+  assert.equal(connect(nat, 100).length, 100);
+  pass(1001);
+  assert.equal(connect(nat, 100).length, 100);
+  nodes.pop();
+  pass(60_000);
+  assert.equal(connect(nat, 100).length, 50);
+});
+
+test("among too many strangers, the address with the most connections loses its oldest ones", () => {
+  const { connect, admit } = manager();
+  const [admitted, modest, greedy] = [admit(recorded, 1), connect("198.51.100.1", 6), connect(recorded, 252)];
+  assert.deepEqual([admitted, modest, greedy].map(closedOf), [[], [], [0, 1]]);
+});
+
+test("a closed connection makes room", () => {
+  const { connect } = manager();
+  const [first, ...others] = connect(recorded, 256);
+  others.pop()?.emit("close");
+  connect(recorded, 1);
+  assert.equal(first?.destroyed, false);
+});
+
+test("a node with too many connections loses its oldest one, but never to a thief", () => {
+  const { admit } = manager();
+  const own = admit(recorded, 65);
+  admit("198.51.100.1", 2);
+  admit(recorded, 2, { ...peer, key: "a former key" });
+  assert.deepEqual(closedOf(own), [0]);
+});
+
+test("only a mapped IPv4 address loses its prefix", () => {
+  const source = (value: string) => sourceOf(Object.defineProperty(new Socket(), "remoteAddress", { value }));
+  assert.deepEqual(["::ffff:192.0.2.1", "::ffff:1:2:3", "fd00::1"].map(source), [
+    "192.0.2.1",
+    "::ffff:1:2:3",
+    "fd00::1",
+  ]);
+});

@@ -1,0 +1,67 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  answers,
+  goodbyeFolder,
+  isNews,
+  recordHeartbeat,
+  silenceFolder,
+  statusKeys,
+  statusOf,
+} from "../../../src/cluster/manager/node-status.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { heartbeat } from "./manager-fixture.ts";
+
+const node = newId(systemRandom);
+
+/** Returns a store with what is known about the node. An empty text stands for nothing. */
+async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<MemoryStore> {
+  const store = new MemoryStore();
+  await store.transact((transaction) => {
+    recordHeartbeat(transaction, node, { ...heartbeat, Hindrance });
+    if (Reason !== "") transaction.put(goodbyeFolder + node, { Run: heartbeat.Run, Reason, Endpoints: [] });
+    if (silence !== "") transaction.put(silenceFolder + node, { state: silence, reason: "silent" });
+  });
+  return store;
+}
+
+test("a node's state follows from its last heartbeat, its goodbye and its silence, the gravest first", async () => {
+  for (const [hindrance, goodbye, silence, state, reason] of [
+    ["", "", "", "ready", /^$/],
+    ["disk full", "", "", "unready", /^disk full$/],
+    ["disk full", "", "disconnected", "disconnected", /^silent$/],
+    ["disk full", "restart", "", "away", /daemon was stopped/],
+    ["", "restart", "disconnected", "away", /daemon was stopped/],
+    ["", "restart", "down", "down", /^silent$/],
+    ["", "shutdown", "", "down", /host has shut down/],
+    ["", "shutdown", "down", "down", /host has shut down/],
+  ] as const) {
+    const status = statusOf(await storeWith(hindrance, goodbye, silence), node);
+    assert.deepEqual([status.state, answers(status)], [state, goodbye === "" && silence === ""]);
+    assert.match(status.reason, reason);
+  }
+});
+
+test("a heartbeat costs a transaction only if it changes a record", async () => {
+  const nextRun = { Run: newId(systemRandom) };
+  for (const [goodbye, change, expected] of [
+    ["", {}, false],
+    ["", nextRun, false],
+    ["", { KeysRevision: 1 }, true],
+    ["", { CasRevision: 1 }, true],
+    ["", { Hindrance: "disk full" }, true],
+    ["restart", {}, false],
+    ["restart", nextRun, true],
+  ] as const)
+    assert.equal(
+      isNews(await storeWith("", goodbye), node, { ...heartbeat, ...change }),
+      expected,
+      JSON.stringify([goodbye, change]),
+    );
+});
+
+test("the keys of a node's status are all that is recorded about it", async () => {
+  const store = await storeWith("disk full", "restart", "down");
+  assert.deepEqual([...store.range("")].map(({ key }) => key).sort(), statusKeys(node).toSorted());
+});

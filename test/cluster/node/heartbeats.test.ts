@@ -1,0 +1,123 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Heartbeats, type HeartbeatsInit } from "../../../src/cluster/node/heartbeats.ts";
+import { Problems } from "../../../src/cluster/node/problems.ts";
+import {
+  type EntryText,
+  Goodbye,
+  goodbyeBytes,
+  type Heartbeat,
+  mostEndpoints,
+} from "../../../src/cluster/protocol.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { ClusterTime } from "./cluster-time.ts";
+import { DaemonLife } from "./daemon-life.ts";
+
+/** Returns a node's heartbeats with a timeout of 12 s. `state` says what the node knows, and how the manager answers. */
+function node() {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const state = { heartbeatTimeout: 12_000, Hindrance: "", answerMs: 0, fails: false };
+  const beats: (Heartbeat & { readonly at: number })[] = [];
+  const goodbyes: Goodbye[] = [];
+  const answer = async () => {
+    await clock.sleep(state.answerMs);
+    if (state.fails) throw new Error("no manager");
+  };
+  const manager = {
+    heartbeat: (beat: Heartbeat) => {
+      beats.push({ ...beat, at: time.monotonic() });
+      return answer();
+    },
+    goodbye: (goodbye: Goodbye) => {
+      goodbyes.push(goodbye);
+      return answer();
+    },
+  };
+  const end = new AbortController();
+  const quiet = () => {};
+  const log = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+  const fake: unknown = {
+    records: { fabric: { times: state } },
+    managers: { ask: (request: (to: typeof manager) => Promise<void>) => request(manager) },
+    problems: new Problems({ log, clock }, end.signal),
+    clock,
+    random: systemRandom,
+    words: () => ({ KeysRevision: 0, CasRevision: 0, Released: [], Hindrance: state.Hindrance }),
+  };
+  const heartbeats = new Heartbeats(fake as HeartbeatsInit); // Heartbeats uses nothing else of the records and the managers
+  return { time, state, beats, goodbyes, end, heartbeats, times: () => beats.map(({ at }) => at) };
+}
+
+test("six heartbeats leave in each timeout however slow the answers are, and a failed one is repeated after a second", async () => {
+  for (const [change, expected] of [
+    [{}, [0, 2000, 4000]],
+    [{ answerMs: 1500 }, [0, 2000, 4000]],
+    [{ fails: true }, [0, 1000, 2000, 3000, 4000]],
+    [{ fails: true, heartbeatTimeout: 4800 }, [0, 800, 1600, 2400, 3200, 4000]],
+  ] as const) {
+    const { time, state, end, heartbeats, times } = node();
+    Object.assign(state, change);
+    void heartbeats.run(end.signal);
+    await time.run(4100);
+    assert.deepEqual(times(), expected, JSON.stringify(change));
+  }
+});
+
+test("only news or another timeout hurry the next heartbeat, and the end does not wait for the pause", async () => {
+  const { time, state, end, heartbeats, times } = node();
+  let hasEnded = false;
+  void heartbeats.run(end.signal).then(() => {
+    hasEnded = true;
+  });
+  for (const change of [{}, { Hindrance: "disk full" }, {}, { heartbeatTimeout: 6000 }, {}]) {
+    await time.run(100);
+    Object.assign(state, change);
+    heartbeats.hurry();
+  }
+  end.abort();
+  await time.run(0);
+  assert.deepEqual([times(), hasEnded], [[0, 200, 400], true]);
+});
+
+test("news that come while a heartbeat is under way follow right after its answer", async () => {
+  const { time, state, end, heartbeats, times } = node();
+  state.answerMs = 300;
+  void heartbeats.run(end.signal);
+  await time.run(100);
+  state.Hindrance = "disk full";
+  heartbeats.hurry();
+  await time.run(1000);
+  assert.deepEqual(times(), [0, 300]);
+});
+
+test("a goodbye names the run of the heartbeats, and waits 2.5 s for a manager", async () => {
+  for (const [answerMs, expected] of [
+    [2400, true],
+    [2600, false],
+  ] as const) {
+    const { time, state, beats, goodbyes, end, heartbeats } = node();
+    void heartbeats.run(end.signal);
+    state.answerMs = answerMs;
+    const [isConfirmed] = await Promise.all([heartbeats.goodbye("restart", []), time.run(3000)]);
+    assert.deepEqual(
+      [isConfirmed, goodbyes],
+      [expected, [{ Run: beats[0]?.Run, Reason: "restart", Endpoints: [] }]],
+    );
+  }
+});
+
+test("a goodbye has as many endpoints as a manager takes", async () => {
+  for (const valueBytes of [0, 8000]) {
+    const { time, goodbyes, heartbeats } = node();
+    const entry: EntryText = {
+      Network: newId(systemRandom),
+      Key: newId(systemRandom),
+      Value: "x".repeat(valueBytes),
+    };
+    const entries = Array.from({ length: mostEndpoints + 1 }, () => entry);
+    await Promise.all([heartbeats.goodbye("restart", entries), time.run(1)]);
+    const fitting = Math.floor(goodbyeBytes / JSON.stringify(entry).length);
+    assert.equal(Goodbye.parse(goodbyes[0]).Endpoints.length, Math.min(mostEndpoints, fitting));
+  }
+});
