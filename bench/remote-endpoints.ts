@@ -101,6 +101,7 @@ async function gossipOf(endpoints: readonly Endpoint[]) {
       environment,
       keys,
       isNode: () => true,
+      isOfNode: () => true,
       onChange: () => {},
       onInvalid: () => {},
     });

@@ -10,6 +10,7 @@ import { check, type Exchange, hasBody, readJson } from "./checked-request.ts";
 import { type ConnectionGuard, leaveUnread } from "./connection-guard.ts";
 import type { HttpLimits, HttpLog, Observe } from "./http-options.ts";
 import type { AnswerShape, AnyRoute, RouteInput } from "./route.ts";
+import { expectBody } from "./tls-handshake.ts";
 
 /** The input of {@link Application.answerRequests}. */
 export interface AnswerParts<Service> {
@@ -161,20 +162,22 @@ function isSupported(context: AppContext, { method, path, answer, notPlanned }: 
 
 /** Asks the route whether the client may make the request. A client that may not loses its connection after the answer. */
 async function admit(route: RouteFacts, { service, exchange }: Bindings): Promise<void> {
-  if (route.admit === undefined || exchange === undefined) return;
+  if (exchange === undefined) return;
   const { incoming, outgoing, limits } = exchange;
   const { authorization = "", "content-length": length } = incoming.headers;
   const most = route.bodyBytes ?? limits.bodyBytes;
+  const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0;
   try {
-    await route.admit(service as never, {
+    await route.admit?.(service as never, {
       // The service is that of the application that has the route.
       token: /^Bearer (\S+)$/.exec(authorization)?.[1] ?? "",
-      bodyBytes: hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0,
+      bodyBytes,
     });
   } catch (error) {
     outgoing.shouldKeepAlive = false;
     throw error;
   }
+  expectBody(incoming.socket, bodyBytes);
 }
 
 /** Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and BODY_TOO_LARGE. */

@@ -15,24 +15,58 @@ export interface HandshakeLimits {
   readonly encryptedBytes: number;
 }
 
+/** The records that a client may send for the head of a request. An honest head has one. */
+const recordsOfHead = 16;
+/** A client may send one more record for so many bytes of a body. A full record has twice as many (RFC 8446 §5.1). */
+const bytesPerRecord = 8192;
+
+/** What {@link expectBody} does for each socket of {@link answerHandshake}. */
+const gates = new WeakMap<Socket, (bodyBytes: number) => void>();
+
+/**
+ * Lets a client whose request was admitted send a body of this size, and the head of its next request. What it did not use before is
+ * lost. Does nothing for a socket without TLS.
+ */
+export function expectBody(socket: Socket, bodyBytes: number): void {
+  gates.get(socket)?.(bodyBytes);
+}
+
 /**
  * Answers a client's TLS 1.3 handshake, and asks for a certificate. The caller has to check the certificate. The returned socket emits
  * `secure` when the handshake is done.
  *
  * OpenSSL checks every signature of a client's chain, also if nobody trusts the chain. A made-up chain of 100 kB takes more than a
- * second, and Node has no option against it. So OpenSSL gets only as many bytes as an honest handshake has. The rest waits until
- * the handshake is done, because the first request may follow at once.
+ * second, and Node has no option against it. After the handshake, a client could send key updates or empty lines without end, and no
+ * limit of HTTP would count them. So OpenSSL gets only as much as an honest client sends. The rest waits, because a request may follow
+ * the handshake at once, and a body its head.
  */
 export function answerHandshake(
   connection: Socket,
   secureContext: SecureContext,
   limits: HandshakeLimits,
 ): TLSSocket {
-  const left = { ...limits };
-  /** What the client has sent and OpenSSL has not got. Undefined after the handshake. */
-  let held: Buffer | undefined = Buffer.alloc(0);
+  const left = { ...limits, records: recordsOfHead };
+  let isSecure = false;
+  /** What the client has sent and OpenSSL has not got. */
+  let held: Buffer = Buffer.alloc(0);
+  const passRecords = () => {
+    while (held.length >= headerBytes) {
+      const size = headerBytes + held.readUInt16BE(3);
+      const kind = isSecure ? "records" : held[0] === applicationData ? "encryptedBytes" : "plainBytes";
+      const cost = isSecure ? 1 : size;
+      if (cost > left[kind]) return void connection.pause();
+      if (size > held.length) break;
+      const record = held.subarray(0, size);
+      left[kind] -= cost;
+      held = held.subarray(size);
+      gate.push(record);
+    }
+    if (connection.readableEnded) gate.push(null);
+    else connection.resume();
+  };
+  // The gate needs no back pressure, because `left` limits what it gets.
   const gate = new Duplex({
-    read: () => void (held === undefined && connection.resume()),
+    read: () => {},
     write: (chunk, _encoding, done) => connection.write(chunk, done),
     final: (done) => connection.end(done),
     destroy: (error, done) => {
@@ -40,20 +74,7 @@ export function answerHandshake(
       done(error);
     },
   });
-  const passRecords = () => {
-    while (held !== undefined && held.length >= headerBytes) {
-      const size = headerBytes + held.readUInt16BE(3);
-      const kind = held[0] === applicationData ? "encryptedBytes" : "plainBytes";
-      if (size > left[kind]) return void connection.pause();
-      if (size > held.length) return;
-      const record = held.subarray(0, size);
-      left[kind] -= size;
-      held = held.subarray(size);
-      gate.push(record);
-    }
-  };
   connection.on("data", (chunk: Buffer) => {
-    if (held === undefined) return void (gate.push(chunk) || connection.pause());
     held = Buffer.concat([held, chunk]);
     passRecords();
   });
@@ -71,17 +92,17 @@ export function answerHandshake(
     remotePort: { value: remotePort },
   });
   socket.once("secure", () => {
-    const rest = held;
-    held = undefined;
-    queueMicrotask(() => {
-      gate.push(rest);
-      connection.resume();
-    });
+    isSecure = true;
+    queueMicrotask(passRecords); // OpenSSL is still busy with the last record
   });
   connection
-    .on("end", () => gate.push(null))
+    .on("end", passRecords)
     .on("error", () => socket.destroy())
     .on("close", () => socket.destroy());
   socket.on("error", () => socket.destroy()).on("close", () => connection.destroy()); // a broken connection is the client's affair
+  gates.set(socket, (bodyBytes) => {
+    left.records = recordsOfHead + Math.ceil(bodyBytes / bytesPerRecord);
+    queueMicrotask(passRecords); // as above
+  });
   return socket;
 }

@@ -39,6 +39,11 @@ export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | un
   return keysOf(reader, id).find((one) => one.key === key)?.source;
 }
 
+/** Returns the addresses at which a node got its keys. It has to reach a manager from there to take its identity back. */
+export function sourcesOfKeys(reader: StoreReader, node: Id): readonly string[] {
+  return keysOf(reader, node).map(({ source }) => source);
+}
+
 /** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */
 export function hasMovedLately(reader: StoreReader, node: Id, now: number): boolean {
   const keys = keysOf(reader, node).filter(({ source }) => source !== "");
@@ -65,7 +70,8 @@ export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): v
 export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey, proved?: string): void {
   const keys = keysOf(transaction, node);
   const latest = keys.at(-1);
-  if (latest?.key === next.key) return; // the answer was lost
+  // The answer was lost, and the same machine asks again. Anybody else would get a certificate of a new CA for a stolen key.
+  if (latest?.key === next.key && latest.source === next.source && proved !== next.key) return;
   // With a former key as its new one, a thief would become the machine that got that key.
   if (proved !== undefined && keys.some(({ key }) => key === next.key)) throw replaced();
   const at = keys.findIndex(({ key }) => key === proved);

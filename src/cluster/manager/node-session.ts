@@ -65,6 +65,7 @@ export function sessionParts(
 /** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
 export const heavyTokens = 20;
 const bytesPerToken = 4096;
+const addressesPerToken = 64;
 /** How long a request may wait for its tokens, in ms. */
 const patienceMs = 5000;
 
@@ -176,11 +177,15 @@ export class NodeSession {
     return this.#parts.manager.removeNode(this.#node);
   }
 
-  assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
+  /** Every node gets the whole list of addresses, however short the request was. So the list costs tokens too. */
+  async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
     const { manager, quotas } = this.#parts;
-    return manager.assignAddresses(this.#node, network, request, () =>
-      quotas.broadcasts.take(`${this.#node} recalls`),
+    const peer = this.#peer;
+    const answer = await manager.assignAddresses(peer.id, network, request, () =>
+      quotas.broadcasts.take(`${peer.id} recalls`),
     );
+    quotas.work.charge(this.#holder(peer), answer.Addresses.length / addressesPerToken);
+    return answer;
   }
 
   reportTasks(reports: TaskReports): Promise<void> {
@@ -215,7 +220,7 @@ export class NodeSession {
   /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
   #holder(peer: Peer): string {
     const isAtHome = sourceOfKey(this.#parts.manager.records, peer) === this.#connection.source;
-    return `${peer.id} ${isAtHome ? peer.key : "elsewhere"}`;
+    return `${peer.id} ${isAtHome ? this.#connection.source : "elsewhere"}`;
   }
 
   get #node(): Id {

@@ -25,6 +25,11 @@ export class Quota {
     return this.reserve(holder, 1, 0) !== undefined;
   }
 
+  /** Takes tokens for work that is done already. The holder may be in debt afterwards. */
+  charge(holder: string, tokens: number): void {
+    this.reserve(holder, tokens, Number.POSITIVE_INFINITY);
+  }
+
   /** Takes tokens, and returns how long the holder has to wait for them, in ms. Takes none and returns undefined if that is more than `patienceMs`. */
   reserve(holder: string, tokens: number, patienceMs: number): number | undefined {
     const now = this.#clock.monotonic();

@@ -31,6 +31,7 @@ import {
 import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
+import { sourcesOfKeys } from "./node-keys.ts";
 import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 
@@ -208,7 +209,10 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
   const parts = sessionParts(manager, clock, log, quorum);
   const connections = new ConnectionLimits(clock, () =>
-    manager.nodes().map(({ id, address, vtep }) => ({ id, addresses: [address, vtep] })),
+    manager.nodes().map(({ id, address, vtep }) => ({
+      id,
+      addresses: [address, vtep, ...sourcesOfKeys(manager.records, id)],
+    })),
   );
   return serveTls({
     application: new Application(managerRoutes),

@@ -14,6 +14,7 @@ import {
 import type { NodeRecord } from "../manager/records.ts";
 import { longestEntry } from "../protocol.ts";
 import { readEntry, writeEntry } from "./endpoint-entry.ts";
+import { gossipShares } from "./gossip-shares.ts";
 
 /** The input of {@link EndpointGossip}. */
 export interface EndpointGossipInit {
@@ -28,6 +29,8 @@ export interface EndpointGossipInit {
   readonly keys: readonly Uint8Array[];
   /** Whether the managers' records have a node with this name. */
   readonly isNode: (name: string) => boolean;
+  /** Whether the records have a node with this address. */
+  readonly isOfNode: (address: IpAddress) => boolean;
   /** Called when a node's entries on a network have changed, or are hidden or shown. `ended` is the key of an entry that was deleted. */
   readonly onChange: (network: Id, node: Id, ended?: string) => void;
   /** Called once for each entry that is no endpoint. */
@@ -50,6 +53,8 @@ export const databaseOptions = {
   maxValueBytes: longestEntry,
   maxTombstones: 8192,
   maxForeignNetworks: 512,
+  maxParts: 8192, // a piece of a sync has fewer than 2000
+  maxAttachments: 131_072, // so many fill a stream
   keepsDeletedValues: false, // only libnetwork needs them
   acceptsTable: (name: string) => name === table,
 };
@@ -81,8 +86,11 @@ export class EndpointGossip {
       keyring: this.#keyring,
       delegate: this.#database,
       profile: membershipProfile,
-      // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
-      hooks: { refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node") },
+      hooks: {
+        ...gossipShares(environment.timers, init.isOfNode),
+        // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
+        refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node"),
+      },
     });
   }
 

@@ -39,7 +39,7 @@ export class IncomingStreams {
 
   /** Calls `answer` with the stream's request, or closes the stream. */
   read(stream: Stream, answer: (message: StreamMessage) => void): void {
-    const { counters, timers, profile, peerLog } = this.#context;
+    const { counters, timers, profile, peerLog, hooks } = this.#context;
     const { address } = stream.remote;
     const pool = this.#isStranger(address) ? this.#strangers : this.#members;
     const reader = new StreamReader(this.#envelope, true);
@@ -69,14 +69,21 @@ export class IncomingStreams {
       received += chunk.length;
       if (becomesLarge && pool === this.#strangers && !this.#largeStreams.take())
         return evict(`${largeStreamsPerSecond} large streams of strangers in a second`);
+      if (hooks.hasTimeFor?.(address) === false) return evict("its address's share of this node's time");
       pool.grow(unproven, chunk.length);
-      if (isOver) return;
+      if (!isOver) take(chunk);
+    };
+    const take = (chunk: Uint8Array) => {
+      const began = timers.monotonic();
       const progress = reader.push(chunk);
       if (progress.kind === "refused") refuse(progress.why, progress.detail);
-      if (progress.kind !== "message") return;
-      finish();
-      this.#remember(address);
-      answer(progress.message);
+      if (progress.kind === "message") {
+        finish();
+        this.#remember(address);
+        answer(progress.message);
+      }
+      if (progress.kind === "message" || (progress.kind === "refused" && progress.why === "malformed"))
+        hooks.spent?.(address, timers.monotonic() - began);
     };
     const unproven: UnprovenStream = { address, evict };
     const cancelTimeout = timers.after(profile.tcpTimeout, close);

@@ -1,4 +1,4 @@
-import { unprintable, WeftError } from "../../core/index.ts";
+import { type IpAddress, unprintable, WeftError } from "../../core/index.ts";
 import type { ClusterDelegate, Member } from "../cluster.ts";
 import type { Environment } from "../environment.ts";
 import type { Transport } from "../transport/index.ts";
@@ -61,6 +61,10 @@ export interface MembershipHooks {
    * merge, or undefined to accept it.
    */
   readonly refuseMerge?: (members: readonly Member[]) => string | undefined;
+  /** Whether this node has time for a packet or a stream from this address. */
+  readonly hasTimeFor?: (address: IpAddress) => boolean;
+  /** A message from this address has taken `ms` of this node's time. Not called for a message that no key decrypts. */
+  readonly spent?: (address: IpAddress, ms: number) => void;
 }
 
 /** Returns how the node wraps packets and streams. Throws INVALID_OPTION when the label is too long. */

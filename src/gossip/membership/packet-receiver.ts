@@ -57,6 +57,11 @@ export class PacketReceiver {
     const { context, envelope } = this.#parts;
     context.counters.packetsReceived++;
     context.counters.bytesReceived += packet.length;
+    if (context.hooks.hasTimeFor?.(from.address) === false) {
+      this.#refuse("tooManyRequests", from, "its address has used up its share of this node's time");
+      return;
+    }
+    const began = context.timers.monotonic();
     const opened = openPacket(envelope, packet);
     if (opened.refused !== undefined) {
       this.#refuse(opened.refused === "empty" ? "malformed" : opened.refused, from);
@@ -68,6 +73,7 @@ export class PacketReceiver {
       if (!(error instanceof MalformedMessage)) throw error;
       this.#refuse("malformed", from, error.message);
     }
+    context.hooks.spent?.(from.address, context.timers.monotonic() - began);
   }
 
   /** Handles the message at the position of `input`. */

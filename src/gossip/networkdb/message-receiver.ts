@@ -52,7 +52,8 @@ export class MessageReceiver {
         node: message.node,
         time: message.time,
       });
-      this.#handlers.networkEvents.handlePushPull(message);
+      const attachments = atMost(this.#state.options.maxAttachments, message.attachments);
+      this.#handlers.networkEvents.handlePushPull({ ...message, attachments });
     }
   }
 
@@ -72,7 +73,7 @@ export class MessageReceiver {
   /** Handles each part. A malformed part does not affect the others, unless there are many. */
   #handleParts({ parts }: Compound, container: Container): void {
     let malformed = 0;
-    for (const part of parts)
+    for (const part of atMost(this.#state.options.maxParts, parts))
       if (!this.#isValid(() => this.#handle(part, container)) && ++malformed > wireLimits.malformedParts)
         throw new MalformedMessage(`more than ${wireLimits.malformedParts} malformed messages in one`);
   }
@@ -100,6 +101,15 @@ export class MessageReceiver {
       this.#state.counters.refuse("malformed", { error: error.message });
       return false;
     }
+  }
+}
+
+/** Yields the items of a message's list. Throws GOSSIP_MALFORMED at the first item beyond the limit. */
+function* atMost<Item>(limit: number, items: Iterable<Item>): Iterable<Item> {
+  let count = 0;
+  for (const item of items) {
+    if (++count > limit) throw new MalformedMessage(`a message with more than ${limit} items`);
+    yield item;
   }
 }
 

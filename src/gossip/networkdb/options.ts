@@ -58,6 +58,10 @@ export interface NetworkDbOptions {
   readonly maxNetworks: number;
   /** The limit that holds instead for a network that this node is not on. Other nodes can make up such networks. */
   readonly maxForeignNetworks: number;
+  /** The most parts of a compound message that this node reads. Nothing else runs meanwhile. */
+  readonly maxParts: number;
+  /** The most pairs of node and network that this node reads of one push/pull. */
+  readonly maxAttachments: number;
   /** Capacity of each queue of messages that wait to be gossiped. */
   readonly maxQueued: number;
 }
@@ -89,6 +93,8 @@ export const defaultOptions: NetworkDbOptions = {
   hasRoomFor: () => true,
   maxNetworks: 16_384,
   maxForeignNetworks: 16_384,
+  maxParts: 1_000_000,
+  maxAttachments: 1_000_000,
   maxQueued: 16_384,
 };
 

@@ -69,12 +69,10 @@ export class TableEvents {
   /** Reports the entries of a node to watchers: as created when the node returns, as deleted when it fails. */
   notifyVisibility(owner: string, isVisible: boolean): void {
     for (const { id, tables } of this.#state.networks.values()) {
-      if (!tables.hasOwner(owner)) continue;
-      for (const [entryKey, entry] of tables.all())
-        if (entry.owner === owner && !isTombstone(entry)) {
-          const [before, after] = isVisible ? [undefined, entry] : [entry, undefined];
-          this.#state.watchers.changed({ network: id, ...entryKey }, before, after);
-        }
+      for (const [entryKey, entry] of tables.ownedBy(owner)) {
+        const [before, after] = isVisible ? [undefined, entry] : [entry, undefined];
+        this.#state.watchers.changed({ network: id, ...entryKey }, before, after);
+      }
     }
   }
 
@@ -84,9 +82,8 @@ export class TableEvents {
    */
   dropEntriesOf(networkId: string, owner: string): void {
     const network = this.#state.networks.get(networkId);
-    if (network === undefined || !network.tables.hasOwner(owner)) return;
-    for (const [{ table, key }, entry] of network.tables.all()) {
-      if (entry.owner !== owner || isTombstone(entry)) continue;
+    if (network === undefined) return;
+    for (const [{ table, key }, entry] of network.tables.ownedBy(owner)) {
       const before = this.#state.visibleToWatchers(entry);
       network.tables.remove(table, key);
       this.#state.watchers.changed({ network: networkId, table, key }, before, undefined);

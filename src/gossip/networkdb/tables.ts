@@ -68,8 +68,8 @@ export class Tables {
   /** The tombstones by table and key, the oldest first. */
   readonly #tombstones = new Map<string, [entryKey: EntryKey, entry: Entry]>();
   readonly #maxTombstones: number;
-  /** Number of entries that each node owns, without tombstones. */
-  readonly #owned = new Map<string, number>();
+  /** The entries that each node owns, by table and key, without tombstones. */
+  readonly #owned = new Map<string, Map<string, [entryKey: EntryKey, entry: Entry]>>();
   #live = 0;
 
   constructor(maxTombstones = Number.POSITIVE_INFINITY) {
@@ -91,14 +91,14 @@ export class Tables {
     return this.#tombstones.size >= this.#maxTombstones;
   }
 
-  /** Whether a node owns an entry that is no tombstone. */
-  hasOwner(node: string): boolean {
-    return this.#owned.has(node);
+  /** Returns a node's entries, without tombstones. It reads no other entry, because each short message of a node can cause a call. */
+  ownedBy(node: string): readonly [entryKey: EntryKey, entry: Entry][] {
+    return [...(this.#owned.get(node)?.values() ?? [])];
   }
 
   /** Returns how many entries a node owns, without tombstones. */
   countOf(node: string): number {
-    return this.#owned.get(node) ?? 0;
+    return this.#owned.get(node)?.size ?? 0;
   }
 
   /** Returns the names of the tables that hold an entry or a tombstone. */
@@ -118,7 +118,7 @@ export class Tables {
     if (before !== undefined) this.#uncount(table, key, before);
     entries.set(key, entry);
     if (isTombstone(entry)) this.#tombstones.set(`${table}\0${key}`, [{ table, key }, entry]);
-    else this.#count(entry.owner, 1);
+    else this.#own(table, key, entry);
     if (this.#tombstones.size > this.#maxTombstones) this.#removeOldestTombstone();
   }
 
@@ -161,14 +161,20 @@ export class Tables {
 
   #uncount(table: string, key: string, entry: Entry): void {
     if (isTombstone(entry)) this.#tombstones.delete(`${table}\0${key}`);
-    else this.#count(entry.owner, -1);
+    else this.#disown(table, key, entry);
   }
 
-  #count(owner: string, change: number): void {
-    this.#live += change;
-    const owned = (this.#owned.get(owner) ?? 0) + change;
-    if (owned === 0) this.#owned.delete(owner);
-    else this.#owned.set(owner, owned);
+  #own(table: string, key: string, entry: Entry): void {
+    const owned = this.#owned.get(entry.owner) ?? new Map<string, [EntryKey, Entry]>();
+    this.#owned.set(entry.owner, owned.set(`${table}\0${key}`, [{ table, key }, entry]));
+    this.#live++;
+  }
+
+  #disown(table: string, key: string, { owner }: Entry): void {
+    const owned = this.#owned.get(owner);
+    owned?.delete(`${table}\0${key}`);
+    if (owned?.size === 0) this.#owned.delete(owner);
+    this.#live--;
   }
 
   /** Removes expired tombstones. Returns their number. */

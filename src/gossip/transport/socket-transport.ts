@@ -97,7 +97,8 @@ class SocketTransport implements Transport {
   send({ address, port }: SocketAddress, packet: Buffer): void {
     if (!this.#isOpen || this.#udp.getSendQueueSize() > maxUnsentBytes) return;
     const target = this.#targetOf(address);
-    if (target !== undefined) this.#udp.send(packet, port, target, ignore);
+    // A packet can come from port 0, but Node throws if the answer goes there.
+    if (target !== undefined && port !== 0) this.#udp.send(packet, port, target, ignore);
   }
 
   dial(to: SocketAddress, outcome: DialOutcome): () => void {

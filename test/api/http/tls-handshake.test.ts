@@ -5,7 +5,7 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls, createSecureContext, type TLSSocket } from "node:tls";
-import { answerHandshake, type HandshakeLimits } from "../../../src/api/http/tls-handshake.ts";
+import { answerHandshake, expectBody, type HandshakeLimits } from "../../../src/api/http/tls-handshake.ts";
 import { clientTls, createCa, handshakeLimits, serverTls } from "../../../src/cluster/identity/index.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "../../cluster/identity/cluster-fixture.ts";
@@ -41,14 +41,34 @@ const shakeHands = (socket: Socket) => connectTls({ socket, ...worker }).on("err
 /** Returns the header of a TLS record that announces so many bytes. */
 const header = (type: number, length: number) => Buffer.from([type, 3, 3, length >> 8, length & 255]);
 
-test("a request that follows the handshake at once arrives whole, however long it is, and so does its end", () =>
+test("a body that follows the handshake at once arrives whole when it is expected, and so does its end", () =>
   withConnection(handshakeLimits, async ({ client, socket }) => {
     const request = systemRandom.bytes(300_000);
     shakeHands(client).end(request);
     await once(socket, "secure");
     assert.deepEqual([socket.remoteAddress, socket.remotePort], ["127.0.0.1", client.localPort]);
     assert.ok(socket.getPeerCertificate().raw.length > 0);
+    expectBody(socket, request.length);
     assert.ok((await buffer(socket)).equals(request));
+  }));
+
+test("OpenSSL gets 16 records for a head, and more only for each request that was admitted", () =>
+  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
+    const writer = shakeHands(client);
+    await once(socket, "secure");
+    let received = 0;
+    socket.on("data", (chunk: Buffer) => {
+      received += chunk.length;
+    });
+    for (let i = 0; i < 100; i++) await new Promise((resolve) => writer.write("\n", resolve));
+    const counts: number[] = [];
+    for (const bodyBytes of [0, 16_385, 0]) {
+      do await nextTurn();
+      while (!connection.isPaused());
+      counts.push(received);
+      expectBody(socket, bodyBytes);
+    }
+    assert.deepEqual(counts, [16, 32, 51]);
   }));
 
 test("a handshake stops where it passes one of its two limits", async () => {

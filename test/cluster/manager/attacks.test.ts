@@ -367,3 +367,29 @@ test("each refused machine is logged once, and no more than one a second", () =>
   }
   assert.deepEqual(lines, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
 });
+
+test("a node's keys share one quota, and a long list of addresses costs tokens", () =>
+  withManager(async (server) => {
+    const { manager } = server;
+    const { node, credentials } = await join(server, 1);
+    const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
+    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const former = { id: node, key: keyOf(credentials.certificate) };
+    const { Certificate } = await manager.renew(former, (await createSigningRequest()).request, "127.0.0.1");
+    const sessionOf = (key: string) =>
+      new NodeSession(parts, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
+    const head = { token: "", bodyBytes: 0 };
+    const session = sessionOf(keyOf(Certificate));
+    await session.admitNode(head, { tokens: 2998 }); // two tokens are left
+    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
+    const Kept = Array.from({ length: 128 }, (_, i) => `10.0.0.${i + 1}`);
+    await session.assignAddresses(id, {
+      Subnet: "10.0.0.0/24",
+      Kept,
+      Chosen: [],
+      Count: 0,
+      Recall: false,
+      Revision: 0,
+    });
+    await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
+  }));

@@ -50,6 +50,17 @@ test("the machine that got a stolen key takes the identity back for good", async
     await assert.rejects(renew(proved, "stolen3", "elsewhere"), replaced);
 });
 
+test("the latest key is certified again only for the machine whose answer was lost", async () => {
+  const { renew } = await joined();
+  await renew("first", "second", "home");
+  for (const [proved, source] of [
+    ["second", "elsewhere"],
+    ["second", "home"],
+    ["first", "elsewhere"],
+  ] as const)
+    await assert.rejects(renew(proved, "second", source), replaced);
+});
+
 test("a thief cannot get the node's former key certified again, to pass for its owner", async () => {
   const { renew, counts } = await joined();
   await renew("first", "stolen1", "elsewhere");

@@ -46,6 +46,7 @@ class Nodes {
       },
       keys,
       isNode: (name) => name === id(node) || !this.unrecorded.has(name),
+      isOfNode: () => true,
       onChange: (_network, owner, ended) => {
         const shown = gossip.endpoints(network).filter((one) => one.node === owner);
         if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);

@@ -160,3 +160,14 @@ test("a node can write when other nodes have filled the network", async () => {
   cluster.db("a").create("n1", "t", "own", bytes("1"));
   assert.equal(Object.keys(seen(cluster.db("a"))).length, 11);
 });
+
+test("a node reads only so many items of one message", async () => {
+  const cluster = await clusterOf(2, { maxParts: 3, maxAttachments: 2 });
+  const db = cluster.db("a");
+  assert.throws(() => send(cluster, "a", 5, (i) => forged({ key: `k${i}` })), /more than 3 items/);
+  assert.deepEqual(Object.keys(seen(db)), ["k0", "k1", "k2"]);
+  const { applied } = db.counters();
+  const attachments = ["x", "y", "z"].map((network) => ({ network, node: "b", time: 5, leaving: false }));
+  db.mergeState(encodeMessage({ kind: "push-pull", node: "b", time: 0, attachments }), false);
+  assert.equal(db.counters().applied - applied, 2);
+});

@@ -78,6 +78,7 @@ for (const [name, withPair] of transports) {
         stream: () => {},
       });
       a.start({ packet: () => {}, stream: () => {} });
+      a.send({ ...b.socketAddress, port: 0 }, Buffer.from("the answer to a packet from port 0"));
       a.send(b.socketAddress, Buffer.from("hello"));
       await until(pass, "it arrives", () => got.length > 0);
       assert.deepEqual(got, [`hello ${a.socketAddress.address} true`]);

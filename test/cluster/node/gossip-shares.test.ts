@@ -1,0 +1,67 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { gossipShares } from "../../../src/cluster/node/gossip-shares.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import {
+  Keyring,
+  lanProfile,
+  Membership,
+  type MembershipHooks,
+  MemoryNetwork,
+  seededRandom,
+} from "../../../src/gossip/index.ts";
+import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
+
+const at = (host: number) => parseAddress(`192.0.2.${host}`);
+
+test("a node's gossip gets a quarter of the time, and all addresses of no node get another", () => {
+  let now = 0;
+  const { hasTimeFor, spent } = gossipShares({ monotonic: () => now }, (address) =>
+    [at(1), at(2)].includes(address),
+  );
+  const served = () => [1, 2, 3, 4].filter((host) => hasTimeFor(at(host)));
+  for (const host of [1, 3]) spent(at(host), 60_000);
+  assert.deepEqual(served(), [1, 2, 3, 4], "the process may have stood still");
+  for (const host of [1, 3]) spent(at(host), 1000);
+  now += 1999;
+  assert.deepEqual(served(), [2]);
+  now += 1;
+  assert.deepEqual(served(), [1, 2, 3, 4]);
+});
+
+test("packets and streams count only if they have the key, and are not read without time", async () => {
+  const time = new VirtualTime();
+  const random = seededRandom(1);
+  const network = new MemoryNetwork(time, random, { delay: [1, 5] });
+  const start = (host: number, key: number, hooks: MembershipHooks = {}) => {
+    const membership = new Membership({
+      name: `host${host}`,
+      transport: network.transport({ address: at(host), port: 7946 }),
+      environment: { timers: time, random, log: { warn: () => {}, info: () => {} } },
+      keyring: new Keyring([Buffer.alloc(32, key)]),
+      profile: lanProfile,
+      hooks,
+    });
+    membership.start();
+    return membership;
+  };
+  const charged: string[] = [];
+  let hasTime = true;
+  const { socketAddress } = start(1, 7, {
+    hasTimeFor: () => hasTime,
+    spent: (address) => charged.push(address),
+  });
+  const [member, stranger] = [start(2, 7), start(3, 8)];
+  const joins = async (who: Membership) => {
+    const [outcome] = await Promise.allSettled([who.join([socketAddress]), time.run(50)]);
+    return outcome.status === "fulfilled";
+  };
+  assert.deepEqual([await joins(stranger), charged.splice(0)], [false, []]);
+  assert.deepEqual([await joins(member), charged.splice(0)[0]], [true, at(2)]);
+  await time.run(3000);
+  assert.ok(charged.splice(0).length > 0, "its pings count");
+  hasTime = false;
+  assert.equal(await joins(member), false);
+  await time.run(3000);
+  assert.deepEqual(charged, []);
+});
