@@ -16,6 +16,6 @@ export const leftOutOfCi: Readonly<Record<string, string>> = {
   "test/e2e/underlay/ipvlan.test.ts":
     "it takes four minutes in the guest, and shorter tests there cover the driver",
   "test/e2e/underlay/many-on-vlan.test.ts":
-    "it takes three minutes in the guest, and many.test.ts does the same without a VLAN",
+    "it takes three minutes in the guest, and many.full.test.ts does the same without a VLAN",
   "test/vm/guest.full.test.ts": "it boots five guests to test the tests' own runner",
 };
