@@ -1,15 +1,34 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { nodeMac } from "../../src/drivers/index.ts";
 import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { frame, linkOf, packet, sendFrom, udp, vxlanPayload, vxlanPort } from "../packets/index.ts";
+import {
+  frame,
+  icmp,
+  inTwo,
+  linkOf,
+  packet,
+  sendFrom,
+  udp,
+  vxlanPayload,
+  vxlanPort,
+} from "../packets/index.ts";
 import { families, labelled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
 import { withEars } from "./ears.ts";
-import { neighbourAddresses, underlayOf } from "./overlay-scene.ts";
+import { uplink } from "./lan.ts";
+import {
+  neighbourAddresses,
+  strangerAddresses,
+  strangerBridge,
+  strangerGateways,
+  underlayOf,
+} from "./overlay-scene.ts";
 import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
-import { type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
-import { waysTo, withTricks } from "./tunnel-ways.ts";
+import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
+import { sendRaw, type Way, waysTo, withTricks } from "./tunnel-ways.ts";
+import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
 
@@ -60,7 +79,76 @@ function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene):
   three.host.netns.exec("nft", "add rule inet weft user iifname up2 oifname up2 accept");
 }
 
+/**
+ * Returns the ways of containers that forge only the first fragment of a packet between two nodes. The other node sends the last one.
+ * Any container there can make it do so, because NAT keeps a packet's id.
+ */
+function waysByFirstFragment({
+  hosts: [one, two],
+  underlay,
+  stranger,
+  foreigner,
+  neighbour,
+}: TunnelScene): readonly Way[] {
+  const macOn1 = (link: string) => linkOf(one.host.netns.path, link).mac;
+  const route = { source: underlayOf(2)[underlay], target: underlayOf(1)[underlay] };
+  const senders = [
+    ["a sandbox of another network", stranger.key, macOn1(strangerBridge)],
+    ["another engine's container", foreigner.path, macOn1(foreignBridge)],
+    ["a sandbox of the other host", two.sandbox.key, nodeMac(1)],
+  ] as const;
+  let id = 0;
+  return senders.map(([who, netns, mac]) => ({
+    what: `${who} by a first fragment`,
+    host: 1,
+    send: async (payload) => {
+      const [first, last] = inTwo(packet(route, udp(quietPort, vxlanPort, payload)), 16);
+      const idAt = underlay === "ipv4" ? 4 : 46;
+      id++;
+      for (const fragment of [first, last]) {
+        if (underlay === "ipv4")
+          fragment.writeUInt16BE(withWord(fragment.readUInt16BE(10), fragment.readUInt16BE(idAt), id), 10);
+        fragment.writeUInt16BE(id, idAt);
+      }
+      await sendRaw(netns, mac, [first]);
+      await sendRaw(neighbour.path, macOn1(uplink), [last]);
+    },
+  }));
+}
+
+/** Returns a checksum after one word has changed (RFC 1624 §3). */
+function withWord(checksum: number, former: number, word: number): number {
+  return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
+}
+
 for (const underlay of families) {
+  test(`no container adds a fragment to a packet between nodes over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // otherwise the bridge keeps fragments apart
+      const ways = waysByFirstFragment(scene);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay from-bridge");
+      await untilOpen(scene, ways);
+    }));
+
+  test(`no sandbox lowers the MTU between nodes over ${underlay}`, () =>
+    withTunnelScene(underlay, async ({ hosts: [{ host }], stranger, neighbour }) => {
+      const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
+      const tooBig = (source: string, target: string, mtu: number) => {
+        const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, ""));
+        const rest = Buffer.concat([Buffer.from([0, 0, mtu >> 8, mtu & 255]), quoted]);
+        return packet({ source, target }, underlay === "ipv4" ? icmp(4, 3, 4, rest) : icmp(6, 2, 0, rest));
+      };
+      const macOf = (link: string) => linkOf(host.netns.path, link).mac;
+      const route = () => host.netns.exec("ip", "route", "get", other);
+      await sendRaw(stranger.key, macOf(strangerBridge), [
+        tooBig(strangerAddresses[underlay], strangerGateways[underlay], 1300),
+      ]);
+      await sendRaw(neighbour.path, macOf(uplink), [tooBig(neighbourAddresses[underlay], own, 1400)]); // as a router would
+      await until("the route has an MTU", () => route().includes("mtu"));
+      assert.match(route(), /mtu 1400/);
+    }));
+
   test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>
     withTunnelScene(underlay, async (scene) => {
       const ways = waysTo(scene, vxlanPort);

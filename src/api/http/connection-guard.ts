@@ -40,6 +40,8 @@ export class ConnectionGuard {
   admit(socket: Socket, answer: ServerResponse): boolean {
     // One packet holds thousands of requests, and Node begins them all at once. A node waits for each answer.
     if (this.#hasTls && this.#answers.get(socket)?.writableEnded === false) this.#drop(socket);
+    // A body in chunks of one byte costs far more than its size says. A node always names the length.
+    if (this.#hasTls && "transfer-encoding" in answer.req.headers) this.#drop(socket);
     if (this.#refused.has(socket)) return false;
     this.#answers.set(socket, answer);
     return true;

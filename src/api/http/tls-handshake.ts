@@ -15,8 +15,8 @@ export interface HandshakeLimits {
   readonly encryptedBytes: number;
 }
 
-/** The records that a client may send for the head of a request. An honest head has one. */
-const recordsOfHead = 16;
+/** What a client may send for the head of a request. An honest head has one record. The last record may pass the limit of bytes. */
+const ofHead = { records: 16, bytes: 2048 };
 /** A client may send one more record for so many bytes of a body. A full record has twice as many (RFC 8446 §5.1). */
 const bytesPerRecord = 8192;
 
@@ -45,7 +45,7 @@ export function answerHandshake(
   secureContext: SecureContext,
   limits: HandshakeLimits,
 ): TLSSocket {
-  const left = { ...limits, records: recordsOfHead };
+  const left = { ...limits, ...ofHead };
   let isSecure = false;
   /** What the client has sent and OpenSSL has not got. */
   let held: Buffer = Buffer.alloc(0);
@@ -54,10 +54,11 @@ export function answerHandshake(
       const size = headerBytes + held.readUInt16BE(3);
       const kind = isSecure ? "records" : held[0] === applicationData ? "encryptedBytes" : "plainBytes";
       const cost = isSecure ? 1 : size;
-      if (cost > left[kind]) return void connection.pause();
+      if (cost > left[kind] || left.bytes <= 0) return void connection.pause();
       if (size > held.length) break;
       const record = held.subarray(0, size);
       left[kind] -= cost;
+      if (isSecure) left.bytes -= size;
       held = held.subarray(size);
       gate.push(record);
     }
@@ -101,7 +102,8 @@ export function answerHandshake(
     .on("close", () => socket.destroy());
   socket.on("error", () => socket.destroy()).on("close", () => connection.destroy()); // a broken connection is the client's affair
   gates.set(socket, (bodyBytes) => {
-    left.records = recordsOfHead + Math.ceil(bodyBytes / bytesPerRecord);
+    left.records = ofHead.records + Math.ceil(bodyBytes / bytesPerRecord);
+    left.bytes = ofHead.bytes + bodyBytes;
     queueMicrotask(passRecords); // as above
   });
   return socket;

@@ -3,6 +3,7 @@ import type { Controller, RemoteNews, RemoteRecord } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type Id, isIpv4, macFromIpv4 } from "../../core/index.ts";
 import type { HostProbes } from "../host-probes.ts";
 import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
+import type { EntryText } from "../protocol.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { believed, type Claimant } from "./endpoint-claims.ts";
 import { readEntry } from "./endpoint-entry.ts";
@@ -24,6 +25,10 @@ export interface RemoteEndpointsInit {
 
 /** How long gossip may not know a remote endpoint that this host knows, while it hears the endpoint's node, in ms. */
 const missingMs = 2000;
+/** After a comparison, the next one waits so many times as long. One short message can cause a comparison of thousands of entries. */
+const pauseFactor = 4;
+/** The longest such wait, in ms. The whole process may have stood still during the comparison. */
+const longestPauseMs = 2000;
 
 /**
  * Keeps the controller's remote endpoints as they should be. Gossip says which exist, and the managers' records say which of them
@@ -41,6 +46,10 @@ export class RemoteEndpoints {
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
   /** The nodes of each network with a claim that the records contradict. The records may be a moment late. */
   #doubted = new Map<Id, Set<Id>>();
+  /** What was read of the entries of goodbyes. Every comparison needs them. */
+  readonly #read = new WeakMap<EntryText, RemoteRecord | string>();
+  /** When gossip may cause the next comparison, in ms of the monotonic clock. */
+  #nextComparison = 0;
 
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
@@ -49,7 +58,7 @@ export class RemoteEndpoints {
 
   /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
   hear(network: Id, node: Id, ended?: string): void {
-    if (this.#changed.size === 0) queueMicrotask(() => this.#compareChanged());
+    if (this.#changed.size === 0) this.#compareSoon();
     this.#changed.set(network, (this.#changed.get(network) ?? new Set<Id>()).add(node));
     if (ended !== undefined) this.#ended.add(localIdOf(network, node, ended));
   }
@@ -136,6 +145,19 @@ export class RemoteEndpoints {
     return peers.revision !== revision;
   }
 
+  #compareSoon(): void {
+    const { clock } = this.#init;
+    const compare = () => {
+      const began = clock.monotonic();
+      this.#compareChanged();
+      const now = clock.monotonic();
+      this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
+    };
+    const waitMs = this.#nextComparison - clock.monotonic();
+    if (waitMs < 1) queueMicrotask(compare);
+    else void clock.sleep(waitMs).then(compare);
+  }
+
   #compareChanged(): void {
     const [changed, ended] = [this.#changed, this.#ended];
     this.#changed = new Map();
@@ -210,7 +232,11 @@ export class RemoteEndpoints {
   #leftBehind(network: Id, node: Id): readonly RemoteRecord[] {
     return (this.#init.records.goodbyes.get(node)?.Endpoints ?? [])
       .filter(({ Network }) => Network === network)
-      .map(({ Key, Value }) => readEntry(network, node, Key, Value))
+      .map((entry) => {
+        const read = this.#read.get(entry) ?? readEntry(network, node, entry.Key, entry.Value);
+        this.#read.set(entry, read);
+        return read;
+      })
       .filter((read) => typeof read !== "string");
   }
 

@@ -54,6 +54,8 @@ export const isNat = match(ct("status"), "has", "dnat");
 const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
 const isInvalid = match(ct("state"), "has", "invalid");
+/** The types of the errors that report a path's MTU (RFC 1191 §4, RFC 4443 §3.2). */
+const tooBigTypes = { icmp: 3, icmpv6: 2 };
 const port = [meta("l4proto"), payload("th dport")] as const;
 
 /**
@@ -110,6 +112,9 @@ const input: nftables.ChainDefinition = {
     [match(payload("ip saddr"), "!=", "0.0.0.0"), isSpoofed, drop],
     [match(payload("ip6 saddr"), "!=", "::"), isSpoofed, drop],
     [isRelated, goTo("related")],
+    // An error about no connection would still lower the MTU of the host's route, also of the route to another node.
+    [match(payload("icmp type"), "==", tooBigTypes.icmp), drop],
+    [match(payload("icmpv6 type"), "==", tooBigTypes.icmpv6), drop],
     [
       match(payload("ip daddr"), "in", set("bridges4")),
       match(fib(["daddr", "iif"], "type"), "!=", "local"),

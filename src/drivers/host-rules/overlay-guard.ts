@@ -73,6 +73,14 @@ const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
 ];
 
+const betweenNodes = (header: "ip" | "ip6", family: Family) => [
+  match(payload(`${header} saddr`), "in", set(`nodes${family}`)),
+  match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
+];
+
+/** Just before conntrack joins fragments (NF_IP_PRI_CONNTRACK_DEFRAG of linux/netfilter_ipv4.h). */
+const beforeReassembly = -401;
+
 /** The chains that judge packets to the tunnels' ports. Only such packets meet their rules. */
 const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   arriving: {
@@ -125,11 +133,21 @@ function filterChain(
 function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
   const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
   const chains = {
+    // A packet counts as arrived where its last fragment did. So each fragment has to prove its own way.
+    fragments: filterChain("prerouting", beforeReassembly, [
+      [match(meta("iifkind"), "==", "bridge"), goTo("from-bridge")],
+      // A tunnel that is no port of a bridge would hand its frames to the host itself.
+      [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
+    ]),
+    "from-bridge": {
+      rules: rules("inet", [
+        [...betweenNodes("ip", 4), isSpoofed, drop],
+        [...betweenNodes("ip6", 6), isSpoofed, drop],
+      ]),
+    },
     // The chain `raw` of weft's other table passes untracked packets, so it runs later.
     raw: filterChain("prerouting", priorities.raw - 1, [
       [toTunnel, jump("arriving")],
-      // A tunnel that is no port of a bridge would hand its frames to the host itself.
-      [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
       // With br_netfilter, an answer that only passes the bridge could match an older connection of the host itself,
       // and would be translated like it.
       [

@@ -71,6 +71,25 @@ test("OpenSSL gets 16 records for a head, and more only for each request that wa
     assert.deepEqual(counts, [16, 32, 51]);
   }));
 
+test("OpenSSL gets one record beyond the bytes of a head and of the expected body", () =>
+  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
+    const writer = shakeHands(client);
+    await once(socket, "secure");
+    let received = 0;
+    socket.on("data", (chunk: Buffer) => {
+      received += chunk.length;
+    });
+    for (let i = 0; i < 20; i++) await new Promise((resolve) => writer.write(Buffer.alloc(1000), resolve));
+    const counts: number[] = [];
+    for (const bodyBytes of [4000, 0]) {
+      do await nextTurn();
+      while (!connection.isPaused());
+      counts.push(received);
+      expectBody(socket, bodyBytes);
+    }
+    assert.deepEqual(counts, [3000, 9000]);
+  }));
+
 test("a handshake stops where it passes one of its two limits", async () => {
   for (const limit of [{ plainBytes: 100 }, { encryptedBytes: 400 }])
     await withConnection({ ...handshakeLimits, ...limit }, async ({ client, connection, socket }) => {

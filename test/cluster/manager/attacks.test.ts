@@ -393,3 +393,20 @@ test("a node's keys share one quota, and a long list of addresses costs tokens",
     });
     await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
   }));
+
+test("a node's body in chunks gets no answer, because each chunk costs time", () =>
+  withManager(async (server) => {
+    const { credentials } = await join(server, 1);
+    const answerTo = async (framing: string) => {
+      const socket = connectTls({ ...server.address, ...clientTls(credentials, isRemoved) });
+      let answer = "";
+      socket.on("error", () => {}).on("data", (data) => (answer += data)); // the server may reset it
+      socket.write(
+        `POST /v1/tasks HTTP/1.1\r\nConnection: close\r\nContent-Type: application/json\r\n${framing}`,
+      );
+      await new Promise((resolve) => socket.once("close", resolve));
+      return answer;
+    };
+    assert.match(await answerTo('Content-Length: 12\r\n\r\n{"Tasks":[]}'), /^HTTP.1.1 204/);
+    assert.equal(await answerTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
+  }));

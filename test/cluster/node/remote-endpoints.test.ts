@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RemoteEndpoints, type RemoteEndpointsInit } from "../../../src/cluster/node/remote-endpoints.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { ClusterTime } from "./cluster-time.ts";
+import { DaemonLife } from "./daemon-life.ts";
+
+const [network, node] = [newId(systemRandom), newId(systemRandom)];
+
+test("comparisons that gossip causes take a fifth of the time at most", async () => {
+  for (const [costMs, expected] of [
+    [0, [0, 100, 200, 300, 400]],
+    [60, [0, 300, 600]],
+    [5000, [0, 7000]],
+  ] as const) {
+    const time = new ClusterTime();
+    const began: number[] = [];
+    const compare = () => {
+      began.push(time.monotonic());
+      time.leap(costMs);
+    };
+    const fake: unknown = {
+      clock: new DaemonLife(time).clock,
+      records: { overlays: [{ id: network }] },
+      gossip: compare,
+    };
+    const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a comparison ends when it finds no gossip
+    for (let i = 0; i < 5; i++) {
+      remotes.hear(network, node);
+      await time.run(0);
+      time.after(100, () => {});
+      await time.run(100);
+    }
+    await time.run(3000);
+    assert.deepEqual(began, expected);
+  }
+});
+
+test("the entries of a goodbye are read once", () => {
+  let reads = 0;
+  const entry = {
+    Network: network,
+    Key: node,
+    get Value() {
+      reads++;
+      return "no endpoint";
+    },
+  };
+  const fake: unknown = {
+    records: {
+      overlays: [{ id: network }],
+      nodes: [{ id: node }],
+      goodbyes: new Map([[node, { Endpoints: [entry] }]]),
+    },
+    gossip: () => undefined,
+  };
+  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // all() needs no more for an entry that does not count
+  assert.deepEqual([remotes.all(network), remotes.all(network), reads], [[], [], 1]);
+});
