@@ -129,6 +129,7 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
     socket.once("close", end).once("secure", () => {
       end();
       server.emit("secureConnection", socket);
+      socket.on("data", () => {}); // without a listener, Node's parser reads whole records past the socket
     });
   });
   application.answerRequests(server, {

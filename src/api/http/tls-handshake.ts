@@ -20,6 +20,9 @@ const ofHead = { records: 16, bytes: 2048 };
 /** A client may send one more record for so many bytes of a body. A full record has twice as many (RFC 8446 §5.1). */
 const bytesPerRecord = 8192;
 
+/** The most decrypted bytes that the reader of a socket gets at once. */
+const pieceBytes = 512;
+
 /** What {@link expectBody} does for each socket of {@link answerHandshake}. */
 const gates = new WeakMap<Socket, (bodyBytes: number) => void>();
 
@@ -87,6 +90,7 @@ export function answerHandshake(
     rejectUnauthorized: false,
     secureContext,
   });
+  deliverInPieces(socket);
   const { remoteAddress, remotePort } = connection;
   Object.defineProperties(socket, {
     remoteAddress: { value: remoteAddress },
@@ -107,4 +111,19 @@ export function answerHandshake(
     queueMicrotask(passRecords); // as above
   });
   return socket;
+}
+
+/**
+ * Makes a socket emit its data in small pieces, and none after it was destroyed. Node's HTTP parser reads each piece to its end, also
+ * if the first request has cost the client its connection. One record can hold 900 requests.
+ */
+function deliverInPieces(socket: TLSSocket): void {
+  const push = socket.push.bind(socket);
+  socket.push = (chunk: Buffer | null) => {
+    if (chunk === null) return push(null);
+    let wantsMore = true;
+    for (let at = 0; at < chunk.length && !socket.destroyed; at += pieceBytes)
+      wantsMore = push(chunk.subarray(at, at + pieceBytes));
+    return wantsMore;
+  };
 }

@@ -50,14 +50,14 @@ export class ConnectionLimits {
     return true;
   }
 
-  /** Notes that a request of a node was admitted on a connection. */
-  admit(socket: Socket, { id, key }: Peer): void {
+  /** Notes that a request of a node was admitted on a connection. `holder` names whose quota the request uses. */
+  admit(socket: Socket, { id, key }: Peer, holder: string): void {
     const address = sourceOf(socket);
     if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
     this.#sources.set(id, address);
     this.#known.addresses.add(address);
-    // By key and address, so that a thief cannot close the node's own connections.
-    const group = `${key} ${address}`;
+    // A thief has another key or another holder, so it cannot close the node's own connections. More addresses give no more room.
+    const group = `${key} ${holder}`;
     if (this.#ofNodes.add(group, socket) > mostOfNode) this.#ofNodes.closeOldest(group);
   }
 

@@ -30,8 +30,8 @@ export interface NodeConnection {
   readonly source: string;
   /** Returns the node that the connection's certificate proves; see peerOf(). */
   readonly peer: (ca: string) => Peer;
-  /** Called when a request of a node was admitted. */
-  readonly onAdmitted?: (peer: Peer) => void;
+  /** Called when a request of a node was admitted. `holder` names whose quota it uses. */
+  readonly onAdmitted?: (peer: Peer, holder: string) => void;
 }
 
 /** What all sessions of a manager's server share. */
@@ -42,6 +42,8 @@ export interface SessionParts {
   /** Returns a signal that fires when the manager has no quorum. */
   readonly quorum: () => AbortSignal;
   readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
+  /** What ends each open stream of records, by the holder of its quota. The oldest stream comes first. */
+  readonly streams: Map<string, Set<AbortController>>;
 }
 
 /** Returns the {@link SessionParts} of a new server. */
@@ -59,13 +61,17 @@ export function sessionParts(
     /** Requests that make every other node work. */
     broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
   };
-  return { manager, clock, quorum, quotas, refusals: new RefusalLog(log, clock) };
+  return { manager, clock, quorum, quotas, streams: new Map(), refusals: new RefusalLog(log, clock) };
 }
 
 /** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
 export const heavyTokens = 20;
 const bytesPerToken = 4096;
 const addressesPerToken = 64;
+/** Every node checks the entries of a goodbye. So many bytes of them count as one more broadcast. */
+const bytesPerBroadcast = 32_768;
+/** The most streams of records of a node. Each one gets every change. A node needs one, and may have lost others without a word. */
+const mostStreams = 3;
 /** How long a request may wait for its tokens, in ms. */
 const patienceMs = 5000;
 
@@ -163,7 +169,8 @@ export class NodeSession {
   }
 
   async goodbye(goodbye: Goodbye): Promise<void> {
-    this.#takeBroadcast("says goodbye");
+    const bytes = JSON.stringify(goodbye.Endpoints).length;
+    this.#takeBroadcast("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
     this.#parts.manager.watch.hear(this.#node);
     await this.#parts.manager.goodbye(this.#node, goodbye);
   }
@@ -198,14 +205,27 @@ export class NodeSession {
 
   /**
    * Ends when the node's certificate no longer counts, and when this manager loses the quorum. The node then asks again, and gets
-   * the reason as an error.
+   * the reason as an error. The oldest stream of a node that has too many ends too.
    */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
-    const { manager, quorum } = this.#parts;
+    const { manager, quorum, streams } = this.#parts;
     await manager.catchUp(); // the node may have newer records from another manager
-    for await (const changes of manager.follow(this.#node, AbortSignal.any([signal, quorum()]))) {
-      if (this.#refusal(false) !== undefined) return;
-      yield changes;
+    const holder = this.#holder(this.#peer);
+    const own = new AbortController();
+    const open = streams.get(holder) ?? new Set<AbortController>();
+    streams.set(holder, open.add(own));
+    for (const oldest of [...open].slice(0, -mostStreams)) oldest.abort();
+    try {
+      for await (const changes of manager.follow(
+        this.#node,
+        AbortSignal.any([signal, quorum(), own.signal]),
+      )) {
+        if (this.#refusal(false) !== undefined) return;
+        yield changes;
+      }
+    } finally {
+      open.delete(own);
+      if (open.size === 0) streams.delete(holder);
     }
   }
 
@@ -233,7 +253,7 @@ export class NodeSession {
     if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
     this.#admitted = { anyKey };
     const peer = this.#peer;
-    this.#connection.onAdmitted?.(peer);
+    this.#connection.onAdmitted?.(peer, this.#holder(peer));
   }
 
   /** Returns why the connection's certificate does not count now. */
@@ -250,8 +270,9 @@ export class NodeSession {
     }
   }
 
-  #takeBroadcast(what: string): void {
-    if (!this.#parts.quotas.broadcasts.take(`${this.#node} ${what}`)) throw tooOften(this.#node, what);
+  #takeBroadcast(what: string, tokens = 1): void {
+    if (this.#parts.quotas.broadcasts.reserve(`${this.#node} ${what}`, tokens, 0) === undefined)
+      throw tooOften(this.#node, what);
   }
 
   async #logged<T>(work: () => Promise<T>): Promise<T> {

@@ -220,7 +220,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
       new NodeSession(parts, {
         source: sourceOf(connection),
         peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
-        onAdmitted: (peer) => connections.admit(connection, peer),
+        onAdmitted: (peer, holder) => connections.admit(connection, peer, holder),
       }),
     listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
     accepts: (connection) => connections.accepts(connection),

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
@@ -409,4 +410,48 @@ test("a node's body in chunks gets no answer, because each chunk costs time", ()
     };
     assert.match(await answerTo('Content-Length: 12\r\n\r\n{"Tasks":[]}'), /^HTTP.1.1 204/);
     assert.equal(await answerTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
+  }));
+
+test("a node's fourth stream of records ends its first one, and a long goodbye counts as several", () =>
+  withManager(async (server) => {
+    const { manager } = server;
+    const { node, credentials } = await join(server, 1);
+    const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
+    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const session = new NodeSession(parts, {
+      source: "127.0.0.1",
+      peer: () => ({ id: node, key: keyOf(credentials.certificate) }),
+    });
+    await session.admitHeartbeat();
+    const streams = [1, 2, 3, 4].map(() =>
+      session.records(new AbortController().signal)[Symbol.asyncIterator](),
+    );
+    for (const stream of streams) await stream.next();
+    const entry = { Network: node, Key: node, Value: "x".repeat(8000) };
+    const goodbye = () =>
+      session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(32).fill(entry) });
+    for (let i = 0; i < 3; i++) await goodbye();
+    await assert.rejects(goodbye(), { code: "QUOTA_EXCEEDED" });
+    const next = await Promise.all(streams.map((stream) => stream.next()));
+    assert.deepEqual(
+      next.map(({ done }) => done),
+      [true, false, false, false],
+    );
+    for (const stream of streams) await stream.return?.();
+    assert.equal(parts.streams.size, 0);
+  }));
+
+test("the parser gets few of the requests that a stranger packs into one record", () =>
+  withManager(async ({ address }) => {
+    let parsed = 0;
+    const count = () => void parsed++;
+    subscribe("http.server.request.start", count);
+    try {
+      const socket = connectTls({ ...address, rejectUnauthorized: false }).on("error", () => {}); // the server resets it
+      socket.resume().write("GET / HTTP/1.1\r\n\r\n".repeat(900));
+      await new Promise((resolve) => socket.once("close", resolve));
+    } finally {
+      unsubscribe("http.server.request.start", count);
+    }
+    assert.equal(parsed, 28);
   }));

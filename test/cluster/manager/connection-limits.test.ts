@@ -24,7 +24,7 @@ function manager() {
     Array.from({ length: count }, () => from(address)).filter((socket) => limits.accepts(socket));
   const admit = (address: string, count: number, who = peer) =>
     connect(address, count).map((socket) => {
-      limits.admit(socket, who);
+      limits.admit(socket, who, address === recorded ? "at home" : "elsewhere");
       return socket;
     });
   const pass = (ms: number) => {
@@ -89,6 +89,11 @@ test("a node with too many connections loses its oldest one, but never to a thie
   admit("198.51.100.1", 2);
   admit(recorded, 2, { ...peer, key: "a former key" });
   assert.deepEqual(closedOf(own), [0]);
+});
+
+test("a node gets no more connections by using more addresses", () => {
+  const { admit } = manager();
+  assert.deepEqual(closedOf([...admit("198.51.100.1", 33), ...admit("198.51.100.2", 33)]), [0, 1]);
 });
 
 test("only a mapped IPv4 address loses its prefix", () => {
