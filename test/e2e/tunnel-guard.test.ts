@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type MacAddress, parseMac } from "../../src/core/index.ts";
 import { nodeMac } from "../../src/drivers/index.ts";
 import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
+import type { TestNetns } from "../netns-fixture.ts";
 import {
   frame,
   icmp,
@@ -20,6 +22,7 @@ import { withEars } from "./ears.ts";
 import { uplink } from "./lan.ts";
 import {
   neighbourAddresses,
+  sandboxOf,
   strangerAddresses,
   strangerBridge,
   strangerGateways,
@@ -116,6 +119,20 @@ function waysByFirstFragment({
   }));
 }
 
+/** Returns the MAC addresses that a host has on the ports of its overlay's bridge. */
+function portMacsOf(host: TestNetns): readonly MacAddress[] {
+  const tunnels = host.exec("ip", "-oneline", "link", "show", "type", "vxlan");
+  const ports = host.exec(
+    "ip",
+    "-oneline",
+    "link",
+    "show",
+    "master",
+    /master (\S+)/.exec(tunnels)?.[1] ?? "",
+  );
+  return Array.from(ports.matchAll(/ether (\S+)/g), ([, mac = ""]) => parseMac(mac));
+}
+
 /** Returns a checksum after one word has changed (RFC 1624 §3). */
 function withWord(checksum: number, former: number, word: number): number {
   return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
@@ -147,6 +164,23 @@ for (const underlay of families) {
       await sendRaw(neighbour.path, macOf(uplink), [tooBig(neighbourAddresses[underlay], own, 1400)]); // as a router would
       await until("the route has an MTU", () => route().includes("mtu"));
       assert.match(route(), /mtu 1400/);
+    }));
+
+  test(`no host routes a frame to the MAC address of a bridge's port over ${underlay}`, () =>
+    withTunnelScene(underlay, async ({ hosts: [one, two], neighbour }) => {
+      const route = { source: sandboxOf(1)[underlay], target: neighbourAddresses[underlay] };
+      const send = (mac: MacAddress, label: string) =>
+        sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labelled(label)))]);
+      const ports = [one, two].flatMap(({ host }) => portMacsOf(host.netns));
+      assert.ok(ports.length >= 4);
+      for (const bridgeNetfilter of ["0", "1"] as const) {
+        for (const { host } of [one, two]) setBridgeNetfilter(host, bridgeNetfilter);
+        await withEars([neighbour.path], async (hear) => {
+          for (const mac of ports) await send(mac, `port ${mac}`);
+          await send(nodeMac(1), "control");
+          assert.deepEqual([...(await hear("control")).keys()], ["control"]);
+        });
+      }
     }));
 
   test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>

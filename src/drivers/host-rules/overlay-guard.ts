@@ -157,9 +157,16 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
       ],
     ]),
     input: filterChain("input", priorities.filter - 2, [[toTunnel, goTo("receiving")]]),
-    // Sandboxes on other hosts cannot use this host as a router.
     forward: filterChain("forward", priorities.filter - 2, [
+      // Sandboxes on other hosts cannot use this host as a router.
       [isMarked, match(ct("state"), "has", "new"), drop],
+      // A bridge hands a frame to the host also if it has the MAC address of a port. The host would route it without NAT.
+      [
+        isUntracked,
+        match(meta("oifname"), "!=", set("overlays")),
+        match(meta("iifname"), "in", set("overlays")),
+        drop,
+      ],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
     // All NAT has chosen the packet's destination by now. Only a tracked packet can get this host's address by NAT, so the
