@@ -74,7 +74,7 @@ export class Table<R extends { readonly id: Id }> {
     transaction.delete(this.#folder + id);
   }
 
-  /** Writes the record as it is in memory, or deletes it if it is not there. Deferred writes use it, because their order may change. */
+  /** Makes the store match the memory for one record. Deferred writes use this method, because their order may change. */
   save(transaction: Transaction, id: Id): void {
     const record = this.get(id);
     if (record === undefined) this.delete(transaction, id);

@@ -52,43 +52,39 @@ test("a body that follows the handshake at once arrives whole when it is expecte
     assert.ok((await buffer(socket)).equals(request));
   }));
 
-test("OpenSSL gets 16 records for a head, and more only for each request that was admitted", () =>
-  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
+/** Sends records, and admits requests with these sizes of bodies. Returns how many bytes the server had before each admission. */
+async function bytesBefore(
+  records: readonly Buffer[],
+  bodies: readonly number[],
+): Promise<readonly number[]> {
+  const counts: number[] = [];
+  await withConnection(handshakeLimits, async ({ client, connection, socket }) => {
     const writer = shakeHands(client);
     await once(socket, "secure");
     let received = 0;
     socket.on("data", (chunk: Buffer) => {
       received += chunk.length;
     });
-    for (let i = 0; i < 100; i++) await new Promise((resolve) => writer.write("\n", resolve));
-    const counts: number[] = [];
-    for (const bodyBytes of [0, 16_385, 0]) {
+    for (const record of records) await new Promise((resolve) => writer.write(record, resolve));
+    for (const bodyBytes of bodies) {
       do await nextTurn();
       while (!connection.isPaused());
       counts.push(received);
       expectBody(socket, bodyBytes);
     }
-    assert.deepEqual(counts, [16, 32, 51]);
-  }));
+  });
+  return counts;
+}
 
-test("OpenSSL gets one record beyond the bytes of a head and of the expected body", () =>
-  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
-    const writer = shakeHands(client);
-    await once(socket, "secure");
-    let received = 0;
-    socket.on("data", (chunk: Buffer) => {
-      received += chunk.length;
-    });
-    for (let i = 0; i < 20; i++) await new Promise((resolve) => writer.write(Buffer.alloc(1000), resolve));
-    const counts: number[] = [];
-    for (const bodyBytes of [4000, 0]) {
-      do await nextTurn();
-      while (!connection.isPaused());
-      counts.push(received);
-      expectBody(socket, bodyBytes);
-    }
-    assert.deepEqual(counts, [3000, 9000]);
-  }));
+const recordsOf = (count: number, bytes: number) => Array.from({ length: count }, () => Buffer.alloc(bytes));
+
+test("OpenSSL gets 16 records for a head, and more only for each request that was admitted", async () => {
+  assert.deepEqual(await bytesBefore(recordsOf(100, 1), [0, 16_385, 0]), [16, 32, 51]);
+});
+
+test("OpenSSL gets one record beyond the bytes of a head and of the expected body", async () => {
+  assert.deepEqual(await bytesBefore(recordsOf(20, 1000), [4000, 0]), [3000, 9000]);
+});
 
 test("a handshake stops where it passes one of its two limits", async () => {
   for (const limit of [{ plainBytes: 100 }, { encryptedBytes: 400 }])

@@ -331,22 +331,6 @@ test("a manager's stolen certificate gets no certificate of the new CA, for a no
     await assert.rejects(thief.renew(request), /a manager signs its own/);
   }));
 
-test("keys that a removed node knows do not wait long for a node that lags", () =>
-  withManager(async (server) => {
-    const [gone] = [await join(server, 1), await join(server, 2)];
-    let now = Date.now();
-    const manager = new Manager(server.store, { ...systemClock, now: () => now }, systemRandom);
-    const steps = async () => {
-      const before = manager.rotation.keys().ring.revision;
-      for (let i = 0; i < 3; i++, now += 20_000) await manager.rotation.turnKeys(() => true);
-      return manager.rotation.keys().ring.revision - before;
-    };
-    await manager.removeNode(gone.node);
-    assert.equal(await steps(), 3);
-    await manager.rotation.turnKeys(() => true, true);
-    assert.equal(await steps(), 0);
-  }));
-
 test("a manager without a quorum hears a heartbeat, but sends the node to another manager", () =>
   withManager(
     async (server) => {

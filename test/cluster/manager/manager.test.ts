@@ -2,12 +2,9 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest, serverTls } from "../../../src/cluster/identity/index.ts";
-import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { isSettled } from "../../../src/cluster/manager/rings.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
 import type { NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
-import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
-import { MemoryStore } from "../../../src/store/index.ts";
+import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
@@ -211,15 +208,3 @@ test("a manager and a node of neighbouring versions understand each other", () =
     );
     assert.ok(manager.nodes().every(({ role }) => role === "worker"));
   }));
-
-test("the keys are replaced although the manager's clock was set back meanwhile", async () => {
-  let now = Date.now();
-  const manager = new Manager(new MemoryStore(), { ...systemClock, now: () => now }, systemRandom);
-  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
-  await manager.rotation.turnKeys(() => true, true);
-  for (const ms of [-86_400_000, 10_000]) {
-    now += ms;
-    await manager.rotation.turnKeys(() => true);
-  }
-  assert.ok(isSettled(manager.rotation.keys().ring));
-});

@@ -38,7 +38,7 @@ export class ServiceTasks {
     );
   }
 
-  /** The tasks of nodes that are down, as long as they may return. */
+  /** Returns the tasks that should still run, but whose nodes are down. */
   orphans(): readonly TaskRecord[] {
     return this.board.of(this.service.id).filter(mayReturn);
   }

@@ -23,7 +23,7 @@ import {
 import { type ServiceStatus, statusOf } from "./service-status.ts";
 import type { TaskBoard } from "./task-board.ts";
 
-/** The longest pause of the orchestrator, in ms. Its due times are those of the wall clock, which may jump. */
+/** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
 const longestPauseMs = 5000;
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
