@@ -11,7 +11,7 @@ import {
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import type { LabNode } from "../../src/lab/index.ts";
-import { type Ended, WeftProcess } from "../cli/weft-program.ts";
+import { type Ended, WeftProcess, weftProgram } from "../cli/weft-program.ts";
 import { processTraces } from "../e2e/daemon/process-traces.ts";
 import { lines } from "../e2e/test-host.ts";
 import { cgroupsOf } from "../runtime/cgroups-of.ts";
@@ -20,11 +20,13 @@ import { cgroupsOf } from "../runtime/cgroups-of.ts";
 export class TestLab {
   readonly #parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-lab-"));
   readonly #link = join(this.#parent, "link");
+  readonly #program = join(this.#parent, "weft");
   /** Its name is unique, because {@link processTraces} looks for it in all processes of the machine. */
   readonly folder = join(this.#parent, basename(this.#parent));
 
   constructor() {
     symlinkSync(".", this.#link); // users may name a lab by a path with symbolic links
+    symlinkSync(weftProgram, this.#program); // as `npm link` does
   }
 
   get nodes(): readonly LabNode[] {
@@ -36,6 +38,7 @@ export class TestLab {
   run(...args: readonly string[]): Promise<Ended> {
     return new WeftProcess("/not/there", ["lab", ...args], {
       cwd: "/",
+      program: this.#program,
       env: { WEFT_LAB: join(this.#link, basename(this.folder)) },
     }).end();
   }
@@ -58,6 +61,7 @@ export class TestLab {
     const processes = processTraces(this.folder).map(({ what }) => what);
     assert.deepEqual([...mounts, ...cgroups, ...processes], []);
     unlinkSync(this.#link);
+    unlinkSync(this.#program);
     rmdirSync(this.#parent); // fails if the lab's folder is left
   }
 }
