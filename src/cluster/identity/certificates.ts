@@ -152,12 +152,27 @@ function validity(clock: Clock, lifetime: number) {
   return { notBefore: new Date(now - clockError), notAfter: new Date(now + lifetime) };
 }
 
+/** A signing request in PEM without headers (RFC 7468 §3, §7). */
+const requestInPem = /^-----BEGIN CERTIFICATE REQUEST-----([\w+/=\s]*)-----END CERTIFICATE REQUEST-----\s*$/;
+/** The first byte of every signing request in DER (X.690 §8.9). */
+const sequenceTag = 0x30;
+
+/**
+ * Returns the bytes of a signing request. The library's own reader of PEM can take days for a text of 200 characters. The library reads
+ * bytes as such a text too, unless they begin with {@link sequenceTag}.
+ */
+function derOf(request: string): Uint8Array<ArrayBuffer> {
+  const bytes = new Uint8Array(Buffer.from(requestInPem.exec(request)?.[1] ?? "", "base64"));
+  if (bytes[0] !== sequenceTag) throw new Error("no request in DER between the two lines of PEM");
+  return bytes;
+}
+
 async function verifiedKey(request: string) {
   const { Pkcs10CertificateRequest } = await loadX509();
   const invalid = (why: string, cause?: unknown) =>
     new WeftError("INVALID_REQUEST", `the signing request ${why}`, { cause });
   try {
-    const parsed = new Pkcs10CertificateRequest(request);
+    const parsed = new Pkcs10CertificateRequest(derOf(request));
     const key = createPublicKey({ key: Buffer.from(parsed.publicKey.rawData), format: "der", type: "spki" });
     if (key.asymmetricKeyDetails?.namedCurve !== "prime256v1")
       throw invalid("has no ECDSA key of the curve P-256");

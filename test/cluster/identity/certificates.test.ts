@@ -60,6 +60,25 @@ test("the CA signs only requests whose sender has the key", async () => {
     await assert.rejects(signRequest(ca, text, node, systemClock), { code: "INVALID_REQUEST", message });
 });
 
+test("no text of a sender reaches the library's reader of PEM, which can take days", async () => {
+  const slow = `-----BEGIN X-----\na: b\n${"    c\n".repeat(8)}!`;
+  const inPem = (body: string) =>
+    `-----BEGIN CERTIFICATE REQUEST-----\n${body}\n-----END CERTIFICATE REQUEST-----`;
+  const { request } = await createSigningRequest();
+  const node = { id: newId(systemRandom), role: "worker" } as const;
+  for (const text of [
+    slow,
+    inPem(slow),
+    inPem(btoa(slow)),
+    inPem(btoa(request)),
+    slow + request,
+    request + slow,
+  ])
+    await assert.rejects(signRequest(ca, text, node, systemClock), {
+      cause: new Error("no request in DER between the two lines of PEM"),
+    });
+});
+
 async function foreignRequest(
   algorithm: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams,
   more: Partial<Pkcs10CertificateRequestCreateParams> = {},
