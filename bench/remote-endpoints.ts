@@ -101,7 +101,7 @@ async function gossipOf(endpoints: readonly Endpoint[]) {
       environment,
       keys,
       isNode: () => true,
-      isOfNode: () => true,
+      nodeAt: (address) => address,
       onChange: () => {},
       onInvalid: () => {},
     });

@@ -3,7 +3,7 @@ export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export * from "./contract.ts";
-export { type TunnelEnds, tunnelPorts } from "./host-rules/overlay-guard.ts";
+export { type EtcdPeers, type TunnelEnds, tunnelPorts } from "./host-rules/overlay-guard.ts";
 export { reservedPort } from "./host-rules/published-ports.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";

@@ -126,23 +126,26 @@ test("etcd answers another manager's etcd, but no worker", async () => {
   );
   const idOf = (role: string) => signer.nodes().find((one) => one.role === role)?.id ?? assert.fail();
   const { key, request } = await createSigningRequest();
-  const members = ({ Certificate: cert }: { readonly Certificate: string }) => {
+  const members = (from: number, { Certificate: cert }: { readonly Certificate: string }) => {
     const options = JSON.stringify({
       host: node(1).ipv4,
       port: 2378,
       path: "/members",
+      timeout: from === 5 ? 2000 : 60_000,
       key,
       cert,
       ca: signer.cluster.ca,
     });
-    return node(5).exec(
+    return node(from).exec(
       process.execPath,
       "-e",
-      `https.get(${options}, (answer) => answer.pipe(process.stdout))`,
+      `https.get(${options}, (answer) => answer.pipe(process.stdout)).on("timeout", () => process.exit(1))`,
     );
   };
-  assert.match(await members(await signer.certifyEtcd(idOf("manager"), request)), /peerURLs/);
-  await assert.rejects(members(await signer.renew({ id: idOf("worker") }, request)));
+  const ofEtcd = await signer.certifyEtcd(idOf("manager"), request);
+  assert.match(await members(2, ofEtcd), /peerURLs/);
+  await assert.rejects(members(2, await signer.renew({ id: idOf("worker") }, request)));
+  await assert.rejects(members(5, ofEtcd), "a worker's address gets no connection");
 });
 
 unnoticed("the leader dies in the middle of 100 allocations and a rolling update", async () => {

@@ -79,10 +79,12 @@ function factsOf(
   const own = gatewaysOf(number);
   const port = 4789;
   const hostOf = (one: number): EncryptingHost => ({ vtep: vtepOf(one), epoch: epochOf(one) });
+  // The first two hosts are managers.
+  const etcd = number === 3 ? undefined : { port: 2378, managers: [vtepOf(3 - number)] };
   const peers = [1, 2, 3].filter((one) => one !== number).map(hostOf);
   return {
     node: () => ({ vtep: vtepOf(number), port, number, mtu: 1500 }),
-    tunnelEnds: () => ({ port, own: vtepOf(number), all: nodes().map(vtepOf) }),
+    tunnelEnds: () => ({ port, own: vtepOf(number), all: nodes().map(vtepOf), etcd }),
     encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
     leaveNetwork: () => {},

@@ -3,9 +3,14 @@ import type { EtcdClient, Store } from "../../store/index.ts";
 import { nodeOf } from "../manager/nodes.ts";
 import { type NodeRecord, nodeKey, nodesIn, type Seat } from "../manager/records.ts";
 
-/** Returns the URL of a manager's etcd. Its port follows the managers' port, so it does not meet an etcd of another program. */
+/** Returns the TCP port of a manager's etcd. It follows the managers' port, so it does not meet an etcd of another program. */
+export function etcdPort(managerPort: number): number {
+  return managerPort + 1;
+}
+
+/** Returns the URL of a manager's etcd. */
 export function peerUrl(address: string, managerPort: number): string {
-  return `https://${address.includes(":") ? `[${address}]` : address}:${managerPort + 1}`;
+  return `https://${address.includes(":") ? `[${address}]` : address}:${etcdPort(managerPort)}`;
 }
 
 /**

@@ -17,21 +17,15 @@ const addressesMs = 1000;
  */
 export class ConnectionLimits {
   readonly #clock: Clock;
-  readonly #nodes: () => readonly { readonly id: string; readonly addresses: readonly string[] }[];
+  readonly #addressesOfNodes: () => readonly string[];
   readonly #strangers = new Connections();
   readonly #ofNodes = new Connections();
   readonly #handshakes: Readonly<Record<"node" | "stranger" | "allStrangers", Quota>>;
-  /** The address from which each node was last admitted. Behind a NAT it is not the recorded one. */
-  readonly #sources = new Map<string, string>();
   #known = { time: Number.NEGATIVE_INFINITY, addresses: new Set<string>() };
 
-  /** `nodes` returns the cluster's nodes with their recorded addresses. */
-  constructor(
-    clock: Clock,
-    nodes: () => readonly { readonly id: string; readonly addresses: readonly string[] }[],
-  ) {
+  constructor(clock: Clock, addressesOfNodes: () => readonly string[]) {
     this.#clock = clock;
-    this.#nodes = nodes;
+    this.#addressesOfNodes = addressesOfNodes;
     this.#handshakes = {
       node: new Quota(clock, { perSecond: 100, burst: 1000 }),
       stranger: new Quota(clock, { perSecond: 10, burst: 50 }),
@@ -51,10 +45,9 @@ export class ConnectionLimits {
   }
 
   /** Notes that a request of a node was admitted on a connection. `holder` names whose quota the request uses. */
-  admit(socket: Socket, { id, key }: Peer, holder: string): void {
+  admit(socket: Socket, { key }: Peer, holder: string): void {
     const address = sourceOf(socket);
     if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
-    this.#sources.set(id, address);
     this.#known.addresses.add(address);
     // A thief has another key or another holder, so it cannot close the node's own connections. More addresses give no more room.
     const group = `${key} ${holder}`;
@@ -63,12 +56,8 @@ export class ConnectionLimits {
 
   #isOfNode(address: string): boolean {
     const time = this.#clock.monotonic();
-    if (time - this.#known.time > addressesMs) {
-      const all = this.#nodes().flatMap(({ id, addresses }) =>
-        [...addresses, this.#sources.get(id) ?? []].flat(),
-      );
-      this.#known = { time, addresses: new Set(all) };
-    }
+    if (time - this.#known.time > addressesMs)
+      this.#known = { time, addresses: new Set(this.#addressesOfNodes()) };
     return this.#known.addresses.has(address);
   }
 }

@@ -99,6 +99,8 @@ export class Manager {
   readonly services: Services;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
+  /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
+  readonly sources = new Map<Id, string>();
 
   constructor(store: Store, clock: Clock, random: Random) {
     this.#store = store;

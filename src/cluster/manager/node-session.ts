@@ -253,6 +253,7 @@ export class NodeSession {
     if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
     this.#admitted = { anyKey };
     const peer = this.#peer;
+    if (!anyKey) manager.sources.set(peer.id, this.#connection.source);
     this.#connection.onAdmitted?.(peer, this.#holder(peer));
   }
 

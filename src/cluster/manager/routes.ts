@@ -209,10 +209,14 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
   const parts = sessionParts(manager, clock, log, quorum);
   const connections = new ConnectionLimits(clock, () =>
-    manager.nodes().map(({ id, address, vtep }) => ({
-      id,
-      addresses: [address, vtep, ...sourcesOfKeys(manager.records, id)],
-    })),
+    manager
+      .nodes()
+      .flatMap(({ id, address, vtep }) => [
+        address,
+        vtep,
+        manager.sources.get(id) ?? address,
+        ...sourcesOfKeys(manager.records, id),
+      ]),
   );
   return serveTls({
     application: new Application(managerRoutes),

@@ -101,6 +101,7 @@ export class ClusterNode {
       onReserveError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
+      etcdPeers: () => this.#session?.role.etcdPeers(),
       removal: () => {
         const problem = this.#session?.problems.get("manager");
         return isWeftError(problem, "NODE_REMOVED") ? problem : undefined;

@@ -29,8 +29,8 @@ export interface EndpointGossipInit {
   readonly keys: readonly Uint8Array[];
   /** Whether the managers' records have a node with this name. */
   readonly isNode: (name: string) => boolean;
-  /** Whether the records have a node with this address. */
-  readonly isOfNode: (address: IpAddress) => boolean;
+  /** Returns the id of the node that has this address in the records. */
+  readonly nodeAt: (address: IpAddress) => string | undefined;
   /** Called when a node's entries on a network have changed, or are hidden or shown. `ended` is the key of an entry that was deleted. */
   readonly onChange: (network: Id, node: Id, ended?: string) => void;
   /** Called once for each entry that is no endpoint. */
@@ -87,7 +87,7 @@ export class EndpointGossip {
       delegate: this.#database,
       profile: membershipProfile,
       hooks: {
-        ...gossipShares(environment.timers, init.isOfNode),
+        ...gossipShares(environment.timers, init.nodeAt),
         // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
         refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node"),
       },

@@ -1,8 +1,10 @@
-import { type Clock, type Id, newId, type Random, WeftError } from "../../core/index.ts";
+import { isIP } from "node:net";
+import { type Clock, type Id, newId, parseAddress, type Random, WeftError } from "../../core/index.ts";
+import type { EtcdPeers } from "../../drivers/index.ts";
 import { EtcdStore, MovableStore, replaceEntries, type Store } from "../../store/index.ts";
 import { campaign, type Standing } from "../etcd/election.ts";
 import type { EtcdConfig, EtcdProcess } from "../etcd/etcd-process.ts";
-import { keepSeats, peerUrl } from "../etcd/seats.ts";
+import { etcdPort, keepSeats, peerUrl } from "../etcd/seats.ts";
 import type { HostProbes } from "../host-probes.ts";
 import { createSigningRequest, isSignedBy, serverTls } from "../identity/index.ts";
 import { fabricIn } from "../manager/cluster-records.ts";
@@ -45,6 +47,8 @@ const handOverMs = 200;
 const successorsMs = 5000;
 /** How long new keys wait for a node that is down, in ms. */
 const keysPatienceMs = 45_000;
+/** After so long without a quorum, in ms, any machine may connect to etcd. Another manager may have an address that nobody could record. */
+const etcdOpensMs = 30_000;
 
 /**
  * Makes this host a manager while its record says so: it has the cluster's records, answers the nodes, and may lead. The only
@@ -59,6 +63,8 @@ export class ManagerRole {
   #campaign: Promise<void> | undefined;
   #leading: AbortController | undefined;
   #quorum = new AbortController();
+  /** Since when {@link etcdPeers} has found no quorum, in ms of the monotonic clock. */
+  #noQuorumSince: number | undefined;
 
   constructor(init: ManagerRoleInit) {
     this.#init = init;
@@ -72,6 +78,21 @@ export class ManagerRole {
   get standing(): Standing {
     if (this.#open === undefined || this.#quorum.signal.aborted) return "no quorum";
     return this.#leading === undefined ? "follower" : "leader";
+  }
+
+  /** Returns who may connect to this host's etcd. Undefined if it has none, or if anybody may. Has to be called every few seconds. */
+  etcdPeers(): EtcdPeers | undefined {
+    const { records, clock } = this.#init;
+    const { own, nodes, member } = records;
+    const others = nodes.filter(({ id, role, seat }) => id !== own?.id && (role === "manager" || seat));
+    const hasEtcd = member?.etcd !== undefined || (own?.role === "manager" && others.length > 0);
+    const now = clock.monotonic();
+    this.#noQuorumSince = hasEtcd && this.standing === "no quorum" ? (this.#noQuorumSince ?? now) : undefined;
+    if (member === undefined || !hasEtcd || now - (this.#noQuorumSince ?? now) >= etcdOpensMs)
+      return undefined;
+    const managers = others.flatMap(({ id, address }) => [address, this.manager?.sources.get(id) ?? address]);
+    const usable = managers.filter((one) => isIP(one) !== 0 && !one.includes("%")); // a socket may name no address, or one with a zone
+    return { port: etcdPort(member.manager.port), managers: usable.map(parseAddress) };
   }
 
   /** Opens the records, if this host is a manager that has not opened them yet. */

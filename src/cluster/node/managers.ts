@@ -28,11 +28,18 @@ export function isManagerAway(error: unknown): boolean {
   );
 }
 
-/** A node's way to the cluster's managers. The node stays with one manager until another manager answers first. */
+/**
+ * A node's way to the cluster's managers. The node stays with one manager until another manager answers first.
+ *
+ * The node talks only to the addresses that its records give for managers, and to the one at which it joined. A manager that answers
+ * elsewhere may be behind a worker's relay, which could hold back what the manager says. From there the node fetches the records once.
+ */
 export class Managers {
   readonly #init: ManagersInit;
   /** The host of the manager that answered last. */
   #current: string | undefined;
+  /** A host at which a manager has answered, although the records have none there. */
+  #unrecorded: string | undefined;
   #stream = new AbortController();
   /** Counts the choices of workers. */
   #turns = 0;
@@ -63,6 +70,8 @@ export class Managers {
   /** Yields all records and then each change, from one manager. Ends when the node has turned to another manager. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
+    const fetched = await this.#fetchUnrecorded(signal);
+    if (fetched !== undefined) yield fetched;
     const stream = new AbortController();
     this.#stream = stream;
     const [host = ""] = this.#hosts();
@@ -84,16 +93,21 @@ export class Managers {
     this.#stream.abort();
   }
 
-  /** Turns away from a manager that gossip no longer hears. The stream of records would take much longer to notice. */
+  /** Turns away from a manager that gossip no longer hears, or hears at another address. The stream of records would take much longer to notice. */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) => this.#hostOf(node) === this.#current && !this.#isAlive(node);
     const managers = this.#nodes("manager");
-    if (managers.length > 1 && managers.some(isSilent)) await this.#search();
+    if ((managers.length > 1 && managers.some(isSilent)) || this.#movedHosts().length > 0)
+      await this.#search();
   }
 
   /** Returns the managers that answer. */
   async survey(): Promise<readonly Id[]> {
-    return (await this.#statuses(this.#nodes("manager"))).map(({ node }) => node.id);
+    const managers = this.#nodes("manager");
+    const statuses = await this.#statuses(managers.map((node) => this.#hostOf(node)));
+    return managers
+      .filter((node) => statuses.some(({ host }) => host === this.#hostOf(node)))
+      .map(({ id }) => id);
   }
 
   /**
@@ -102,11 +116,12 @@ export class Managers {
    */
   async followRestore(): Promise<void> {
     const known = this.#init.records.fabric?.restored ?? 0;
-    const newer = (await this.#statuses(this.#someSilent())).find(({ Restored }) => Restored > known);
-    if (newer !== undefined) this.#turnTo(this.#hostOf(newer.node));
+    const statuses = await this.#statuses(this.#someSilent().map((node) => this.#hostOf(node)));
+    const newer = statuses.find(({ Restored }) => Restored > known);
+    if (newer !== undefined) this.#turnTo(newer.host);
   }
 
-  /** Looks for a manager with a quorum. If there is none, asks some workers: all managers may have been replaced meanwhile. */
+  /** Looks for a manager with a quorum. If there is none, asks at other hosts: the managers may have moved, or may all have been replaced. */
   async #search(): Promise<void> {
     const found = this.ask(async (manager) => {
       if (!(await manager.status()).HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
@@ -117,10 +132,39 @@ export class Managers {
     if (await this.#within(patienceMs * this.#hosts().length, found)) return;
     const workers = this.#nodes("worker");
     const asked = [...this.#someSilent(), workers[this.#turns % workers.length] ?? []].flat();
-    const promoted = (await this.#statuses(asked.filter(({ role }) => role === "worker"))).find(
+    const hosts = asked.filter(({ role }) => role === "worker").map((node) => this.#hostOf(node));
+    const other = (await this.#statuses([...this.#movedHosts(), ...hosts])).find(
       ({ HasQuorum }) => HasQuorum,
     );
-    if (promoted !== undefined) this.#turnTo(this.#hostOf(promoted.node));
+    if (other !== undefined) this.#turnTo(other.host);
+  }
+
+  /** Returns the addresses at which gossip hears managers that the records have elsewhere. Gossip can be forged. */
+  #movedHosts(): readonly string[] {
+    return this.#nodes("manager").flatMap(({ id, address }) => {
+      const heard = this.#init.gossip()?.addressOf(id) ?? address;
+      return heard === address ? [] : [heard];
+    });
+  }
+
+  /** Returns all records from the host that the records lack, if there is one and it sends them in time. Throws NODE_REMOVED. */
+  async #fetchUnrecorded(signal: AbortSignal): Promise<RecordChanges | undefined> {
+    const host = this.#unrecorded;
+    if (host === undefined) return undefined;
+    this.#unrecorded = this.#current = undefined;
+    const done = new AbortController();
+    const first = async () => {
+      for await (const all of this.#connect(host).records(AbortSignal.any([signal, done.signal]))) return all;
+      return undefined;
+    };
+    try {
+      return await this.#within(surveyMs, first());
+    } catch (error) {
+      if (isWeftError(error, "NODE_REMOVED")) throw error;
+      return undefined; // the recorded managers get their turn, and the next search may find the host again
+    } finally {
+      done.abort();
+    }
   }
 
   /** Returns some nodes that gossip does not hear: all such managers, and other workers each time. */
@@ -134,9 +178,9 @@ export class Managers {
     ];
   }
 
-  /** Returns the status of each node that answers as a manager in time. */
-  async #statuses(nodes: readonly NodeRecord[]) {
-    const statuses = nodes.map(async (node) => ({ node, ...(await this.at(node.id).status()) }));
+  /** Returns the status of each host that answers as a manager in time. */
+  async #statuses(hosts: readonly string[]) {
+    const statuses = hosts.map(async (host) => ({ host, ...(await this.#connect(host).status()) }));
     const timely = await Promise.all(
       statuses.map((status) =>
         this.#within(
@@ -181,7 +225,8 @@ export class Managers {
 
   #turnTo(host: string): void {
     if (host !== this.#current) this.reconnect();
-    this.#current = host;
+    if (this.#hosts().includes(host)) this.#current = host;
+    else this.#unrecorded = host;
   }
 
   /** Returns where a manager may answer, the most promising host first. */
@@ -190,11 +235,9 @@ export class Managers {
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
     const known = managers.map((node) => this.#hostOf(node));
-    // A manager may have moved since its record was written, and gossip knows it first. Gossip can be forged, so it comes last.
-    const moved = managers.flatMap(({ id }) =>
-      id === own ? [] : (this.#init.gossip()?.addressOf(id) ?? []),
-    );
-    return [...new Set([this.#current ?? [], known, manager.host, moved].flat())];
+    const isWorker = this.#nodes("worker").some(({ address }) => address === manager.host); // it was demoted
+    const hosts = [...known, ...(isWorker ? [] : [manager.host])];
+    return [...new Set([...hosts.filter((host) => host === this.#current), ...hosts])];
   }
 
   #hostOf({ id, address }: NodeRecord): string {

@@ -12,6 +12,7 @@ import {
   announcementType,
   type DriverNetwork,
   type Encryption,
+  type EtcdPeers,
   type OverlayFacts,
   type OverlayNode,
   type TunnelEnds,
@@ -40,6 +41,7 @@ export interface NodeOverlayInit extends Pick<ReserveParts, "ask"> {
   /** Return undefined while this host takes no part in a cluster. */
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
+  readonly etcdPeers: () => EtcdPeers | undefined;
   /** Returns the error by which a manager refused this host because it was removed from the cluster. */
   readonly removal: () => WeftError | undefined;
   /** Called when this host has begun to hear of a network. */
@@ -124,7 +126,12 @@ export class NodeOverlay implements OverlayFacts {
   tunnelEnds(): TunnelEnds | undefined {
     const { own, fabric, nodes } = this.#init.records;
     if (own === undefined || fabric === undefined) return undefined;
-    return { port: fabric.dataPort, own: own.vtep, all: nodes.map(({ vtep }) => vtep) };
+    return {
+      port: fabric.dataPort,
+      own: own.vtep,
+      all: nodes.map(({ vtep }) => vtep),
+      etcd: this.#init.etcdPeers(),
+    };
   }
 
   encryption(): Encryption | undefined {

@@ -322,7 +322,7 @@ export class Session {
         environment: { timers: network.timers, random, log: gossipLog(log), wallClock: () => clock.now() },
         keys,
         isNode: (name) => isId(name) && records.node(name) !== undefined,
-        isOfNode: (source) => records.nodes.some(({ address }) => address === source),
+        nodeAt: (source) => records.nodes.find(({ address }) => address === source)?.id,
         onChange: (...change) => this.remotes.hear(...change),
         onInvalid: (node, why) => this.#init.dropped.add(node, why),
       });

@@ -51,6 +51,11 @@ const sets = {
   overlays: { key: ["ifname"] },
   /** The MAC address that this host has on these bridges. */
   macs: { key: ["ether_addr"] },
+  /** The port of the managers' etcd. Empty on a host without etcd. */
+  etcd: { key: ["inet_service"] },
+  /** The addresses of the other managers. */
+  managers4: { key: ["ipv4_addr"] },
+  managers6: { key: ["ipv6_addr"] },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
 const element = elementOf(overlayTableName, sets);
@@ -115,6 +120,26 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   },
 };
 
+const toEtcd = [match(ct("state"), "has", "new"), match(payload("tcp dport"), "in", set("etcd"))] as const;
+const passManagers = [
+  [match(payload("ip saddr"), "in", set("managers4")), accept],
+  [match(payload("ip6 saddr"), "in", set("managers6")), accept],
+] as const;
+
+/** The chains that judge new connections to etcd. One made-up certificate can cost etcd half a second before it refuses the client. */
+const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  "to-own-etcd": { rules: rules("inet", [...passManagers, [drop]]) },
+  // This host's users and containers would arrive with a manager's address.
+  "to-other-etcd": {
+    rules: rules("inet", [
+      [match(meta("skuid"), "==", 0), accept],
+      ...passManagers,
+      [match(payload("ip daddr"), "in", set("managers4")), drop],
+      [match(payload("ip6 daddr"), "in", set("managers6")), drop],
+    ]),
+  },
+};
+
 function filterChain(
   hook: nftables.ChainHook["hook"],
   priority: number,
@@ -156,7 +181,10 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         notrack,
       ],
     ]),
-    input: filterChain("input", priorities.filter - 2, [[toTunnel, goTo("receiving")]]),
+    input: filterChain("input", priorities.filter - 2, [
+      [toTunnel, goTo("receiving")],
+      [...toEtcd, goTo("to-own-etcd")],
+    ]),
     forward: filterChain("forward", priorities.filter - 2, [
       // Sandboxes on other hosts cannot use this host as a router.
       [isMarked, match(ct("state"), "has", "new"), drop],
@@ -174,8 +202,10 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     postrouting: filterChain("postrouting", priorities.srcnat - 1, [
       [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
       [...isFromProgram, toTunnel, goTo("no-tunnel")],
+      [...toEtcd, goTo("to-other-etcd")],
     ]),
     ...judgingChains,
+    ...etcdChains,
   };
   return {
     kind: "nft-table",
@@ -211,15 +241,27 @@ export interface TunnelEnds {
   readonly own: IpAddress;
   /** The VTEP address of each node, `own` included. A node counts also while it has no network. */
   readonly all: readonly IpAddress[];
+  /** Set on a host whose etcd has to be guarded too. */
+  readonly etcd?: EtcdPeers | undefined;
+}
+
+/** Who may open connections to a manager's etcd. */
+export interface EtcdPeers {
+  /** The TCP port of etcd on all managers. */
+  readonly port: number;
+  /** The addresses of the other managers. */
+  readonly managers: readonly IpAddress[];
 }
 
 /**
  * Returns the objects that keep strangers out of all overlay networks of a cluster. The other hosts trust this host's address, so it
  * needs them also while it has no network. Nobody but a machine that forges the address of a host gets in.
  */
-export function nodeGuardObjects({ port, all }: TunnelEnds): readonly KernelObject[] {
+export function nodeGuardObjects({ port, all, etcd }: TunnelEnds): readonly KernelObject[] {
   const nodes = [...new Set(all)].map((vtep) => element(`nodes${familyOf(vtep)}`, [vtep]));
-  return [guardTable(tunnelPorts(port)), ...nodes];
+  const managers = [...new Set(etcd?.managers)].map((one) => element(`managers${familyOf(one)}`, [one]));
+  const etcdPort = etcd === undefined ? [] : [element("etcd", [etcd.port])];
+  return [guardTable(tunnelPorts(port)), ...nodes, ...managers, ...etcdPort];
 }
 
 /** An overlay network on this host. */

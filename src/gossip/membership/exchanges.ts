@@ -153,8 +153,13 @@ export class Exchanges {
       const reader = new StreamReader(envelope, false);
       stream.listen({
         data: (chunk) => {
-          if (!isOver && handleAnswer !== undefined)
-            this.#readAnswer(reader, chunk, to, handleAnswer, finish);
+          if (isOver || handleAnswer === undefined) return;
+          // An answer counts like a request, because a member can make this node ask.
+          if (context.hooks.hasTimeFor?.(to.address) === false)
+            return finish(unreachable(to, "its address has used up its share of this node's time"));
+          const began = context.timers.monotonic();
+          this.#readAnswer(reader, chunk, to, handleAnswer, finish);
+          if (isOver) context.hooks.spent?.(to.address, context.timers.monotonic() - began);
         },
         closed: () => finish(unreachable(to, "the connection was closed")),
       });

@@ -1,4 +1,5 @@
 import { addressToBytes, type IpAddress } from "../../core/index.ts";
+import { timeLimit } from "../time-limit.ts";
 import type { SocketAddress } from "../transport/index.ts";
 import {
   type Alive,
@@ -147,11 +148,13 @@ export class MemberStates {
 
   /**
    * Merges the nodes of a push/pull. A member that the other side believes dead only becomes suspect here, so that it
-   * has time to refute (memberlist: state.go, mergeState).
+   * has time to refute (memberlist: state.go, mergeState). Throws as {@link timeLimit} does.
    */
   merge(nodes: readonly PushNode[], reporter: string): void {
-    const { self } = this.#context;
+    const { self, timers } = this.#context;
+    const checkTime = timeLimit(timers);
     for (const pushed of nodes) {
+      checkTime();
       const state = stateOf(pushed.state);
       const { node, incarnation } = pushed;
       if (state === "alive") this.handleAlive(pushed, reporter);

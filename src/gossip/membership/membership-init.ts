@@ -63,7 +63,7 @@ export interface MembershipHooks {
   readonly refuseMerge?: (members: readonly Member[]) => string | undefined;
   /** Whether this node has time for a packet or a stream from this address. */
   readonly hasTimeFor?: (address: IpAddress) => boolean;
-  /** A message from this address has taken `ms` of this node's time. Not called for a message that no key decrypts. */
+  /** A message from this address has taken `ms` of this node's time. Not called for a request that no key decrypts. */
   readonly spent?: (address: IpAddress, ms: number) => void;
 }
 

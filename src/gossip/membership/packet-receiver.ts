@@ -1,3 +1,4 @@
+import { timeLimit } from "../time-limit.ts";
 import { type SocketAddress, socketAddressText } from "../transport/index.ts";
 import {
   decodeAck,
@@ -125,8 +126,10 @@ export class PacketReceiver {
   #handleCompound(input: MsgpackReader, from: SocketAddress, depth: Depth): void {
     if (depth === "part") throw new MalformedMessage("gossip compound inside another compound");
     let malformed = 0;
+    const checkTime = timeLimit(this.#parts.context.timers);
     const truncated = decodeCompound(input.bytes, input.at, input.end, (start, end) => {
       if (start === end) return;
+      checkTime();
       input.at = start;
       input.end = end;
       try {

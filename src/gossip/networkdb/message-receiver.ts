@@ -1,3 +1,4 @@
+import { timeLimit } from "../time-limit.ts";
 import { MalformedMessage, wireLimits } from "../wire/index.ts";
 import type { BulkSyncs } from "./bulk-syncs.ts";
 import type { DbState } from "./db-state.ts";
@@ -52,7 +53,7 @@ export class MessageReceiver {
         node: message.node,
         time: message.time,
       });
-      const attachments = atMost(this.#state.options.maxAttachments, message.attachments);
+      const attachments = this.#atMost(this.#state.options.maxAttachments, message.attachments);
       this.#handlers.networkEvents.handlePushPull({ ...message, attachments });
     }
   }
@@ -73,7 +74,7 @@ export class MessageReceiver {
   /** Handles each part. A malformed part does not affect the others, unless there are many. */
   #handleParts({ parts }: Compound, container: Container): void {
     let malformed = 0;
-    for (const part of atMost(this.#state.options.maxParts, parts))
+    for (const part of this.#atMost(this.#state.options.maxParts, parts))
       if (!this.#isValid(() => this.#handle(part, container)) && ++malformed > wireLimits.malformedParts)
         throw new MalformedMessage(`more than ${wireLimits.malformedParts} malformed messages in one`);
   }
@@ -91,6 +92,17 @@ export class MessageReceiver {
     }
   }
 
+  /** Yields the items of a message's list. Throws GOSSIP_MALFORMED at the first item beyond the limit, and as {@link timeLimit} does. */
+  *#atMost<Item>(limit: number, items: Iterable<Item>): Iterable<Item> {
+    const checkTime = timeLimit({ monotonic: () => this.#state.now() });
+    let count = 0;
+    for (const item of items) {
+      if (++count > limit) throw new MalformedMessage(`a message with more than ${limit} items`);
+      checkTime();
+      yield item;
+    }
+  }
+
   /** Runs `work`. If it throws GOSSIP_MALFORMED, counts that and returns false. */
   #isValid(work: () => void): boolean {
     try {
@@ -101,15 +113,6 @@ export class MessageReceiver {
       this.#state.counters.refuse("malformed", { error: error.message });
       return false;
     }
-  }
-}
-
-/** Yields the items of a message's list. Throws GOSSIP_MALFORMED at the first item beyond the limit. */
-function* atMost<Item>(limit: number, items: Iterable<Item>): Iterable<Item> {
-  let count = 0;
-  for (const item of items) {
-    if (++count > limit) throw new MalformedMessage(`a message with more than ${limit} items`);
-    yield item;
   }
 }
 

@@ -12,7 +12,7 @@ const recorded = "192.0.2.1";
 function manager() {
   let now = 0;
   let remotePort = 0;
-  const nodes = [{ id: peer.id, addresses: [recorded] }];
+  const nodes = [recorded];
   const limits = new ConnectionLimits({ ...systemClock, monotonic: () => now }, () => nodes);
   const from = (address: string): Socket =>
     Object.defineProperties(new Socket(), {
@@ -57,11 +57,12 @@ test("many strangers share one quota of handshakes, and the nodes are outside of
   assert.equal(flood(), 100);
 });
 
-test("the address behind a NAT counts as the node's from its first admitted request until the node is removed", () => {
+test("the address behind a NAT counts as the node's from its first admitted request as long as the manager lists it", () => {
   const { nodes, connect, admit, pass } = manager();
   const nat = "198.51.100.1";
   admit(nat, 1);
   assert.equal(connect(nat, 100).length, 100);
+  nodes.push(nat);
   pass(1001);
   assert.equal(connect(nat, 100).length, 100);
   nodes.pop();

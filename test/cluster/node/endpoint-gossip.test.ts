@@ -46,7 +46,7 @@ class Nodes {
       },
       keys,
       isNode: (name) => name === id(node) || !this.unrecorded.has(name),
-      isOfNode: () => true,
+      nodeAt: (address) => address,
       onChange: (_network, owner, ended) => {
         const shown = gossip.endpoints(network).filter((one) => one.node === owner);
         if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);

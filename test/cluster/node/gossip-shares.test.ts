@@ -17,7 +17,11 @@ const at = (host: number) => parseAddress(`192.0.2.${host}`);
 test("a node's gossip gets a quarter of the time, and all addresses of no node get another", () => {
   let now = 0;
   const { hasTimeFor, spent } = gossipShares({ monotonic: () => now }, (address) =>
-    [at(1), at(2)].includes(address),
+    new Map([
+      [at(1), "one"],
+      [at(2), "two"],
+      [at(5), "one"],
+    ]).get(address),
   );
   const served = () => [1, 2, 3, 4].filter((host) => hasTimeFor(at(host)));
   for (const host of [1, 3]) spent(at(host), 60_000);
@@ -25,6 +29,7 @@ test("a node's gossip gets a quarter of the time, and all addresses of no node g
   for (const host of [1, 3]) spent(at(host), 1000);
   now += 1999;
   assert.deepEqual(served(), [2]);
+  assert.equal(hasTimeFor(at(5)), false, "a node keeps its debt at another address");
   now += 1;
   assert.deepEqual(served(), [1, 2, 3, 4]);
 });
@@ -47,12 +52,12 @@ test("packets and streams count only if they have the key, and are not read with
   };
   const charged: string[] = [];
   let hasTime = true;
-  const { socketAddress } = start(1, 7, {
+  const own = start(1, 7, {
     hasTimeFor: () => hasTime,
     spent: (address) => charged.push(address),
   });
   const [member, stranger] = [start(2, 7), start(3, 8)];
-  const joins = async (who: Membership) => {
+  const joins = async (who: Membership, { socketAddress } = own) => {
     const [outcome] = await Promise.allSettled([who.join([socketAddress]), time.run(50)]);
     return outcome.status === "fulfilled";
   };
@@ -60,8 +65,11 @@ test("packets and streams count only if they have the key, and are not read with
   assert.deepEqual([await joins(member), charged.splice(0)[0]], [true, at(2)]);
   await time.run(3000);
   assert.ok(charged.splice(0).length > 0, "its pings count");
+  const asked = start(4, 7);
+  assert.deepEqual([await joins(own, asked), charged.includes(at(4))], [true, true], "answers count too");
+  charged.length = 0;
   hasTime = false;
-  assert.equal(await joins(member), false);
+  assert.deepEqual([await joins(member), await joins(own, member)], [false, false]);
   await time.run(3000);
   assert.deepEqual(charged, []);
 });

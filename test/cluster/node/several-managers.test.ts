@@ -103,3 +103,28 @@ test("a seed decides everything that the hosts log, and when", async () => {
   };
   assert.deepEqual(await logOf("twice"), await logOf("twice"));
 });
+
+test("only the other managers may connect to etcd, until a manager has had no quorum for 30 seconds", async () => {
+  const { cluster, hosts } = await threeManagers();
+  const [one, two, three, worker] = hosts;
+  const peersOf = ({ node }: MemoryHost) => {
+    const peers = node.overlay.tunnelEnds()?.etcd;
+    return peers && `${peers.port} ${[...new Set(peers.managers)].sort()}`;
+  };
+  const guarded = "2378 192.0.2.2,192.0.2.3";
+  assert.deepEqual([one, two, worker].map(peersOf), [guarded, "2378 192.0.2.1,192.0.2.3", undefined]);
+  const { sources } = one.node.manager;
+  assert.equal(sources.get(idOf(two)), two.address);
+  for (const source of ["198.51.100.2", "", "fe80::1%eth0"]) {
+    sources.set(idOf(two), source).set(idOf(worker), "198.51.100.4");
+    assert.equal(peersOf(one), source.startsWith("198") ? `${guarded},${source}` : guarded);
+  }
+  for (const other of [two, three]) cluster.cut(one, other);
+  await cluster.time.run(29_000);
+  assert.equal(peersOf(one), guarded);
+  await cluster.time.run(20_000);
+  assert.equal(peersOf(one), undefined);
+  cluster.heal();
+  await cluster.time.run(10_000);
+  assert.equal(peersOf(one), guarded);
+});

@@ -1,0 +1,115 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import type { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
+import { Managers } from "../../../src/cluster/node/managers.ts";
+import {
+  type ManagerConnection,
+  type NodeNetwork,
+  socketNetwork,
+} from "../../../src/cluster/node/node-network.ts";
+import { isWeftError, WeftError } from "../../../src/core/index.ts";
+import { DaemonLife } from "./daemon-life.ts";
+import { unreachable } from "./memory-line.ts";
+import { ServiceScene } from "./service-scene.ts";
+
+const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
+
+/** Where a relay to the manager is, and what a node has heard of that address. */
+interface Relay {
+  readonly at: string;
+  /** The manager's address in gossip. */
+  readonly heard: string;
+  readonly joinedAt: string;
+  /** Runs before the relay passes the first records. */
+  readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
+}
+
+/**
+ * Lets host2 follow the records and send a request each second. For ten seconds only the relay answers, and then the manager's own
+ * address too. Returns what was answered where, and the errors of the streams that no missing manager explains.
+ */
+async function callsWith({ at, heard, joinedAt, beforeRecords }: Relay): Promise<readonly string[]> {
+  const scene = await ServiceScene.create();
+  const { records } = scene.host(2).node;
+  await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
+  const answering = new Set([at]);
+  const calls = new Set<string>();
+  const connect = (host: string): Partial<ManagerConnection> => {
+    const reach = async () => {
+      if (!answering.has(host)) throw unreachable(host);
+    };
+    return {
+      status: () => reach().then(() => ({ HasQuorum: true, Restored: 0 })),
+      leave: () => reach().then(() => void calls.add(`request at ${host}`)),
+      records: async function* (signal) {
+        await reach();
+        if (host === at) await beforeRecords?.(signal);
+        calls.add(`records at ${host}`);
+        yield { Complete: true, Records: {} };
+        calls.add(`changes at ${host}`);
+        await once(signal, "abort");
+      },
+    };
+  };
+  const { clock } = new DaemonLife(scene.cluster.time);
+  // Managers uses nothing else of a connection and of gossip.
+  const network: NodeNetwork = {
+    ...socketNetwork,
+    connect: ({ manager }) => connect(manager.host) as ManagerConnection,
+  };
+  const gossip = { isAlive: () => true, addressOf: () => heard } as unknown as EndpointGossip;
+  const managers = new Managers({ records, network, clock, gossip: () => gossip });
+  const eachSecond = async (work: () => Promise<unknown>) => {
+    for (;;) {
+      await work().catch(
+        (error: unknown) => isWeftError(error, "MANAGER_UNREACHABLE") || calls.add(`${error}`),
+      );
+      await clock.sleep(1000);
+    }
+  };
+  void eachSecond(async () => {
+    for await (const _ of managers.records(new AbortController().signal));
+  });
+  void eachSecond(() => managers.check());
+  void eachSecond(() => managers.ask((manager) => manager.leave()));
+  await scene.pass(10);
+  answering.add(recorded);
+  await scene.pass(10);
+  return [...calls].sort();
+}
+
+const direct = ["changes", "records", "request"].map((what) => `${what} at ${recorded}`);
+const byGossip: Relay = { at: forged, heard: forged, joinedAt: recorded };
+
+for (const [what, relay] of Object.entries({
+  "an address that only gossip names": byGossip,
+  "a worker's address": { at: worker, heard: recorded, joinedAt: recorded },
+  "the address of a demoted manager at which it has joined": {
+    at: worker,
+    heard: recorded,
+    joinedAt: worker,
+  },
+}))
+  test(`a node only fetches the records from ${what}`, async () => {
+    assert.deepEqual(await callsWith(relay), [...direct, `records at ${relay.at}`].sort());
+  });
+
+test("a relay that holds the records back does not hold the node", async () => {
+  const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
+  assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
+});
+
+test("a node learns also from a manager that has moved that it was removed", async () => {
+  const removed = new WeftError("NODE_REMOVED", "it was removed");
+  const calls = await callsWith({ ...byGossip, beforeRecords: () => Promise.reject(removed) });
+  assert.deepEqual(calls, [`${removed}`, ...direct]);
+});
+
+test("a node stays at the address at which it has joined, which may be that of a NAT", async () => {
+  const calls = await callsWith({ at: forged, heard: recorded, joinedAt: forged });
+  assert.deepEqual(
+    calls,
+    ["changes", "records", "request"].map((what) => `${what} at ${forged}`),
+  );
+});

@@ -1,0 +1,88 @@
+// Each item of these messages takes 150 ms, as if it changed thousands of entries. So a node has time for three.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../src/core/index.ts";
+import { lanProfile, Membership, MemoryNetwork, seededRandom } from "../../src/gossip/index.ts";
+import { encodeMessage } from "../../src/gossip/networkdb/wire/codec.ts";
+import {
+  bodyOf,
+  encodeAlive,
+  encodeCompound,
+  encodePushPull,
+  wrapPacket,
+  wrapStreamMessage,
+} from "../../src/gossip/wire/index.ts";
+import { bytes, clusterOf, seen } from "./networkdb/cluster-fixture.ts";
+import { VirtualTime } from "./networkdb/virtual-time.ts";
+import { plainEnvelope } from "./wire/plain-envelope.ts";
+
+/** Returns a function that lets 150 ms pass without running a timer. */
+function slowStep(time: VirtualTime): () => void {
+  const monotonic = time.monotonic.bind(time);
+  let lost = 0;
+  time.monotonic = () => monotonic() + lost;
+  return () => {
+    lost += 150;
+  };
+}
+
+const at = (host: number) => ({ address: parseAddress(`192.0.2.${host}`), port: 7946 });
+const members = Array.from({ length: 10 }, (_, i) => ({
+  node: `n${i}`,
+  address: Buffer.of(10, 0, 0, i + 1),
+  port: 7946,
+  meta: Buffer.of(),
+  incarnation: 1,
+  state: 0,
+  versions: Uint8Array.of(1, 5, 2, 0, 0, 0),
+}));
+
+for (const way of ["packet", "stream"] as const)
+  test(`a node drops the members that a ${way} has beyond its time`, async () => {
+    const time = new VirtualTime();
+    const random = seededRandom(1);
+    const network = new MemoryNetwork(time, random, { delay: [1, 1] });
+    const work = slowStep(time);
+    const handled: string[] = [];
+    const refuseAlive = ({ name }: { readonly name: string }) => {
+      handled.push(name);
+      work();
+      return "the test only counts";
+    };
+    const environment = { timers: time, random, log: { warn: () => {}, info: () => {} } };
+    const transport = network.transport(at(1));
+    new Membership({
+      name: "own",
+      transport,
+      environment,
+      profile: lanProfile,
+      hooks: { refuseAlive },
+    }).start();
+    const sender = network.transport(at(2));
+    sender.start({ packet: () => {}, stream: () => {} });
+    const pushPull = encodePushPull({ join: false, nodes: members, userState: Buffer.of() });
+    if (way === "packet")
+      sender.send(at(1), wrapPacket(plainEnvelope, bodyOf(encodeCompound(members.map(encodeAlive))), false));
+    else
+      sender.dial(at(1), {
+        opened: (stream) => {
+          stream.listen({ data: () => {}, closed: () => {} });
+          stream.write(wrapStreamMessage(plainEnvelope, pushPull, true));
+        },
+        failed: assert.fail,
+      });
+    await time.run(50);
+    assert.deepEqual(handled, ["n0", "n1", "n2"]);
+  });
+
+test("a node drops the entries that a message has beyond its time", async () => {
+  const cluster = await clusterOf(2);
+  const database = cluster.db("a");
+  database.watch({}, slowStep(cluster.time));
+  const entry = { network: "n1", table: "t", node: "b", time: 5, value: bytes("x"), residualSeconds: 0 };
+  const parts = members.map(({ node: key }) =>
+    encodeMessage({ kind: "table", change: "create", key, ...entry }),
+  );
+  assert.throws(() => database.received(encodeMessage({ kind: "compound", parts })), /more than 400 ms/);
+  assert.deepEqual(Object.keys(seen(database)), ["n0", "n1", "n2"]);
+});
