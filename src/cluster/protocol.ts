@@ -13,9 +13,27 @@ import { type Id, isId, leastMtu, unprintable } from "../core/index.ts";
  */
 export const silenceMs = 15_000;
 
-/** A list of at most `most` items. Its length is checked first: z.array().max() would check every item of a huge list. */
+/**
+ * A list of at most `most` items. Its length is checked first, and the first wrong item ends the check. z.array().max() would
+ * describe every wrong item of a huge list.
+ */
 export function listOf<Item extends z.ZodType>(item: Item, most: number) {
-  return z.array(z.any()).max(most).pipe(z.array(item)); // `any` only until the pipe has checked the items
+  return z
+    .array(z.unknown())
+    .max(most)
+    .transform((items, context) => {
+      const checked: z.output<Item>[] = [];
+      for (const input of items) {
+        const result = item.safeParse(input);
+        if (!result.success) {
+          const { message, path = [] } = result.error.issues[0] ?? {};
+          context.issues.push({ code: "custom", message, input, path: [checked.length, ...path] });
+          return z.NEVER;
+        }
+        checked.push(result.data);
+      }
+      return checked;
+    });
 }
 
 /** The text of an address or a subnet. */

@@ -1,9 +1,10 @@
 import http from "node:http";
-import type https from "node:https";
 import net from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import type { ConnectionOptions } from "node:tls";
 import { type ErrorCode, errorCatalogue, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import type { PlanRequest } from "../schema/index.ts";
+import { connectTls } from "./connect-tls.ts";
 
 /** How often to retry when the queue of the daemon's socket is full, and the pause between two attempts in ms. */
 const fullQueueRetries = 40;
@@ -24,7 +25,7 @@ export interface ApiRequest {
 /** Where a server listens: the daemon on its Unix socket, or a cluster's manager on a TCP port. */
 export type ServerAddress =
   | { readonly socketPath: string }
-  | { readonly host: string; readonly port: number; readonly tls: https.AgentOptions };
+  | { readonly host: string; readonly port: number; readonly tls: ConnectionOptions };
 
 /** Sends requests to the daemon, or to a manager. */
 export class Connection {
@@ -39,7 +40,10 @@ export class Connection {
   constructor(server: ServerAddress, keepAlive: boolean) {
     this.#server = server;
     if (!keepAlive) this.#agent = undefined;
-    else if ("tls" in server) this.#agent = new (loadHttps().Agent)({ ...server.tls, keepAlive: true });
+    else if ("tls" in server)
+      this.#agent = Object.assign(new (loadHttps().Agent)({ keepAlive: true }), {
+        createConnection: () => open(server),
+      });
     else this.#agent = new http.Agent({ keepAlive: true });
   }
 
@@ -118,8 +122,10 @@ export class Connection {
   #connectionOptions(agent: http.Agent | undefined): http.RequestOptions {
     const server = this.#server;
     if ("tls" in server) {
-      const { host, port, tls } = server;
-      return agent === undefined ? { host, port, ...tls, agent: false } : { host, port, agent };
+      const { host, port } = server;
+      return agent === undefined
+        ? { host, port, createConnection: () => open(server) }
+        : { host, port, agent };
     }
     const { socketPath } = server;
     return agent === undefined ? { createConnection: () => net.connect(socketPath) } : { socketPath, agent };
@@ -171,7 +177,7 @@ function managerFailure(
   const subject = `the manager at ${host}, port ${port}`;
   const init = { cause, details: { host, port } };
   // Node names errors of the TLS handshake after OpenSSL's codes, such as CERT_HAS_EXPIRED.
-  if (/CERT|SIGNATURE|_TLS_|_SSL_/.test(String(codeOf(cause)))) {
+  if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
     const advice = /EXPIRED|NOT_YET/.test(String(codeOf(cause))) ? ": set the clocks of both machines" : "";
     const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${advice}`;
     return { subject, unreachable: new WeftError("CERTIFICATE_REFUSED", message, init) };
@@ -179,6 +185,10 @@ function managerFailure(
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
   const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}`;
   return { subject, unreachable: new WeftError("MANAGER_UNREACHABLE", message, init) };
+}
+
+function open({ host, port, tls }: Extract<ServerAddress, { readonly tls: unknown }>): net.Socket {
+  return connectTls({ ...tls, host, port });
 }
 
 /** Loads the module on first use: it takes some ms, and most commands talk to a Unix socket. */

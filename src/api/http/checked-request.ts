@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { z } from "zod";
-import { WeftError } from "../../core/index.ts";
+import { isWeftError, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
 /** A request that arrived on a connection. */
@@ -102,6 +102,18 @@ const maxValueLength = 60;
  * Throws INVALID_REQUEST. Message and details name each invalid field, its value, and what was expected.
  */
 export function check<S extends z.ZodType>(schema: S, value: unknown, where: string): z.output<S> {
+  try {
+    return parse(schema, value, where);
+  } catch (cause) {
+    if (isWeftError(cause)) throw cause;
+    // A schema throws too, for example if it compares the `length` of an object.
+    throw new WeftError("INVALID_REQUEST", `invalid request: ${where}: a field has the wrong type`, {
+      cause,
+    });
+  }
+}
+
+function parse<S extends z.ZodType>(schema: S, value: unknown, where: string): z.output<S> {
   const result = schema.safeParse(value, { reportInput: true });
   if (result.success) return result.data;
   const { issues } = result.error;

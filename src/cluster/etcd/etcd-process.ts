@@ -154,7 +154,7 @@ function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.Pro
     ETCD_MAX_TXN_OPS: "1000000",
     ETCD_MAX_REQUEST_BYTES: String(128 * 1024 * 1024),
     ETCD_AUTO_COMPACTION_MODE: "revision",
-    ETCD_AUTO_COMPACTION_RETENTION: "10000",
+    ETCD_AUTO_COMPACTION_RETENTION: "1000", // a commit may have half a megabyte, and etcd takes no more writes at 2 GB
     ETCD_SNAPSHOT_COUNT: "10000", // etcd keeps so many commits in memory
     ETCD_UNSUPPORTED_ARCH: process.arch, // etcd 3.4 starts on arm64 only with this
     ETCD_LOGGER: "zap",

@@ -1,11 +1,4 @@
-import {
-  createHash,
-  createPrivateKey,
-  createPublicKey,
-  KeyObject,
-  webcrypto,
-  X509Certificate,
-} from "node:crypto";
+import { createHash, createPrivateKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 
 /** What a node may do in the cluster. A manager may also do all that a worker may. */
@@ -167,14 +160,19 @@ function derOf(request: string): Uint8Array<ArrayBuffer> {
   return bytes;
 }
 
+/**
+ * A public key of the curve P-256 with an uncompressed point, as DER in hexadecimal (RFC 5480 §2). Node must get no other key: it
+ * aborts the process if it is asked for the curve of the point at infinity.
+ */
+const keyOfP256 = /^3059301306072a8648ce3d020106082a8648ce3d03010703420004[0-9a-f]{128}$/;
+
 async function verifiedKey(request: string) {
   const { Pkcs10CertificateRequest } = await loadX509();
   const invalid = (why: string, cause?: unknown) =>
     new WeftError("INVALID_REQUEST", `the signing request ${why}`, { cause });
   try {
     const parsed = new Pkcs10CertificateRequest(derOf(request));
-    const key = createPublicKey({ key: Buffer.from(parsed.publicKey.rawData), format: "der", type: "spki" });
-    if (key.asymmetricKeyDetails?.namedCurve !== "prime256v1")
+    if (!keyOfP256.test(Buffer.from(parsed.publicKey.rawData).toString("hex")))
       throw invalid("has no ECDSA key of the curve P-256");
     if (!(await parsed.verify())) throw invalid("is not signed with the key that it contains");
     return parsed.publicKey;

@@ -1,7 +1,7 @@
-import { constants, X509Certificate } from "node:crypto";
+import { constants } from "node:crypto";
 import { once } from "node:events";
-import type { AgentOptions } from "node:https";
-import { connect, type PeerCertificate, type TLSSocket, type TlsOptions } from "node:tls";
+import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from "node:tls";
+import { connectTls } from "../../api/index.ts";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
 import { isSignedBy, keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
 import { digestOf, parseJoinToken } from "./join-token.ts";
@@ -33,7 +33,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
 }
 
 /**
- * Returns the options of a connection to a manager, for an https.Agent or for tls.connect(). The other end has to prove
+ * Returns the options of a connection to a manager, for connectTls(). The other end has to prove
  * that it is a manager of the CA's cluster; its host name does not matter. A joining node has only `ca`, from
  * {@link fetchCa}. The connection fails with NOT_A_MANAGER, also for a former manager, or with an error of node:tls.
  * `isRemoved` must not throw: Node calls it where nobody can catch an error.
@@ -41,7 +41,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
 export function clientTls(
   { certificate, key, ca }: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
   isRemoved: (id: Id) => boolean,
-): AgentOptions {
+): ConnectionOptions {
   return {
     ...(certificate === undefined ? {} : { cert: certificate, key }),
     ca,
@@ -55,7 +55,6 @@ export function clientTls(
         `node ${shortId(id)} is a worker, and only a manager may do this`,
       );
     },
-    maxCachedSessions: 0, // Node does not call checkServerIdentity for resumed connections
   };
 }
 
@@ -85,13 +84,14 @@ export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock
 }
 
 function verify(socket: TLSSocket, ca: string) {
-  const sent = socket.getPeerCertificate(); // {} if there is none, null after the connection's end
-  if (!sent?.subject) throw notANode();
-  const certificate = new X509Certificate(sent.raw).toString();
+  const sent = socket.getPeerX509Certificate();
+  if (sent === undefined) throw notANode();
+  const certificate = sent.toString();
   if (!ca.split(/(?=-----BEGIN)/).some((one) => isSignedBy(certificate, one)))
     throw refused("the node's certificate is not of this cluster, or its CA was replaced");
-  const peer = { id: identityIn(sent).id, key: keyOf(certificate) };
-  return { ca, peer, start: Date.parse(sent.valid_from), end: Date.parse(sent.valid_to) };
+  // Nothing reads a field before the signature is checked, because Node crashes on some made-up ones.
+  const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyOf(certificate) };
+  return { ca, peer, start: Date.parse(sent.validFrom), end: Date.parse(sent.validTo) };
 }
 
 /** The error for a machine without a certificate. */
@@ -118,11 +118,10 @@ export async function fetchCa(
   signal: AbortSignal,
 ): Promise<string> {
   const { caDigest } = parseJoinToken(token);
-  const socket = connect({ host, port, minVersion, rejectUnauthorized: false }); // the digest decides, not the chain
+  const socket = connectTls({ host, port, minVersion, ca: [], rejectUnauthorized: false }); // the digest decides, not the chain
   try {
     await once(socket, "secureConnect", { signal });
-    const sent = socket.getPeerCertificate(true).issuerCertificate?.raw;
-    const ca = sent === undefined ? undefined : new X509Certificate(sent).toString();
+    const ca = socket.getPeerX509Certificate()?.issuerCertificate?.toString(); // the CA that signs comes first
     if (ca !== undefined && digestOf(ca) === caDigest) return ca;
   } catch (error) {
     const cause = signal.aborted ? signal.reason : error;

@@ -178,7 +178,8 @@ function assignedKey(network: Id, node: Id, subnet: Prefix): StoreKey {
   return `${assignedFolder}${network}/${node}/${subnet}`;
 }
 
-function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: Prefix): AssignedAddresses {
+/** Returns the addresses that a node has in a subnet of a network. */
+export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: Prefix): AssignedAddresses {
   const known = reader.get(assignedKey(network, node, subnet)) as AssignedAddresses | undefined; // as put above
   return known ?? { revision: 0, addresses: [] };
 }

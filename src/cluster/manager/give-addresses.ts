@@ -10,7 +10,7 @@ import {
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../store/index.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
-import { assignAddresses, holdersOf } from "./addresses.ts";
+import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
 import { nodeOf } from "./nodes.ts";
 import { type NodeRecord, nodesIn, type OverlayRecord, overlayOf } from "./records.ts";
 import { recallAddresses } from "./remove-overlay.ts";
@@ -23,6 +23,8 @@ export interface AddressOrder {
   readonly request: AddressesRequest;
   /** Asked before the other nodes have to give back their spare addresses. */
   readonly mayRecall: () => boolean;
+  /** Gets the number of addresses that change their holder, before the commit. It throws to refuse the request. */
+  readonly beforeCommit: (changed: number) => void;
 }
 
 /** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
@@ -51,10 +53,11 @@ export async function giveAddresses(store: Store, clock: Clock, order: AddressOr
   }
 }
 
-function give(transaction: Transaction, { node, network, request }: AddressOrder): Addresses {
+function give(transaction: Transaction, { node, network, request, beforeCommit }: AddressOrder): Addresses {
   const asker = nodeOf(transaction, node);
   const overlay = overlayOf(transaction, network);
   const subnet = parsePrefix(request.Subnet);
+  const former = new Set(assignedTo(transaction, overlay.id, node, subnet).addresses);
   const { addresses, revision } = assignAddresses(transaction, overlay, node, {
     subnet,
     kept: request.Kept.map(parseAddress),
@@ -63,6 +66,8 @@ function give(transaction: Transaction, { node, network, request }: AddressOrder
     revision: request.Revision,
     quota: quotaOf(transaction, asker, overlay, subnet),
   });
+  const staying = addresses.filter((address) => former.has(address)).length;
+  beforeCommit(former.size + addresses.length - 2 * staying);
   return { Addresses: [...addresses], Revision: revision };
 }
 

@@ -33,7 +33,7 @@ import {
   fabricKey,
   newSecret,
 } from "./cluster-records.ts";
-import { giveAddresses } from "./give-addresses.ts";
+import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
 import { recordKey } from "./node-keys.ts";
 import {
   defaultTimes,
@@ -350,9 +350,9 @@ export class Manager {
     node: Id,
     network: string,
     request: AddressesRequest,
-    mayRecall = () => true,
+    { mayRecall = () => true, beforeCommit = () => {} }: Partial<AddressOrder> = {},
   ): Promise<Addresses> {
-    return giveAddresses(this.#store, this.#clock, { node, network, request, mayRecall });
+    return giveAddresses(this.#store, this.#clock, { node, network, request, mayRecall, beforeCommit });
   }
 
   /** Returns all records that a node needs. */

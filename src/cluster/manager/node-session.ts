@@ -67,7 +67,9 @@ export function sessionParts(
 /** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
 export const heavyTokens = 20;
 const bytesPerToken = 4096;
+/** How many addresses cost one token in a list, and how many if they change their holder. */
 const addressesPerToken = 64;
+const changesPerToken = 4;
 /** Every node checks the entries of a goodbye. So many bytes of them count as one more broadcast. */
 const bytesPerBroadcast = 32_768;
 /** The most streams of records of a node. Each one gets every change. A node needs one, and may have lost others without a word. */
@@ -184,14 +186,26 @@ export class NodeSession {
     return this.#parts.manager.removeNode(this.#node);
   }
 
-  /** Every node gets the whole list of addresses, however short the request was. So the list costs tokens too. */
+  /**
+   * Addresses cost tokens: those that the request names, those that the store has to write, and those of the answer, which every node
+   * gets. The first two are paid before the work, because many requests may run at once. Throws QUOTA_EXCEEDED too.
+   */
   async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
     const { manager, quotas } = this.#parts;
     const peer = this.#peer;
-    const answer = await manager.assignAddresses(peer.id, network, request, () =>
-      quotas.broadcasts.take(`${peer.id} recalls`),
+    const holder = this.#holder(peer);
+    const pay = (tokens: number) => {
+      if (quotas.work.reserve(holder, tokens, patienceMs) === undefined) throw tooOften(peer.id, "asks");
+    };
+    pay(request.Kept.length / addressesPerToken);
+    const answer = await manager.assignAddresses(peer.id, network, request, {
+      mayRecall: () => quotas.broadcasts.take(`${peer.id} recalls`),
+      beforeCommit: (changed) => pay(changed / changesPerToken),
+    });
+    quotas.work.charge(
+      holder,
+      Math.max(0, answer.Addresses.length - request.Kept.length) / addressesPerToken,
     );
-    quotas.work.charge(this.#holder(peer), answer.Addresses.length / addressesPerToken);
     return answer;
   }
 

@@ -69,16 +69,15 @@ export function writeEntry(
 export function readEntry(network: Id, node: Id, key: string, value: string): RemoteRecord | string {
   if (!isId(key)) return "its key is no id";
   if (Buffer.byteLength(value) > longestEntry) return `it has more than ${longestEntry} bytes`;
-  let json: unknown;
   try {
-    json = JSON.parse(value);
-  } catch {
-    return "it is no JSON";
+    const { data, error } = Entry.safeParse(JSON.parse(value));
+    if (data !== undefined) return { ...data, id: key, network, node };
+    const [field] = error.issues[0]?.path ?? [];
+    return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;
+  } catch (error) {
+    // A schema throws too, for example if it compares the `length` of an object.
+    return error instanceof SyntaxError ? "it is no JSON" : "a field has the wrong type";
   }
-  const { data, error } = Entry.safeParse(json);
-  if (data !== undefined) return { ...data, id: key, network, node };
-  const [field] = error.issues[0]?.path ?? [];
-  return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;
 }
 
 const longestAuthor = {

@@ -10,6 +10,7 @@ import { readEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { NodeOverlay } from "./node-overlay.ts";
 import type { NodeRecords } from "./node-records.ts";
+import type { Problems } from "./problems.ts";
 import { SilentHosts } from "./silent-hosts.ts";
 
 /** The parts of a node that {@link RemoteEndpoints} uses. */
@@ -20,6 +21,7 @@ export interface RemoteEndpointsInit {
   readonly overlay: NodeOverlay;
   readonly probes: HostProbes;
   readonly dropped: DroppedEntries;
+  readonly problems: Pick<Problems, "attempt">;
   readonly gossip: () => EndpointGossip | undefined;
 }
 
@@ -146,10 +148,10 @@ export class RemoteEndpoints {
   }
 
   #compareSoon(): void {
-    const { clock } = this.#init;
+    const { clock, problems } = this.#init;
     const compare = () => {
       const began = clock.monotonic();
-      this.#compareChanged();
+      void problems.attempt("news of other nodes", async () => this.#compareChanged()); // it runs at once
       const now = clock.monotonic();
       this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
     };

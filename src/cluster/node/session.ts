@@ -41,7 +41,7 @@ const maxContacts = 3;
 
 /** The input of {@link Session}. */
 export interface SessionInit
-  extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
+  extends Omit<RemoteEndpointsInit, "probes" | "gossip" | "problems">,
     Pick<ManagerRoleInit, "localStore" | "etcd"> {
   /** The folder of the daemon's data. */
   readonly root: string;
@@ -147,7 +147,7 @@ export class Session {
       await this.problems.attempt("facts about this node", () => this.#tellFacts());
       await this.#overlays.keepNetworks();
       await this.problems.attempt("services", () => this.#overlays.keepServices());
-      this.remotes.check();
+      await this.problems.attempt("endpoints of other nodes", async () => this.remotes.check());
       this.#heartbeats.hurry();
       void this.checkPaths();
       void this.#tellPlugins();

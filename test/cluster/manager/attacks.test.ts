@@ -5,8 +5,11 @@ import { connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
+import { z } from "zod";
+import { check } from "../../../src/api/http/checked-request.ts";
 import { Connection } from "../../../src/api/index.ts";
 import { clientTls, createSigningRequest, keyOf, signRequest } from "../../../src/cluster/identity/index.ts";
+import { holdersOf } from "../../../src/cluster/manager/addresses.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
 import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
@@ -142,17 +145,25 @@ test("every route refuses a stranger before the body has come, and closes the co
     }
   }));
 
-test("the length of a list is checked before its items", () => {
-  const { error } = LogBatch.safeParse({
-    Request: heartbeat.Run,
-    Task: heartbeat.Run,
-    Lines: new Array(43_000).fill({}),
-    Last: true,
-  });
-  assert.deepEqual(
-    error?.issues.map(({ code }) => code),
-    ["too_big"],
-  );
+test("the length of a list is checked before its items, and no item after the first wrong one", () => {
+  const line = { Time: "", Stream: "stdout", Text: "" };
+  const issuesOf = (Lines: readonly object[]) =>
+    LogBatch.safeParse({ Request: heartbeat.Run, Task: heartbeat.Run, Lines, Last: true }).error?.issues.map(
+      ({ code, path }) => `${code} ${path.join(".")}`,
+    );
+  assert.deepEqual(issuesOf(new Array(43_000).fill({})), ["too_big Lines"]);
+  assert.deepEqual(issuesOf([line, ...new Array(999).fill({})]), ["custom Lines.1.Time"]);
+});
+
+test("no value in any field of a request makes its check throw anything but a refusal", () => {
+  const nested = JSON.parse("[".repeat(20_000) + "]".repeat(20_000));
+  const values = [{ length: { toString: 0 } }, { toString: 0 }, nested].flatMap((one) => [one, [one]]);
+  for (const { body } of managerRoutes)
+    for (const field of body instanceof z.ZodObject ? Object.keys(body.shape) : [])
+      for (const value of values)
+        assert.throws(() => check(body ?? z.never(), { [field]: value }, "body"), {
+          code: "INVALID_REQUEST",
+        });
 });
 
 test("a worker's words cannot control a terminal, and it learns nothing of other nodes' heartbeats", () =>
@@ -353,7 +364,7 @@ test("each refused machine is logged once, and no more than one a second", () =>
   assert.deepEqual(lines, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
 });
 
-test("a node's keys share one quota, and a long list of addresses costs tokens", () =>
+test("a node's keys share one quota, and addresses cost tokens before they are written", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -365,17 +376,20 @@ test("a node's keys share one quota, and a long list of addresses costs tokens",
       new NodeSession(parts, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
     const head = { token: "", bodyBytes: 0 };
     const session = sessionOf(keyOf(Certificate));
-    await session.admitNode(head, { tokens: 2998 }); // two tokens are left
-    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
-    const Kept = Array.from({ length: 128 }, (_, i) => `10.0.0.${i + 1}`);
-    await session.assignAddresses(id, {
-      Subnet: "10.0.0.0/24",
-      Kept,
-      Chosen: [],
-      Count: 0,
-      Recall: false,
-      Revision: 0,
-    });
+    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/22" }] });
+    const ask = (third: number, count: number, Revision: number) => {
+      const Kept = Array.from({ length: count }, (_, i) => `10.0.${third}.${i + 1}`);
+      const request = { Subnet: "10.0.0.0/22", Kept, Chosen: [], Count: 0, Recall: false, Revision };
+      return session.assignAddresses(id, request);
+    };
+    await session.admitNode(head, { tokens: 2895 }); // 105 tokens are left
+    await ask(0, 128, 0); // 2 for the list, and 32 for new addresses
+    await ask(1, 128, 1); // 2 for the list, and 64 for new and former addresses
+    await ask(1, 0, 0); // 2 for the answer
+    await assert.rejects(ask(2, 128, 3), { code: "QUOTA_EXCEEDED" }); // 2 for the list
+    assert.equal(holdersOf(manager.records, id).get(node), 128);
+    assert.equal(manager.records.get(`taken/${id}/10.0.2.1`), undefined);
+    await sessionOf(former.key).admitNode(head, { anyKey: true });
     await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
   }));
 

@@ -28,7 +28,8 @@ async function network() {
       Revision: 0,
       ...more,
     };
-    return (await manager.assignAddresses(node, id, request, () => mayRecall)).Addresses.length;
+    return (await manager.assignAddresses(node, id, request, { mayRecall: () => mayRecall })).Addresses
+      .length;
   };
   return { manager, boss, worker, ask };
 }

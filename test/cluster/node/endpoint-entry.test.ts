@@ -53,3 +53,10 @@ test("an endpoint that the other nodes would drop is refused on its own host", (
   const names = Array.from({ length: 300 }, (_, i) => `alias${i}`);
   assert.throws(() => checkAnnouncement({ ...endpoint, names }), /use fewer or shorter aliases/);
 });
+
+test("no value of a field makes the reader throw", () => {
+  const odd = { length: { toString: 0 } };
+  for (const field of [...Object.keys(JSON.parse(honest)), "announced", "backend"])
+    for (const value of [odd, [odd], { key: odd }])
+      assert.equal(typeof readEntry(id, id, id, changed({ [field]: value })), "string");
+});

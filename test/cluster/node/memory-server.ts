@@ -41,7 +41,8 @@ export class MemoryServer {
   /** Returns the session of a new connection. A node that joins has no certificate. */
   accept(source: string, certificate: string | undefined): NodeSession {
     const fake = {
-      getPeerCertificate: () => (certificate === undefined ? {} : parse(certificate)),
+      getPeerX509Certificate: () =>
+        certificate === undefined ? undefined : new X509Certificate(certificate),
     };
     const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket
     sockets.set(certificate, socket);

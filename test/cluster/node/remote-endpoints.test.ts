@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Problems } from "../../../src/cluster/node/problems.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "../../../src/cluster/node/remote-endpoints.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { ClusterTime } from "./cluster-time.ts";
@@ -23,6 +24,7 @@ test("comparisons that gossip causes take a fifth of the time at most", async ()
       clock: new DaemonLife(time).clock,
       records: { overlays: [{ id: network }] },
       gossip: compare,
+      problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
     };
     const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a comparison ends when it finds no gossip
     for (let i = 0; i < 5; i++) {
@@ -56,4 +58,16 @@ test("the entries of a goodbye are read once", () => {
   };
   const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // all() needs no more for an entry that does not count
   assert.deepEqual([remotes.all(network), remotes.all(network), reads], [[], [], 1]);
+});
+
+test("a comparison that fails is reported, and does not end the daemon", async () => {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+  const problems = new Problems({ log, clock }, new AbortController().signal);
+  const gossip = () => assert.fail("a defect");
+  const fake: unknown = { clock, problems, gossip, records: { overlays: [{ id: network }] } };
+  new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the comparison gets no further
+  await time.run(0);
+  assert.match(String(problems.get("news of other nodes")), /a defect/);
 });

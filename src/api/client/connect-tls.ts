@@ -1,0 +1,59 @@
+import { connect } from "node:net";
+import { Duplex } from "node:stream";
+import type { ConnectionOptions, TLSSocket } from "node:tls";
+
+/** The most that a server may send until its handshake is done, in bytes. A manager with two CAs and post-quantum keys needs 3500. */
+const handshakeBytes = 5000;
+
+/**
+ * Opens a TLS 1.3 connection as tls.connect() does, to a server that may be hostile. The socket fails with the code
+ * ERR_TLS_HANDSHAKE_TOO_LARGE if the server sends more than a manager would: OpenSSL checks every signature of a made-up chain.
+ */
+export function connectTls(options: ConnectionOptions): TLSSocket {
+  const connection = connect({
+    host: options.host ?? "",
+    port: options.port ?? 0,
+    noDelay: true,
+    allowHalfOpen: true,
+  });
+  const gate = new Duplex({
+    read: () => connection.resume(),
+    write: (chunk, _encoding, done) => connection.write(chunk, () => done()), // the connection reports its own error
+    final: (done) => connection.end(() => done()),
+    destroy: (error, done) => {
+      connection.destroy();
+      done(error);
+    },
+  });
+  // The command line loads this file too, and should not wait for TLS.
+  const socket = process.getBuiltinModule("node:tls").connect({ ...options, socket: gate });
+  let left = handshakeBytes;
+  socket.once("secureConnect", () => {
+    left = Number.POSITIVE_INFINITY;
+  });
+  connection
+    .on("data", (chunk: Buffer) => {
+      left -= chunk.length;
+      if (left < 0) socket.destroy(tooLarge());
+      else if (!gate.push(chunk)) connection.pause();
+    })
+    .on("end", () => gate.push(null))
+    .on("error", (error) => socket.destroy(error));
+  socket.once("close", () => connection.destroy());
+
+  // For checkServerIdentity, Node converts all certificates that the server has sent, also those that no CA has signed. A long OID in
+  // one of them crashes the process. The server's own certificate was verified before.
+  const ownCertificate = socket.getPeerCertificate.bind(socket, false);
+  return Object.assign(socket, {
+    getPeerCertificate: ownCertificate,
+    allowHalfOpen: false, // otherwise an agent would keep a connection that the server has closed
+    // An idle connection of an agent must not keep the process alive.
+    ref: () => connection.ref() && socket,
+    unref: () => connection.unref() && socket,
+  });
+}
+
+function tooLarge(): Error {
+  const error = new Error(`its handshake has more than ${handshakeBytes} bytes`);
+  return Object.assign(error, { code: "ERR_TLS_HANDSHAKE_TOO_LARGE" });
+}

@@ -1,0 +1,108 @@
+// Each of these certificates and keys has crashed or stalled a process.
+import assert from "node:assert/strict";
+import { KeyObject, webcrypto } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:https";
+import type { AddressInfo } from "node:net";
+import { type TestContext, test } from "node:test";
+import "reflect-metadata";
+import { Extension, X509CertificateGenerator } from "@peculiar/x509";
+import {
+  createCa,
+  createJoinToken,
+  fetchCa,
+  type NodeCredentials,
+  signRequest,
+} from "../../../src/cluster/identity/index.ts";
+import { ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { isRemoved, join, withManager } from "../manager/manager-fixture.ts";
+import { newNode } from "./cluster-fixture.ts";
+
+const cluster = newId(systemRandom);
+const ca = await createCa(cluster, systemClock);
+const [manager, worker] = [await newNode(ca, "manager"), await newNode(ca, "worker")];
+
+/** Returns a value in DER (X.690 §8.1). All its arguments are in hexadecimal, and so is the result. */
+function der(tag: string, ...parts: readonly string[]): string {
+  const length = parts.join("").length / 2;
+  const hex = length.toString(16);
+  return [tag, length < 128 ? hex.padStart(2, "0") : `82${hex.padStart(4, "0")}`, ...parts].join("");
+}
+
+/** Returns a certificate with the CA's name, whose extended key usage has an OID that OpenSSL refuses to print. */
+async function withLongOid(): Promise<Omit<NodeCredentials, "ca">> {
+  const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+  const usage = Buffer.from(der("30", der("06", "2a", "ff".repeat(600), "01")), "hex");
+  const certificate = await X509CertificateGenerator.createSelfSigned({
+    name: [{ O: [cluster] }, { CN: ["weft cluster CA"] }],
+    keys,
+    extensions: [new Extension("2.5.29.37", false, usage)],
+  });
+  const key = KeyObject.from(keys.privateKey).export({ type: "pkcs8", format: "pem" }).toString();
+  return { certificate: certificate.toString("pem"), key };
+}
+
+/** Starts a server that sends these certificates, and answers each request with a manager's status. */
+async function serving(t: TestContext, key: string, ...chain: readonly string[]) {
+  const server = createServer({ key, cert: chain.join("\n") }, (_request, response) =>
+    response.end(JSON.stringify({ HasQuorum: true, Restored: 0 })),
+  ).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  const address = { host: "127.0.0.1", port: (server.address() as AddressInfo).port }; // it listens on a port
+  return { ...address, client: new ManagerClient(address, worker, isRemoved) };
+}
+
+test("a manager reads no field of a stranger's certificate", () =>
+  withManager(async (server) => {
+    const { credentials, client } = await join(server, 1);
+    const stranger = new ManagerClient(
+      server.address,
+      { ...credentials, ...(await withLongOid()) },
+      isRemoved,
+    );
+    await assert.rejects(stranger.status(), /not of this cluster/);
+    assert.equal((await client.status()).HasQuorum, true);
+  }));
+
+test("a node reads no field of a certificate that a server adds to its own", async (t) => {
+  const added = await withLongOid();
+  const { client, host, port } = await serving(t, worker.key, worker.certificate, added.certificate);
+  await assert.rejects(client.status(), { code: "NOT_A_MANAGER" });
+  await assert.rejects(client.heard(), { code: "NOT_A_MANAGER" });
+  const token = createJoinToken(ca.certificate, 4789, systemRandom);
+  await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REFUSED" });
+  const alone = await serving(t, added.key, added.certificate);
+  await assert.rejects(alone.client.status(), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REFUSED" });
+});
+
+test("a node takes a manager's chain with two CAs, but no long one", async (t) => {
+  const withCas = (count: number) =>
+    serving(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
+  assert.equal((await (await withCas(2)).client.status()).HasQuorum, true);
+  const { client } = await withCas(9);
+  for (const request of [() => client.status(), () => client.heard()])
+    await assert.rejects(request(), { code: "CERTIFICATE_REFUSED", message: /more than 5000 bytes/ });
+});
+
+test("no point of a signing request's key ends the process", async () => {
+  const curve = "301306072a8648ce3d020106082a8648ce3d030107";
+  const [zeros, ones] = ["00".repeat(32), "ff".repeat(32)];
+  for (const point of [
+    "00",
+    "",
+    `00${zeros}${zeros}`,
+    `04${zeros}${zeros}`,
+    `04${ones}${ones}`,
+    `02${zeros}`,
+  ]) {
+    const content = der("30", "020100", "3000", der("30", curve, der("03", "00", point)), "a000");
+    const request = der("30", content, "300a06082a8648ce3d040302", der("03", "00", "3006020101020101"));
+    const body = Buffer.from(request, "hex").toString("base64");
+    const text = `-----BEGIN CERTIFICATE REQUEST-----\n${body}\n-----END CERTIFICATE REQUEST-----`;
+    await assert.rejects(signRequest(ca, text, worker, systemClock), { code: "INVALID_REQUEST" });
+  }
+});
