@@ -1,4 +1,4 @@
-import { type Clock, compact, type Id, newId, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, compact, type Id, KeyedLock, newId, type Random, WeftError } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import {
@@ -96,6 +96,7 @@ export class Manager {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #random: Random;
+  readonly #addressTurns = new KeyedLock();
   readonly services: Services;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
@@ -352,7 +353,13 @@ export class Manager {
     request: AddressesRequest,
     { mayRecall = () => true, beforeCommit = () => {} }: Partial<AddressOrder> = {},
   ): Promise<Addresses> {
-    return giveAddresses(this.#store, this.#clock, { node, network, request, mayRecall, beforeCommit });
+    return giveAddresses(this.#store, this.#clock, this.#addressTurns, {
+      node,
+      network,
+      request,
+      mayRecall,
+      beforeCommit,
+    });
   }
 
   /** Returns all records that a node needs. */
