@@ -26,11 +26,12 @@ import {
   strangerAddresses,
   strangerBridge,
   strangerGateways,
+  strangerPort,
   underlayOf,
 } from "./overlay-scene.ts";
 import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
 import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
-import { sendRaw, type Way, waysTo, withTricks } from "./tunnel-ways.ts";
+import { reservedMacs, sendRaw, type Way, waysTo, withTricks } from "./tunnel-ways.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
@@ -98,6 +99,7 @@ function waysByFirstFragment({
   const senders = [
     ["a sandbox of another network", stranger.key, macOn1(strangerBridge)],
     ["another engine's container", foreigner.path, macOn1(foreignBridge)],
+    ["a sandbox past its bridge", stranger.key, reservedMacs[14] ?? assert.fail()],
     ["a sandbox of the other host", two.sandbox.key, nodeMac(1)],
   ] as const;
   let id = 0;
@@ -133,6 +135,22 @@ function portMacsOf(host: TestNetns): readonly MacAddress[] {
   return Array.from(ports.matchAll(/ether (\S+)/g), ([, mac = ""]) => parseMac(mac));
 }
 
+/** Returns the reserved MAC addresses by which a sandbox reaches its host under a neighbour's address. */
+function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene): Promise<readonly string[]> {
+  const route = { source: neighbourAddresses[underlay], target: underlayOf(1)[underlay] };
+  return withEars([host.netns.path], async (hear) => {
+    for (const mac of reservedMacs)
+      await sendRaw(stranger.key, mac, [packet(route, udp(strangerPort, quietPort, labelled(mac)))]);
+    sendFrom(
+      stranger.key,
+      { address: strangerGateways[underlay], port: quietPort },
+      Buffer.from(labelled("control")),
+    );
+    const heard = await hear("control");
+    return reservedMacs.filter((mac) => heard.has(mac));
+  });
+}
+
 /** Returns a checksum after one word has changed (RFC 1624 §3). */
 function withWord(checksum: number, former: number, word: number): number {
   return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
@@ -144,7 +162,7 @@ for (const underlay of families) {
       for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // otherwise the bridge keeps fragments apart
       const ways = waysByFirstFragment(scene);
       assert.deepEqual(await openAmong(scene, ways), []);
-      scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay from-bridge");
+      scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
       await untilOpen(scene, ways);
     }));
 
@@ -166,8 +184,12 @@ for (const underlay of families) {
       assert.match(route(), /mtu 1400/);
     }));
 
-  test(`no host routes a frame to the MAC address of a bridge's port over ${underlay}`, () =>
-    withTunnelScene(underlay, async ({ hosts: [one, two], neighbour }) => {
+  test(`no frame passes a host's rules by a MAC address that is not the bridge's, over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const {
+        hosts: [one, two],
+        neighbour,
+      } = scene;
       const route = { source: sandboxOf(1)[underlay], target: neighbourAddresses[underlay] };
       const send = (mac: MacAddress, label: string) =>
         sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labelled(label)))]);
@@ -181,6 +203,12 @@ for (const underlay of families) {
           assert.deepEqual([...(await hear("control")).keys()], ["control"]);
         });
       }
+      // A host outside of a cluster has no guard.
+      const { netns } = one.host;
+      netns.exec("nft", "delete table inet weft-overlay");
+      assert.deepEqual(await macsPastBridge(scene), []);
+      netns.exec("nft", "flush chain inet weft raw");
+      assert.ok((await macsPastBridge(scene)).includes("01:80:c2:00:00:0f"));
     }));
 
   test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>

@@ -145,6 +145,12 @@ export async function sendRaw(netns: string, to: MacAddress, packets: readonly B
   }
 }
 
+/** The addresses that IEEE 802.1Q reserves. A bridge hands frames to most of them to its host, as frames of the port. */
+export const reservedMacs = Array.from(
+  { length: 16 },
+  (_, i) => `01:80:c2:00:00:0${i.toString(16)}` as MacAddress,
+); // parseMac() refuses groups
+
 function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
   const { hosts, underlay, neighbour, stranger, foreigner } = scene;
   const [one, two] = hosts;
@@ -176,6 +182,18 @@ function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
     { what: "a forger to a node's other address", host: 2, send: raw("neighbour", second) },
     { what: "a sandbox as an answer of its published port", host: 2, send: asAnswer },
     { what: "another engine's container as a node", host: 1, send: raw("foreigner", from(node2, node1)) },
+    ...[stranger.key, one.sandbox.key, foreigner.path].flatMap((netns, number) =>
+      reservedMacs.slice(-1).map(
+        (mac): Way => ({
+          what: `container ${number} as a node by ${mac}`,
+          host: 1,
+          send: (payload) =>
+            sendRaw(netns, mac, [packet(from(node2, node1), udp(++sourcePort, port, payload))]),
+          // weft's other table has the same rule.
+          ...twice,
+        }),
+      ),
+    ),
     { what: "a sandbox as a node to its host", host: 1, send: raw("stranger", from(node2, node1)), ...twice },
     { what: "a sandbox as a node to another", host: 2, send: raw("stranger", from(node3)), ...twice },
     { what: "VXLAN in the overlay", host: 2, send: raw("nested", from(sandboxOf(1)[underlay])) },

@@ -47,6 +47,14 @@ export const fromUnderlay = [
 const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
 /** Matches a packet whose source address is not reached through the interface on which it arrived. */
 export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
+/**
+ * Matches frames to the addresses that no bridge forwards (IEEE 802.1Q §8.6.3). Linux hands such a frame to the host as if the bridge's
+ * port were a link of its own, so no rule about bridges would judge its packet.
+ */
+export const bypassesBridge = match(payload("ether daddr"), "==", {
+  from: "01:80:c2:00:00:00",
+  to: "01:80:c2:00:00:0f",
+});
 export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
 /** Matches packets for which an earlier rule has said {@link notrack}. */
 export const isUntracked = match(ct("state"), "has", "untracked");
@@ -162,6 +170,7 @@ const raw: nftables.ChainDefinition = {
     [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
     // Packets between the hosts of a cluster, and frames that only pass an overlay's bridge, need no further lookup.
     [isUntracked, accept],
+    [bypassesBridge, drop],
     [fromOthers, accept],
     [...fromUnderlay, accept],
     [isSpoofed, notrack],

@@ -8,7 +8,7 @@ import {
   tunnelMark,
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
-import { beforeIp, isSpoofed, isUntracked, notrack } from "./filter.ts";
+import { beforeIp, bypassesBridge, isSpoofed, isUntracked, notrack } from "./filter.ts";
 import { elementOf } from "./table.ts";
 
 const {
@@ -161,6 +161,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     // A packet counts as arrived where its last fragment did. So each fragment has to prove its own way.
     fragments: filterChain("prerouting", beforeReassembly, [
       [match(meta("iifkind"), "==", "bridge"), goTo("from-bridge")],
+      [bypassesBridge, drop],
       // A tunnel that is no port of a bridge would hand its frames to the host itself.
       [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
     ]),
