@@ -15,7 +15,7 @@ import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
 import { nodeOf } from "./nodes.ts";
 import { type NodeRecord, nodesIn, type OverlayRecord, overlayOf } from "./records.ts";
 import { recallAddresses } from "./remove-overlay.ts";
-import { tasksIn } from "./services/service-records.ts";
+import { hasEnded, tasksIn } from "./services/service-records.ts";
 
 /** A node's request for addresses. */
 export interface AddressOrder {
@@ -78,7 +78,7 @@ function give(transaction: Transaction, { node, network, request, beforeCommit }
   return { Addresses: [...addresses], Revision: revision };
 }
 
-/** A worker may have half of a subnet, and an address for each task that a manager has given it. The rest is for the other nodes. */
+/** A worker may have half of a subnet, and an address for each of its tasks that has not ended. The rest is for the other nodes. */
 function quotaOf(
   reader: StoreReader,
   { id, role }: NodeRecord,
@@ -88,8 +88,8 @@ function quotaOf(
   if (role === "manager") return mostAddresses;
   const { first, last } = rangeOf(overlay.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
   const share = Math.max(smallShare, Number((last - first + 1n) / 2n));
-  const tasks = tasksIn(reader, id).filter(({ sandbox }) =>
-    sandbox.Networks.some(({ Network }) => Network === overlay.name),
+  const tasks = tasksIn(reader, id).filter(
+    (task) => !hasEnded(task) && task.sandbox.Networks.some(({ Network }) => Network === overlay.name),
   );
   return Math.min(mostAddresses, share + tasks.length);
 }

@@ -6,6 +6,9 @@ import { type NodeRecord, type OverlayRecord, weightOf } from "../manager/record
 import type { TaskCounts } from "../manager/services/service-records.ts";
 import { mostEndpoints } from "../protocol.ts";
 
+/** The most names of all endpoints of a node on one network. Each name costs memory on every other node. */
+const mostNames = 16_384;
+
 /** What the managers' records say about one node on one network. */
 export interface Claimant {
   readonly node: NodeRecord;
@@ -30,16 +33,15 @@ export function believed(
   const kept: RemoteRecord[] = [];
   const used = new Set<string>();
   const backends = new Map<Id, number>();
+  let names = 0;
   for (const endpoint of endpoints) {
     const keys = [...endpoint.addresses, endpoint.macAddress];
-    const why =
-      kept.length < mostEndpoints
-        ? falseClaim(endpoint, claimant)
-        : `its node has more than ${mostEndpoints} endpoints`;
+    const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? falseClaim(endpoint, claimant);
     if (why !== undefined) refuse(endpoint, why);
     // An honest node has two such entries too, while the news of a new endpoint overtakes that of the former one's end.
     if (why !== undefined || keys.some((key) => used.has(key))) continue;
     for (const key of keys) used.add(key);
+    names += endpoint.names.length;
 
     const { backend, ...plain } = endpoint;
     if (backend === undefined) {
@@ -60,6 +62,11 @@ export function believed(
     kept.push({ ...plain, backend: { ...backend, weight } });
   }
   return kept;
+}
+
+function overLimit(endpoints: number, names: number): string | undefined {
+  if (endpoints > mostEndpoints) return `its node has more than ${mostEndpoints} endpoints`;
+  return names > mostNames ? `its node has more than ${mostNames} names` : undefined;
 }
 
 function falseClaim(

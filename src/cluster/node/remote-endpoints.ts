@@ -31,6 +31,16 @@ const missingMs = 2000;
 const pauseFactor = 4;
 /** The longest such wait, in ms. The whole process may have stood still during the comparison. */
 const longestPauseMs = 2000;
+/** A comparison takes no further network after so many ms, or with so many changes. The controller applies those in one piece. */
+const slice = { ms: 50, changes: 1024 };
+
+/** What has happened on a network since its last comparison. */
+interface Due {
+  /** The nodes whose entries have changed. Undefined stands for all. */
+  nodes: Set<Id> | undefined;
+  /** The endpoints that have ended. */
+  readonly ended: Set<Id>;
+}
 
 /**
  * Keeps the controller's remote endpoints as they should be. Gossip says which exist, and the managers' records say which of them
@@ -39,9 +49,9 @@ const longestPauseMs = 2000;
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
   readonly #hosts: SilentHosts;
-  /** The nodes of each network whose entries have changed, and the endpoints that have ended, since the last comparison. */
-  #changed = new Map<Id, Set<Id>>();
-  #ended = new Set<Id>();
+  /** The networks that have to be compared, the oldest first. */
+  readonly #due = new Map<Id, Due>();
+  #isComparisonPlanned = false;
   /** Remote endpoints that gossip does not know, with the time since when, in ms. */
   readonly #missing = new Map<Id, number>();
   /** The ids of {@link localIdOf}, by the entries. Every check needs all of them. */
@@ -60,16 +70,20 @@ export class RemoteEndpoints {
 
   /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
   hear(network: Id, node: Id, ended?: string): void {
-    if (this.#changed.size === 0) this.#compareSoon();
-    this.#changed.set(network, (this.#changed.get(network) ?? new Set<Id>()).add(node));
-    if (ended !== undefined) this.#ended.add(localIdOf(network, node, ended));
+    const due = this.#dueOf(network);
+    due.nodes?.add(node);
+    if (ended !== undefined) due.ended.add(localIdOf(network, node, ended));
+    this.#compareSoon();
   }
 
-  /** Compares everything, or one network. An endpoint can end while this host does not listen, and the records can change. */
+  /**
+   * Compares one network at once, or all networks as far as one comparison gets, and the others soon. An endpoint can end while this
+   * host does not listen, and the records can change.
+   */
   check(network?: Id): void {
-    this.#compareChanged();
-    const overlays = this.#init.records.overlays.filter(({ id }) => id === (network ?? id));
-    this.#apply(overlays.flatMap((overlay) => this.#compare(overlay)));
+    const ids = network === undefined ? this.#init.records.overlays.map(({ id }) => id) : [network];
+    for (const id of ids) this.#dueOf(id).nodes = undefined;
+    this.#compareDue(network === undefined ? [...this.#due.keys()] : ids);
   }
 
   /** Compares what did not count, because the managers have given out addresses. */
@@ -147,25 +161,49 @@ export class RemoteEndpoints {
     return peers.revision !== revision;
   }
 
-  #compareSoon(): void {
+  #dueOf(network: Id): Due {
+    const due = this.#due.get(network) ?? { nodes: new Set(), ended: new Set() };
+    this.#due.set(network, due);
+    return due;
+  }
+
+  /** Plans the next comparison. With `applied`, it waits until the controller has done so, and lets all other work go first. */
+  #compareSoon(applied?: Promise<void>): void {
+    if (this.#isComparisonPlanned) return;
+    this.#isComparisonPlanned = true;
     const { clock, problems } = this.#init;
     const compare = () => {
+      this.#isComparisonPlanned = false;
       const began = clock.monotonic();
-      void problems.attempt("news of other nodes", async () => this.#compareChanged()); // it runs at once
+      void problems.attempt("news of other nodes", async () => this.#compareDue([...this.#due.keys()])); // it runs at once
       const now = clock.monotonic();
       this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
     };
-    const waitMs = this.#nextComparison - clock.monotonic();
-    if (waitMs < 1) queueMicrotask(compare);
-    else void clock.sleep(waitMs).then(compare);
+    const waitMs = () => this.#nextComparison - clock.monotonic();
+    if (applied === undefined && waitMs() < 1) queueMicrotask(compare);
+    else
+      void Promise.resolve(applied)
+        .then(() => clock.sleep(Math.max(1, waitMs())))
+        .then(compare);
   }
 
-  #compareChanged(): void {
-    const [changed, ended] = [this.#changed, this.#ended];
-    this.#changed = new Map();
-    this.#ended = new Set();
-    const overlays = this.#init.records.overlays.filter(({ id }) => changed.has(id));
-    this.#apply(overlays.flatMap((overlay) => this.#compare(overlay, changed.get(overlay.id), ended)));
+  /** Compares some of the networks that are due, at least the first one. One short message can change all of them. */
+  #compareDue(networks: readonly Id[]): void {
+    const { clock, records } = this.#init;
+    const overlays = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
+    const end = clock.monotonic() + slice.ms;
+    let news: readonly RemoteNews[] = [];
+    try {
+      for (const id of networks) {
+        const [overlay, due] = [overlays.get(id), this.#due.get(id)];
+        this.#due.delete(id);
+        if (overlay !== undefined) news = news.concat(this.#compare(overlay, due?.nodes, due?.ended));
+        if (news.length >= slice.changes || clock.monotonic() > end) break;
+      }
+    } finally {
+      const applied = this.#apply(news);
+      if (this.#due.size > 0) this.#compareSoon(applied);
+    }
   }
 
   /** Returns what the controller has to hear about a network, by default about all nodes there. */
@@ -260,15 +298,16 @@ export class RemoteEndpoints {
     return local;
   }
 
-  #apply(news: readonly RemoteNews[]): void {
-    if (news.length === 0) return;
+  /** Resolves when the controller has applied the news. Never rejects. */
+  #apply(news: readonly RemoteNews[]): Promise<void> {
+    if (news.length === 0) return Promise.resolve();
     const { controller, records } = this.#init;
     const coming = news.flatMap((one) => (one.news === "endpoint" ? [one.endpoint] : []));
     const going = new Set(news.map((one) => (one.news === "endpoint" ? one.endpoint.id : one.id)));
     // The host can encrypt before it finds the endpoints.
     if (coming.some(({ network }) => records.encrypted.has(network)) && this.keepPeers(coming, going))
       controller.planHost("encryption").catch(() => {}); // the next update tries again, and reports the error
-    controller.hear(news).catch(() => {}); // the controller is closed
+    return controller.hear(news).catch(() => {}); // the controller is closed
   }
 }
 

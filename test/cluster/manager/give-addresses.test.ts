@@ -56,6 +56,13 @@ test("a worker gets half of a subnet however it asks, and one more address for e
     ask(boss, { Kept: whole, Count: 1 }),
     /no free address: node host2 has the most, 130$/,
   );
+  await ask(boss, { Revision: 1 });
+  const own = manager.services.tasks().filter(({ node }) => node === worker);
+  await manager.services.report(worker, {
+    Tasks: own.map(({ id }) => ({ Task: id, State: "shutdown", Message: "" })),
+  });
+  assert.equal(await ask(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);
+  assert.equal(await ask(worker, { Kept: whole }), 128, "tasks that have ended do not count");
 });
 
 test("no node has more than 2048 addresses of a large subnet, also with an old revision", async () => {

@@ -90,3 +90,11 @@ test("a node has as many backends as tasks, each with the recorded weight", () =
   assert.deepEqual(weights(other, [1, 0]), [undefined, undefined]);
   assert.deepEqual(weights(web, [1], { ...claimant, isShuttingDown: true }), [0]);
 });
+
+test("a node has 16,384 names on a network", () => {
+  const named = (number: number, count: number) =>
+    endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
+  const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
+  const { kept, reasons } = judge([...full, named(64, 1), named(65, 0)]);
+  assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
+});

@@ -71,3 +71,40 @@ test("a comparison that fails is reported, and does not end the daemon", async (
   await time.run(0);
   assert.match(String(problems.get("news of other nodes")), /a defect/);
 });
+
+test("a comparison ends after 50 ms or 1024 changes, and the next one waits for the controller", async () => {
+  for (const [costMs, changes, expected] of [
+    [0, 1, [5]],
+    [30, 1, [2, 2, 1]],
+    [0, 512, [1024, 1024, 512]],
+  ] as const) {
+    const time = new ClusterTime();
+    const { clock } = new DaemonLife(time);
+    const applied: number[] = [];
+    let isApplying = false;
+    const controller = {
+      // No record has the node, so each of its endpoints ends.
+      remotes: () => {
+        time.leap(costMs);
+        return Array.from({ length: changes }, (_, id) => ({ id, node }));
+      },
+      hear: async (news: readonly unknown[]) => {
+        applied.push(isApplying ? -1 : news.length);
+        isApplying = true;
+        await clock.sleep(1000);
+        isApplying = false;
+      },
+    };
+    const overlays = Array.from({ length: 5 }, () => ({ id: newId(systemRandom) }));
+    const fake: unknown = {
+      clock,
+      controller,
+      records: { overlays, goodbyes: new Map(), node: () => undefined },
+      gossip: () => ({ endpoints: () => [] }),
+      problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
+    };
+    new RemoteEndpoints(fake as RemoteEndpointsInit).check(); // it needs no more for endpoints that end
+    await time.run(5000);
+    assert.deepEqual(applied, expected);
+  }
+});
