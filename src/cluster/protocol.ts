@@ -128,7 +128,7 @@ export const ManagerStatus = z.object({
 export type ManagerStatus = z.infer<typeof ManagerStatus>;
 
 /** A PKCS #10 signing request, in PEM. One of createSigningRequest() has about 400 characters. */
-const SigningRequest = z.string().max(2000);
+const SigningRequest = z.string().max(600);
 
 /** The request of a node that wants to join a cluster. The join token comes in a header, which a manager checks before the body. */
 export const JoinRequest = z.object({ SigningRequest, Node: NodeFacts });

@@ -2,7 +2,7 @@ import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 
-/** The most that a server may send until its handshake is done, in bytes. A manager with two CAs and post-quantum keys needs 3500. */
+/** The most that a server may send until its handshake is done, in bytes. A manager sends its certificate and two CAs at most. */
 const handshakeBytes = 5000;
 
 /**

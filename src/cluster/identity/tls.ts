@@ -25,6 +25,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
     ca,
     minVersion,
     sigalgs: "ecdsa_secp256r1_sha256", // a stranger could choose a key whose signatures are slow to check
+    ecdhCurve: "X25519", // a stranger could choose P-521, which takes ten times as long
     requestCert: true,
     rejectUnauthorized: false,
     // No resumed connections: each connection has to prove its key.

@@ -1,6 +1,5 @@
 import type { Socket } from "node:net";
 import type { Clock } from "../../core/index.ts";
-import type { Peer } from "../identity/index.ts";
 import { Quota } from "./quota.ts";
 
 /** The most connections on which no node was admitted yet. A joining node needs two, for some ms each. */
@@ -45,13 +44,12 @@ export class ConnectionLimits {
   }
 
   /** Notes that a request of a node was admitted on a connection. `holder` names whose quota the request uses. */
-  admit(socket: Socket, { key }: Peer, holder: string): void {
+  admit(socket: Socket, holder: string): void {
     const address = sourceOf(socket);
     if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
     this.#known.addresses.add(address);
-    // A thief has another key or another holder, so it cannot close the node's own connections. More addresses give no more room.
-    const group = `${key} ${holder}`;
-    if (this.#ofNodes.add(group, socket) > mostOfNode) this.#ofNodes.closeOldest(group);
+    // A thief at another address has another holder, so it cannot close the node's own connections. More keys give no more room.
+    if (this.#ofNodes.add(holder, socket) > mostOfNode) this.#ofNodes.closeOldest(holder);
   }
 
   #isOfNode(address: string): boolean {

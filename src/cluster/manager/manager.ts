@@ -97,6 +97,7 @@ export class Manager {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #addressTurns = new KeyedLock();
+  readonly #signingTurns = new KeyedLock();
   readonly services: Services;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
@@ -212,7 +213,7 @@ export class Manager {
 
   /**
    * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
-   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED and the errors of recordKey().
+   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEYS_CHANGING and the errors of recordKey().
    */
   async renew(
     { id, key }: Pick<Peer, "id"> & Partial<Peer>,
@@ -220,13 +221,19 @@ export class Manager {
     source = "",
   ): Promise<Renewed> {
     const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
+    // A node could hold many requests back, and complete them at once. Other work has to get in between.
+    const { Certificate, certified } = await this.#signingTurns.run(id, () =>
+      this.#certify({ id, role }, signingRequest, source),
+    );
     await this.#store.transact((transaction) => {
       if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
         throw new WeftError(
           "CERTIFICATE_REFUSED",
           "a manager signs its own certificate: it has to reach a majority of the managers first",
         );
+      // The record must not name the former CA if another manager has just answered the same request with the new one.
+      if (certified.issuer !== keyOf(clusterIn(transaction).cas.members[0].certificate))
+        throw new WeftError("KEYS_CHANGING", "the CA has just been replaced: the node has to ask again");
       recordKey(transaction, id, certified, key);
     });
     return { Certificate };
@@ -244,7 +251,13 @@ export class Manager {
     const signed = this.#clock.now();
     return {
       Certificate,
-      certified: { key: keyOf(Certificate), source, signed, expires: signed + certificateExpiry },
+      certified: {
+        key: keyOf(Certificate),
+        issuer: keyOf(cas.members[0].certificate),
+        source,
+        signed,
+        expires: signed + certificateExpiry,
+      },
     };
   }
 

@@ -10,6 +10,8 @@ export interface CertifiedKey {
   readonly key: string;
   /** The address from which the request came. Empty for a manager's own. */
   readonly source: string;
+  /** The key of the CA that has signed; see keyOf(). Older managers have not recorded it. */
+  readonly issuer?: string;
   /** Times of the signature and of the certificate's end, in ms since 1970. */
   readonly signed: number;
   readonly expires: number;
@@ -39,17 +41,33 @@ export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | un
   return keysOf(reader, id).find((one) => one.key === key)?.source;
 }
 
-/** Returns the addresses at which a node got its keys. It has to reach a manager from there to take its identity back. */
-export function sourcesOfKeys(reader: StoreReader, node: Id): readonly string[] {
-  return keysOf(reader, node).map(({ source }) => source);
+/**
+ * Returns the addresses that have a quota of their own for a node: that of its latest key, and the one that it has lately left. From
+ * there the node may have to take its identity back.
+ */
+export function homesOf(reader: StoreReader, node: Id, now: number): readonly string[] {
+  const keys = keysOf(reader, node);
+  return [keys.at(-1)?.source ?? [], latelyLeft(keys, now)].flat();
 }
 
 /** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */
 export function hasMovedLately(reader: StoreReader, node: Id, now: number): boolean {
-  const keys = keysOf(reader, node).filter(({ source }) => source !== "");
-  return keys.some(
-    ({ source, signed }, i) => i > 0 && source !== keys[i - 1]?.source && Math.abs(now - signed) < takeBackMs,
-  );
+  return latelyLeft(keysOf(reader, node), now).length > 0;
+}
+
+function latelyLeft(all: readonly CertifiedKey[], now: number): readonly string[] {
+  const keys = all.filter(({ source }) => source !== "");
+  return keys.flatMap(({ source }, i) => {
+    const next = keys[i + 1];
+    return next !== undefined && next.source !== source && Math.abs(now - next.signed) < takeBackMs
+      ? [source]
+      : [];
+  });
+}
+
+/** Whether another CA than this one has signed a node's latest key. `issuer` is the CA's key. */
+export function hasOtherIssuer(reader: StoreReader, node: Id, issuer: string): boolean {
+  return (keysOf(reader, node).at(-1)?.issuer ?? issuer) !== issuer;
 }
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
@@ -71,13 +89,27 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   const keys = keysOf(transaction, node);
   const latest = keys.at(-1);
   // The answer was lost, and the same machine asks again. Anybody else would get a certificate of a new CA for a stolen key.
-  if (latest?.key === next.key && latest.source === next.source && proved !== next.key) return;
+  if (latest?.key === next.key && latest.source === next.source && proved !== next.key) {
+    transaction.put(nodeKeysKey(node), [...keys.slice(0, -1), { ...next, signed: latest.signed }]);
+    return;
+  }
   // With a former key as its new one, a thief would become the machine that got that key.
   if (proved !== undefined && keys.some(({ key }) => key === next.key)) throw replaced();
   const at = keys.findIndex(({ key }) => key === proved);
   const isLatest = proved === undefined || latest === undefined || latest.key === proved;
   const isOwner = keys[at]?.source === next.source && latest?.source !== next.source;
   if (!isLatest && !isOwner) throw replaced();
+  // Each address of a node has a quota.
+  if (
+    isLatest &&
+    proved !== undefined &&
+    latest?.source !== next.source &&
+    latelyLeft(keys, next.signed).length > 0
+  )
+    throw new WeftError(
+      "QUOTA_EXCEEDED",
+      "this node has just got a certificate at another address: it has to wait a minute",
+    );
   const kept = (isLatest ? keys : keys.slice(0, at + 1)).filter(({ expires }) => expires > next.signed);
   if (kept.length >= mostKeys && proved !== undefined)
     throw new WeftError(

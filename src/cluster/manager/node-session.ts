@@ -19,7 +19,7 @@ import type {
 } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
-import { checkKey, sourceOfKey } from "./node-keys.ts";
+import { checkKey, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
@@ -31,7 +31,7 @@ export interface NodeConnection {
   /** Returns the node that the connection's certificate proves; see peerOf(). */
   readonly peer: (ca: string) => Peer;
   /** Called when a request of a node was admitted. `holder` names whose quota it uses. */
-  readonly onAdmitted?: (peer: Peer, holder: string) => void;
+  readonly onAdmitted?: (holder: string) => void;
 }
 
 /** What all sessions of a manager's server share. */
@@ -253,8 +253,12 @@ export class NodeSession {
 
   /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
   #holder(peer: Peer): string {
-    const isAtHome = sourceOfKey(this.#parts.manager.records, peer) === this.#connection.source;
-    return `${peer.id} ${isAtHome ? this.#connection.source : "elsewhere"}`;
+    const { manager, clock } = this.#parts;
+    const { source } = this.#connection;
+    const isAtHome =
+      sourceOfKey(manager.records, peer) === source &&
+      homesOf(manager.records, peer.id, clock.now()).includes(source);
+    return `${peer.id} ${isAtHome ? source : "elsewhere"}`;
   }
 
   get #node(): Id {
@@ -268,7 +272,7 @@ export class NodeSession {
     this.#admitted = { anyKey };
     const peer = this.#peer;
     if (!anyKey) manager.sources.set(peer.id, this.#connection.source);
-    this.#connection.onAdmitted?.(peer, this.#holder(peer));
+    this.#connection.onAdmitted?.(this.#holder(peer));
   }
 
   /** Returns why the connection's certificate does not count now. */

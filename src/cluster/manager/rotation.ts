@@ -1,6 +1,6 @@
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
-import type { Store } from "../../store/index.ts";
-import { type CertificateAuthority, createCa, createJoinToken } from "../identity/index.ts";
+import type { Store, StoreReader } from "../../store/index.ts";
+import { type CertificateAuthority, createCa, createJoinToken, keyOf } from "../identity/index.ts";
 import {
   type ClusterRecord,
   clusterIn,
@@ -9,7 +9,7 @@ import {
   fabricKey,
   newSecret,
 } from "./cluster-records.ts";
-import { hasMovedLately } from "./node-keys.ts";
+import { hasMovedLately, hasOtherIssuer } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
 import { type NodeRecord, nodesIn } from "./records.ts";
 import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
@@ -78,11 +78,26 @@ export class Rotation {
   }
 
   /** Returns the nodes that do not trust a new CA yet, or have no certificate from it. None if no CA is being replaced. */
-  nodesWithOldCa(): readonly NodeRecord[] {
-    const { cas } = clusterIn(this.#store);
-    return isSettled(cas)
-      ? []
-      : nodesIn(this.#store).filter(({ id }) => reportedBy(this.#store, id).CasRevision !== cas.revision);
+  nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
+    const { cas } = clusterIn(reader);
+    if (isSettled(cas)) return [];
+    const issuer = keyOf(cas.members[0].certificate);
+    // A thief can send heartbeats in a node's name, so the managers' own record of the certificate has to agree.
+    return nodesIn(reader).filter(
+      ({ id }) =>
+        reportedBy(reader, id).CasRevision !== cas.revision ||
+        (dropsNext(cas) && hasOtherIssuer(reader, id, issuer)),
+    );
+  }
+
+  /** Whether the next step of a replacement of the CA has to wait for a node. */
+  #waits(reader: StoreReader): boolean {
+    if (this.nodesWithOldCa(reader).length > 0) return true;
+    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
+    return (
+      dropsNext(clusterIn(reader).cas) &&
+      nodesIn(reader).some(({ id }) => hasMovedLately(reader, id, this.#clock.now()))
+    );
   }
 
   /**
@@ -101,17 +116,12 @@ export class Rotation {
         `the CA is being replaced already, and waits for ${names || "its next step"}`,
       );
     }
-    if (settled ? !isWanted : this.nodesWithOldCa().length > 0) return;
-    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
-    if (
-      dropsNext(cas) &&
-      nodesIn(this.#store).some((node) => hasMovedLately(this.#store, node.id, this.#clock.now()))
-    )
-      return;
+    if (settled ? !isWanted : this.#waits(this.#store)) return;
     const created = settled ? await createCa(id, this.#clock) : undefined;
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       if (cluster.cas.revision !== cas.revision) return; // another manager was faster
+      if (this.#waits(transaction)) return; // a renewal has come in between
       const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
       const isNew = next.members[0] !== cas.members[0];
       const fabric = fabricIn(transaction);

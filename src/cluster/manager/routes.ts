@@ -31,7 +31,7 @@ import {
 import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
-import { sourcesOfKeys } from "./node-keys.ts";
+import { homesOf } from "./node-keys.ts";
 import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 
@@ -215,7 +215,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
         address,
         vtep,
         manager.sources.get(id) ?? address,
-        ...sourcesOfKeys(manager.records, id),
+        ...homesOf(manager.records, id, clock.now()),
       ]),
   );
   return serveTls({
@@ -224,7 +224,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
       new NodeSession(parts, {
         source: sourceOf(connection),
         peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
-        onAdmitted: (peer, holder) => connections.admit(connection, peer, holder),
+        onAdmitted: (holder) => connections.admit(connection, holder),
       }),
     listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
     accepts: (connection) => connections.accepts(connection),

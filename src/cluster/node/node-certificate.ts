@@ -1,4 +1,4 @@
-import { type Clock, deepEqual, isWeftError } from "../../core/index.ts";
+import { type Clock, isWeftError } from "../../core/index.ts";
 import {
   createSigningRequest,
   isSignedBy,
@@ -52,9 +52,11 @@ export class NodeCertificate {
       !isReplaced &&
       clock.now() < renewalTime(certificate) &&
       (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
+    // The CAs come first. A thief's heartbeats may have let the managers go on, and they already have certificates of the new CA then.
+    if (ca !== member.credentials.ca)
+      await records.putMember({ ...records.joined, credentials: { ...member.credentials, ca } });
     const credentials = { ...(isCurrent ? member.credentials : await this.#renew()), ca };
-    if (!deepEqual(credentials, member.credentials))
-      await records.putMember({ ...records.joined, credentials, renewal: undefined });
+    if (!isCurrent) await records.putMember({ ...records.joined, credentials, renewal: undefined });
     await role.renew();
     if (!isCurrent) {
       problems.delete("heartbeats");

@@ -160,11 +160,15 @@ test("a joining node finds out that it talks to another cluster, or to no manage
   await assert.rejects(fetchCa(tokens.worker, host, closedPort, never), { code: "MANAGER_UNREACHABLE" });
 });
 
-test("a server accepts only TLS 1.3, and resumes no connection", async (t) => {
+test("a server accepts only TLS 1.3 with the fastest key exchange, and resumes no connection", async (t) => {
   const trusting = { host, port, ca: ca.certificate, checkServerIdentity: () => undefined };
   await assert.rejects(once(connect({ ...trusting, maxVersion: "TLSv1.2" }), "secureConnect"), {
     code: "ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION",
   });
+  await assert.rejects(
+    once(connect({ ...trusting, ecdhCurve: "P-521" }), "secureConnect"),
+    /handshake failure/,
+  );
   const first = connect(trusting);
   const [session] = await once(first, "session");
   first.destroy();

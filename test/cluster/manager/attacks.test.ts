@@ -213,7 +213,9 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     await stream.next();
     await thief.heartbeat(heartbeat); // this connection stays open
     await manager.rotation.turnCa(true);
-    for (const CasRevision of [1, 2]) await manager.heartbeat(node, { ...heartbeat, CasRevision });
+    await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
+    await manager.renew({ id: node }, (await createSigningRequest()).request, "127.0.0.1"); // as the real node does
+    await manager.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     await manager.rotation.turnKeys(() => true);
     assert.equal(manager.rotation.keys().ring.members.length, 2, "the thief knows the keys too");
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
@@ -325,7 +327,13 @@ test("a thief cannot use up the node's quota, and the old CA stays for a minute 
     await later.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
     await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
+    await from("127.0.0.1").admitNode(head, { anyKey: true });
     now += 60_000;
+    await assert.rejects(
+      from("127.0.0.1").admitNode(head, { anyKey: true }),
+      { code: "QUOTA_EXCEEDED" },
+      "it is no home any more",
+    );
     await later.rotation.turnCa();
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));

@@ -1,11 +1,9 @@
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { test } from "node:test";
-import type { Peer } from "../../../src/cluster/identity/index.ts";
 import { ConnectionLimits, sourceOf } from "../../../src/cluster/manager/connection-limits.ts";
-import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { systemClock } from "../../../src/core/index.ts";
 
-const peer: Peer = { id: newId(systemRandom), key: "its key" };
 const recorded = "192.0.2.1";
 
 /** Returns the limits of a manager that knows one node, on a clock that stands still between the calls of `pass`. */
@@ -22,9 +20,9 @@ function manager() {
   /** Returns the connections that got a handshake. */
   const connect = (address: string, count: number) =>
     Array.from({ length: count }, () => from(address)).filter((socket) => limits.accepts(socket));
-  const admit = (address: string, count: number, who = peer) =>
+  const admit = (address: string, count: number) =>
     connect(address, count).map((socket) => {
-      limits.admit(socket, who, address === recorded ? "at home" : "elsewhere");
+      limits.admit(socket, address === recorded ? "at home" : "elsewhere");
       return socket;
     });
   const pass = (ms: number) => {
@@ -84,11 +82,10 @@ test("a closed connection makes room", () => {
   assert.equal(first?.destroyed, false);
 });
 
-test("a node with too many connections loses its oldest one, but never to a thief", () => {
+test("a node with too many connections loses its oldest one, but never to a thief at another address", () => {
   const { admit } = manager();
   const own = admit(recorded, 65);
   admit("198.51.100.1", 2);
-  admit(recorded, 2, { ...peer, key: "a former key" });
   assert.deepEqual(closedOf(own), [0]);
 });
 

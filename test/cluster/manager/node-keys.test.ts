@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkKey, recordKey } from "../../../src/cluster/manager/node-keys.ts";
+import { checkKey, hasOtherIssuer, homesOf, recordKey } from "../../../src/cluster/manager/node-keys.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 
@@ -9,9 +9,9 @@ const id = newId(systemRandom);
 /** Returns a node that has joined from `home` with the key `first`. */
 async function joined() {
   const store = new MemoryStore();
-  const renew = (proved: string | undefined, key: string, source: string, signed = 0) =>
+  const renew = (proved: string | undefined, key: string, source: string, signed = 0, issuer = "old CA") =>
     store.transact((transaction) =>
-      recordKey(transaction, id, { key, source, signed, expires: signed + 1_000_000 }, proved),
+      recordKey(transaction, id, { key, issuer, source, signed, expires: signed + 1_000_000 }, proved),
     );
   const counts = (key: string, now = 10_000) => {
     try {
@@ -23,7 +23,7 @@ async function joined() {
   };
   assert.ok(counts("any"), "after a restore, no key is recorded");
   await renew(undefined, "first", "home");
-  return { renew, counts };
+  return { store, renew, counts };
 }
 
 const replaced = { code: "CERTIFICATE_REPLACED" };
@@ -74,4 +74,22 @@ test("a thief cannot make the managers forget the node's key, but expired keys g
   for (let i = 1; i < 100; i++) await renew(i === 1 ? "first" : `key${i - 1}`, `key${i}`, "elsewhere");
   await assert.rejects(renew("key99", "key100", "elsewhere"), { code: "QUOTA_EXCEEDED" });
   await renew("key99", "key100", "elsewhere", 1_000_000);
+});
+
+test("a node moves once a minute, so only two addresses have a quota of their own", async () => {
+  const { store, renew } = await joined();
+  await renew("first", "second", "one");
+  await assert.rejects(renew("second", "third", "two", 59_999), { code: "QUOTA_EXCEEDED" });
+  assert.deepEqual(homesOf(store, id, 59_999), ["one", "home"]);
+  await renew("second", "third", "two", 60_000);
+  assert.deepEqual([homesOf(store, id, 60_000), homesOf(store, id, 120_000)], [["two", "one"], ["two"]]);
+  await renew("first", "taken back", "home", 60_001);
+});
+
+test("the record names the CA of the last answer, also if an answer was lost", async () => {
+  const { store, renew, counts } = await joined();
+  await renew("first", "second", "home");
+  assert.equal(hasOtherIssuer(store, id, "new CA"), true);
+  await renew("first", "second", "home", 9000, "new CA");
+  assert.deepEqual([hasOtherIssuer(store, id, "new CA"), counts("first")], [false, false]);
 });

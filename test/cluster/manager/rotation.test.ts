@@ -3,7 +3,9 @@ import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { clusterIn, fabricIn } from "../../../src/cluster/manager/cluster-records.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { recordKey } from "../../../src/cluster/manager/node-keys.ts";
 import { recordHeartbeat } from "../../../src/cluster/manager/node-status.ts";
+import { dropsNext } from "../../../src/cluster/manager/rings.ts";
 import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
@@ -21,15 +23,21 @@ async function newCluster() {
     return (await manager.join(manager.joinToken("worker"), request, facts(number).Address)).Node;
   };
   const [one, two] = [await join(1), await join(2)];
-  /** Records that nodes have the latest keys and CAs. */
-  const follow = (...nodes: readonly Id[]) =>
+  const renew = async (id: Id, source = "") =>
+    manager.renew({ id }, (await createSigningRequest()).request, source);
+  /** Records that nodes say that they have the latest keys and CAs. */
+  const report = (...nodes: readonly Id[]) =>
     store.transact((transaction) => {
       const { keys, cas } = fabricIn(transaction);
       const words = { ...heartbeat, KeysRevision: keys.revision, CasRevision: cas.revision };
       for (const node of nodes) recordHeartbeat(transaction, node, words);
     });
+  const follow = async (...nodes: readonly Id[]) => {
+    if (dropsNext(clusterIn(store).cas)) for (const node of nodes) await renew(node);
+    await report(...nodes);
+  };
   await follow(one, two);
-  return { time, store, manager, rotation: manager.rotation, one, two, follow };
+  return { time, store, manager, rotation: manager.rotation, one, two, renew, report, follow };
 }
 
 type Cluster = Awaited<ReturnType<typeof newCluster>>;
@@ -160,4 +168,57 @@ test("a renewal at another address delays only the step that drops the old CA", 
     revisions.push(clusterIn(store).cas.revision);
   }
   assert.deepEqual(revisions, [2, 2, 3]);
+});
+
+test("no heartbeat drops the old CA before the node has a certificate of the new one", async () => {
+  const { store, rotation, one, two, renew, report } = await newCluster();
+  await rotation.turnCa(true);
+  const step = async () => {
+    await report(one, two);
+    await rotation.turnCa();
+    return clusterIn(store).cas.revision;
+  };
+  assert.deepEqual([await step(), await step()], [2, 2]);
+  await renew(one);
+  assert.deepEqual([await step(), rotation.nodesWithOldCa().map(({ id }) => id)], [2, [two]]);
+  await renew(two);
+  assert.equal(await step(), 3);
+});
+
+test("a renewal at another address keeps the old CA also if it is recorded just before the step", async () => {
+  const cluster = await newCluster();
+  const { time, store, rotation, one } = cluster;
+  await rotation.turnCa(true);
+  await inTurn(allFollow, () => rotation.turnCa(), allFollow)(cluster);
+  const transact = store.transact.bind(store);
+  store.transact = async (work) => {
+    const thiefs = { key: "its key", source: "198.51.100.1", signed: time.now, expires: time.now + hour };
+    await transact((transaction) => recordKey(transaction, one, thiefs));
+    return transact(work);
+  };
+  await rotation.turnCa();
+  assert.equal(clusterIn(store).cas.revision, 2);
+});
+
+test("a renewal is refused if the signing CA changes meanwhile", async () => {
+  const cluster = await newCluster();
+  const { store, rotation, one, renew } = cluster;
+  await rotation.turnCa(true);
+  await allFollow(cluster);
+  const transact = store.transact.bind(store);
+  let transactions = 0;
+  store.transact = async (work) => {
+    if (++transactions === 2) await rotation.turnCa(); // between the signature and its record
+    return transact(work);
+  };
+  await assert.rejects(renew(one), { code: "KEYS_CHANGING" });
+});
+
+test("another node's renewal does not wait behind all renewals of one node", async () => {
+  const { manager, one, two } = await newCluster();
+  const { request } = await createSigningRequest();
+  const served: Id[] = [];
+  const askers = [...Array.from({ length: 30 }, () => one), two];
+  await Promise.all(askers.map((id) => manager.renew({ id }, request).then(() => served.push(id))));
+  assert.ok(served.indexOf(two) < 15);
 });

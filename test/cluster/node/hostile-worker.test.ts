@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { fabricIn, fabricKey } from "../../../src/cluster/manager/cluster-records.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
+import { heartbeat } from "../manager/manager-fixture.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { MemoryHost } from "./memory-cluster.ts";
 import { memoryConnection } from "./memory-connection.ts";
@@ -184,4 +186,19 @@ test("a node takes its identity back from a thief who has renewed its certificat
   assert.ok(await thief.renews());
   await scene.pass(25);
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), scene.tasks()], [false, "ready", before]);
+});
+
+test("a node whose first step a thief has reported trusts the new CA before it asks for a certificate", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster, manager } = scene;
+  const { records } = scene.host(3).node;
+  cluster.block(scene.host(3));
+  await cluster.during(manager.rotation.turnCa(true));
+  await cluster.during(manager.heartbeat(scene.idOf(3), { ...heartbeat, CasRevision: 1 }));
+  await scene.pass(5);
+  const fabric = fabricIn(manager.records);
+  assert.equal(fabric.cas.revision, 2);
+  await records.take({ Complete: false, Records: { [fabricKey]: fabric } });
+  await scene.pass(6);
+  assert.equal(records.joined.credentials.ca, manager.cluster.ca);
 });
