@@ -10,12 +10,8 @@ const handshakeBytes = 5000;
  * ERR_TLS_HANDSHAKE_TOO_LARGE if the server sends more than a manager would: OpenSSL checks every signature of a made-up chain.
  */
 export function connectTls(options: ConnectionOptions): TLSSocket {
-  const connection = connect({
-    host: options.host ?? "",
-    port: options.port ?? 0,
-    noDelay: true,
-    allowHalfOpen: true,
-  });
+  const { host = "", port = 0, lookup } = options;
+  const connection = connect({ host, port, ...(lookup && { lookup }), noDelay: true, allowHalfOpen: true });
   const gate = new Duplex({
     read: () => connection.resume(),
     write: (chunk, _encoding, done) => connection.write(chunk, () => done()), // the connection reports its own error
