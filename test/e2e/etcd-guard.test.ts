@@ -47,6 +47,7 @@ for (const underlay of families)
         `table inet ears { set ports { type inet_service; flags dynamic; }; chain input {
           type filter hook input priority 100; tcp flags syn add @ports { tcp dport }; }; }`,
       );
+      const untracked = "type filter hook prerouting priority -350; meta l4proto tcp notrack";
       const own = underlayOf(2)[underlay];
       const callers = [
         ["a neighbour", neighbour.path, root, own],
@@ -55,10 +56,13 @@ for (const underlay of families)
         ["a container of another manager", stranger.key, root, own],
         ["a user of the same manager", target.path, nobody, own],
         ["a user on loopback", target.path, nobody, { ipv4: "127.0.0.1", ipv6: "::1" }[underlay]],
+        ["a neighbour that is not tracked", neighbour.path, root, own],
         ["another manager", one.host.netns.path, root, own],
       ] as const;
       const admitted: string[] = [];
       for (const [who, netns, user, address] of callers) {
+        if (who.endsWith("not tracked"))
+          target.exec("nft", `table inet ears { chain raw { ${untracked}; }; }`);
         target.exec("nft", "flush set inet ears ports");
         for (const port of [etcdPort, otherPort]) sendSyn(netns, user, address, port);
         await until(`${who} reaches another port`, () => portsReached(target).includes(otherPort));

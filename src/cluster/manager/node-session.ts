@@ -1,5 +1,5 @@
 import type { RequestHead } from "../../api/index.ts";
-import { type Clock, type Id, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, KeyedLock, shortId, WeftError } from "../../core/index.ts";
 import type { Peer } from "../identity/index.ts";
 import type {
   Addresses,
@@ -42,6 +42,7 @@ export interface SessionParts {
   /** Returns a signal that fires when the manager has no quorum. */
   readonly quorum: () => AbortSignal;
   readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
+  readonly turns: KeyedLock;
   /** What ends each open stream of records, by the holder of its quota. The oldest stream comes first. */
   readonly streams: Map<string, Set<AbortController>>;
 }
@@ -61,7 +62,15 @@ export function sessionParts(
     /** Requests that make every other node work. */
     broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
   };
-  return { manager, clock, quorum, quotas, streams: new Map(), refusals: new RefusalLog(log, clock) };
+  return {
+    manager,
+    clock,
+    quorum,
+    quotas,
+    turns: new KeyedLock(),
+    streams: new Map(),
+    refusals: new RefusalLog(log, clock),
+  };
 }
 
 /** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
@@ -210,11 +219,11 @@ export class NodeSession {
   }
 
   reportTasks(reports: TaskReports): Promise<void> {
-    return this.#parts.manager.services.report(this.#node, reports);
+    return this.#inTurn(() => this.#parts.manager.services.report(this.#node, reports));
   }
 
   sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return this.#parts.manager.services.logs.take(this.#node, batch);
+    return this.#inTurn(() => this.#parts.manager.services.logs.take(this.#node, batch));
   }
 
   /**
@@ -241,6 +250,11 @@ export class NodeSession {
       open.delete(own);
       if (open.size === 0) streams.delete(holder);
     }
+  }
+
+  /** Runs a node's requests one after the other. A node that hangs up at once could otherwise fill the store's queue. */
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    return this.#parts.turns.run(this.#holder(this.#peer), work);
   }
 
   /** Checks the certificate again, because a body can take long to come. */

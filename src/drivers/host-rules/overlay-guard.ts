@@ -185,6 +185,8 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     input: filterChain("input", priorities.filter - 2, [
       [toTunnel, goTo("receiving")],
       [...toEtcd, goTo("to-own-etcd")],
+      // A frame to the MAC address of a bridge's port is not tracked, so it is never new.
+      [isUntracked, match(payload("tcp dport"), "in", set("etcd")), goTo("to-own-etcd")],
     ]),
     forward: filterChain("forward", priorities.filter - 2, [
       // Sandboxes on other hosts cannot use this host as a router.
