@@ -42,8 +42,8 @@ export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | un
 }
 
 /**
- * Returns the addresses that have a quota of their own for a node: that of its latest key, and the one that it has lately left. From
- * there the node may have to take its identity back.
+ * Returns the addresses at which a node has a quota: the address of its latest key, and an address that the node has left in the last minute.
+ * The node may have to take its identity back from the second address.
  */
 export function homesOf(reader: StoreReader, node: Id, now: number): readonly string[] {
   const keys = keysOf(reader, node);
