@@ -206,6 +206,19 @@ withPlugin(
   },
 );
 
+withPlugin("a plugin that has missed the revoke twice is told before the leave", async (world, plugin) => {
+  for (const step of atOnce) await step(world, new AbortController().signal);
+  const revoke = plugin.revokeExternalConnectivity;
+  plugin.revokeExternalConnectivity = () => Promise.reject(new Error("the plugin is not there"));
+  await world.controller.sandbox("c1").delete();
+  await world.settle();
+  assert.ok(plugin.state.has("joined e1"));
+  plugin.revokeExternalConnectivity = revoke;
+  await world.restart();
+  await world.settle();
+  assert.deepEqual([...plugin.state], ["network net"]);
+});
+
 withPlugin(
   "external connectivity moves between plugin endpoints, and stays if the plugin refuses",
   async (world, plugin) => {

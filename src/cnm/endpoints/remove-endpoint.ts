@@ -133,10 +133,8 @@ async function finishLeave(context: Context, id: Id): Promise<void> {
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
   // A crash or an error prevented the first call, so the driver still treats the endpoint as the gateway.
-  if (record.join.gatewayState !== undefined)
-    await revokeGateway(context, { endpoint: record, network }).catch((error: unknown) =>
-      context.events.emit({ event: "removal-failed", what: endpointOwner(id), error }),
-    );
+  // If this call fails too, the leave has to wait: nothing would repeat the call afterwards.
+  if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(record)));
   // The endpoint may be deleted at the same time, so this changes only the current record.
