@@ -9,22 +9,30 @@ const mostOfNode = 64;
 /** How long the list of the nodes' addresses counts, in ms. */
 const addressesMs = 1000;
 
+/** An address from which a node may connect, and whose quota it uses there. */
+export interface NodeSource {
+  readonly address: string;
+  readonly holder: string;
+}
+
 /**
  * Leaves room and time for every node, whatever strangers and other nodes do. When strangers have too many connections, the address
- * with the most loses its oldest one. So does a node that has too many. A TLS handshake costs some milliseconds, so each address
+ * with the most loses its oldest one. So does a node that has too many. A TLS handshake costs some milliseconds, so each node
  * gets only so many a second, and an address that belongs to no node only a few.
  */
 export class ConnectionLimits {
   readonly #clock: Clock;
-  readonly #addressesOfNodes: () => readonly string[];
+  readonly #sourcesOfNodes: () => readonly NodeSource[];
   readonly #strangers = new Connections();
   readonly #ofNodes = new Connections();
   readonly #handshakes: Readonly<Record<"node" | "stranger" | "allStrangers", Quota>>;
-  #known = { time: Number.NEGATIVE_INFINITY, addresses: new Set<string>() };
+  /** The holders at each address. Behind a NAT there are several. */
+  readonly #holders = new Map<string, Set<string>>();
+  #holdersTime = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Clock, addressesOfNodes: () => readonly string[]) {
+  constructor(clock: Clock, sourcesOfNodes: () => readonly NodeSource[]) {
     this.#clock = clock;
-    this.#addressesOfNodes = addressesOfNodes;
+    this.#sourcesOfNodes = sourcesOfNodes;
     this.#handshakes = {
       node: new Quota(clock, { perSecond: 100, burst: 1000 }),
       stranger: new Quota(clock, { perSecond: 10, burst: 50 }),
@@ -36,8 +44,11 @@ export class ConnectionLimits {
   accepts(socket: Socket): boolean {
     const { node, stranger, allStrangers } = this.#handshakes;
     const address = sourceOf(socket);
-    if (!(this.#isOfNode(address) ? node.take(address) : stranger.take(address) && allStrangers.take("")))
-      return false;
+    // An address stays a stranger's too: a worker that claims another machine's address must not lock that machine out.
+    const isPaid =
+      this.#holdersAt(address).some((holder) => node.take(holder)) ||
+      (stranger.take(address) && allStrangers.take(""));
+    if (!isPaid) return false;
     this.#strangers.add(address, socket);
     if (this.#strangers.size > mostStrangers) this.#strangers.closeOldest(this.#strangers.largest());
     return true;
@@ -47,16 +58,23 @@ export class ConnectionLimits {
   admit(socket: Socket, holder: string): void {
     const address = sourceOf(socket);
     if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
-    this.#known.addresses.add(address);
+    this.#note({ address, holder });
     // A thief at another address has another holder, so it cannot close the node's own connections. More keys give no more room.
     if (this.#ofNodes.add(holder, socket) > mostOfNode) this.#ofNodes.closeOldest(holder);
   }
 
-  #isOfNode(address: string): boolean {
+  #holdersAt(address: string): readonly string[] {
     const time = this.#clock.monotonic();
-    if (time - this.#known.time > addressesMs)
-      this.#known = { time, addresses: new Set(this.#addressesOfNodes()) };
-    return this.#known.addresses.has(address);
+    if (time - this.#holdersTime > addressesMs) {
+      this.#holdersTime = time;
+      this.#holders.clear();
+      for (const source of this.#sourcesOfNodes()) this.#note(source);
+    }
+    return [...(this.#holders.get(address) ?? [])];
+  }
+
+  #note({ address, holder }: NodeSource): void {
+    this.#holders.set(address, (this.#holders.get(address) ?? new Set<string>()).add(holder));
   }
 }
 

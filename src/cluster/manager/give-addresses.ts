@@ -2,7 +2,6 @@ import {
   type Clock,
   type Id,
   isWeftError,
-  type KeyedLock,
   type Prefix,
   parseAddress,
   parsePrefix,
@@ -26,6 +25,8 @@ export interface AddressOrder {
   readonly mayRecall: () => boolean;
   /** Gets the number of addresses that change their holder, before the commit. It throws to refuse the request. */
   readonly beforeCommit: (changed: number) => void;
+  /** Runs one attempt when it is the node's turn. A node that waits for other nodes has to give its own addresses back meanwhile. */
+  readonly inTurn: (attempt: () => Promise<Addresses>) => Promise<Addresses>;
 }
 
 /** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
@@ -36,18 +37,12 @@ const smallShare = 16;
 
 /**
  * Gives a node addresses of a network; see assignAddresses(). If `Recall` is set and other nodes have them, calls their spare
- * addresses back and tries again. By `turns`, each node has only one request in the queue of the store, where all other changes wait too.
- * Throws NETWORK_NOT_FOUND and NODE_REMOVED too.
+ * addresses back and tries again. Throws NETWORK_NOT_FOUND and NODE_REMOVED too.
  */
-export async function giveAddresses(
-  store: Store,
-  clock: Clock,
-  turns: KeyedLock,
-  order: AddressOrder,
-): Promise<Addresses> {
+export async function giveAddresses(store: Store, clock: Clock, order: AddressOrder): Promise<Addresses> {
   for (let attempt = 0; ; attempt++) {
     try {
-      return await turns.run(order.node, () => store.transact((transaction) => give(transaction, order)));
+      return await order.inTurn(() => store.transact((transaction) => give(transaction, order)));
     } catch (error) {
       const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;

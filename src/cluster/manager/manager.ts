@@ -1,4 +1,4 @@
-import { type Clock, compact, type Id, KeyedLock, newId, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, compact, type Id, newId, type Random, WeftError } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import {
@@ -96,8 +96,6 @@ export class Manager {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #random: Random;
-  readonly #addressTurns = new KeyedLock();
-  readonly #signingTurns = new KeyedLock();
   readonly services: Services;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
@@ -221,10 +219,7 @@ export class Manager {
     source = "",
   ): Promise<Renewed> {
     const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    // A node could hold many requests back, and complete them at once. Other work has to get in between.
-    const { Certificate, certified } = await this.#signingTurns.run(id, () =>
-      this.#certify({ id, role }, signingRequest, source),
-    );
+    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
     await this.#store.transact((transaction) => {
       if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
         throw new WeftError(
@@ -364,14 +359,19 @@ export class Manager {
     node: Id,
     network: string,
     request: AddressesRequest,
-    { mayRecall = () => true, beforeCommit = () => {} }: Partial<AddressOrder> = {},
+    {
+      mayRecall = () => true,
+      beforeCommit = () => {},
+      inTurn = (attempt) => attempt(),
+    }: Partial<AddressOrder> = {},
   ): Promise<Addresses> {
-    return giveAddresses(this.#store, this.#clock, this.#addressTurns, {
+    return giveAddresses(this.#store, this.#clock, {
       node,
       network,
       request,
       mayRecall,
       beforeCommit,
+      inTurn,
     });
   }
 

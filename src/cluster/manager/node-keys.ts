@@ -42,12 +42,20 @@ export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | un
 }
 
 /**
- * Returns the addresses at which a node has a quota: the address of its latest key, and an address that the node has left in the last minute.
- * The node may have to take its identity back from the second address.
+ * Returns the addresses at which a node has a quota: an address that the node has left in the last minute, and the address of its latest key.
+ * The node may have to take its identity back from the first one.
  */
 export function homesOf(reader: StoreReader, node: Id, now: number): readonly string[] {
   const keys = keysOf(reader, node);
-  return [keys.at(-1)?.source ?? [], latelyLeft(keys, now)].flat();
+  return [latelyLeft(keys, now), keys.at(-1)?.source ?? []].flat();
+}
+
+/**
+ * Returns whose quota a node uses at an address. `homes` is the result of {@link homesOf}. The name has no address in it, so a node
+ * has three quotas however many addresses it uses.
+ */
+export function holderAt(node: Id, address: string, homes: readonly string[]): string {
+  return homes.includes(address) ? `${node} at home ${homes.indexOf(address)}` : `${node} elsewhere`;
 }
 
 /** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */

@@ -1,5 +1,5 @@
 import type { RequestHead } from "../../api/index.ts";
-import { type Clock, type Id, isWeftError, KeyedLock, shortId, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import type { Peer } from "../identity/index.ts";
 import type {
   Addresses,
@@ -19,10 +19,11 @@ import type {
 } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
-import { checkKey, homesOf, sourceOfKey } from "./node-keys.ts";
+import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
+import { Turns } from "./turns.ts";
 
 /** The connection on which a request came. */
 export interface NodeConnection {
@@ -42,7 +43,7 @@ export interface SessionParts {
   /** Returns a signal that fires when the manager has no quorum. */
   readonly quorum: () => AbortSignal;
   readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
-  readonly turns: KeyedLock;
+  readonly turns: Turns;
   /** What ends each open stream of records, by the holder of its quota. The oldest stream comes first. */
   readonly streams: Map<string, Set<AbortController>>;
 }
@@ -67,7 +68,7 @@ export function sessionParts(
     clock,
     quorum,
     quotas,
-    turns: new KeyedLock(),
+    turns: new Turns(),
     streams: new Map(),
     refusals: new RefusalLog(log, clock),
   };
@@ -151,7 +152,10 @@ export class NodeSession {
   }
 
   renew(signingRequest: string): Promise<Renewed> {
-    return this.#logged(() => this.#parts.manager.renew(this.#peer, signingRequest, this.#connection.source));
+    const { source } = this.#connection;
+    return this.#logged(() =>
+      this.#inTurn(() => this.#parts.manager.renew(this.#peer, signingRequest, source)),
+    );
   }
 
   /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REFUSED then. */
@@ -183,16 +187,16 @@ export class NodeSession {
     const bytes = JSON.stringify(goodbye.Endpoints).length;
     this.#takeBroadcast("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
     this.#parts.manager.watch.hear(this.#node);
-    await this.#parts.manager.goodbye(this.#node, goodbye);
+    await this.#inTurn(() => this.#parts.manager.goodbye(this.#node, goodbye));
   }
 
   async update(facts: NodeFacts): Promise<void> {
     this.#takeBroadcast("changes its addresses or its MTU");
-    await this.#parts.manager.updateFacts(this.#node, facts, this.#connection.source);
+    await this.#inTurn(() => this.#parts.manager.updateFacts(this.#node, facts, this.#connection.source));
   }
 
   leave(): Promise<void> {
-    return this.#parts.manager.removeNode(this.#node);
+    return this.#inTurn(() => this.#parts.manager.removeNode(this.#node));
   }
 
   /**
@@ -210,6 +214,7 @@ export class NodeSession {
     const answer = await manager.assignAddresses(peer.id, network, request, {
       mayRecall: () => quotas.broadcasts.take(`${peer.id} recalls`),
       beforeCommit: (changed) => pay(changed / changesPerToken),
+      inTurn: (attempt) => this.#inTurn(attempt),
     });
     quotas.work.charge(
       holder,
@@ -252,7 +257,7 @@ export class NodeSession {
     }
   }
 
-  /** Runs a node's requests one after the other. A node that hangs up at once could otherwise fill the store's queue. */
+  /** Every request of a node that writes or signs goes through here, except its heartbeats. */
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     return this.#parts.turns.run(this.#holder(this.#peer), work);
   }
@@ -269,10 +274,9 @@ export class NodeSession {
   #holder(peer: Peer): string {
     const { manager, clock } = this.#parts;
     const { source } = this.#connection;
-    const isAtHome =
-      sourceOfKey(manager.records, peer) === source &&
-      homesOf(manager.records, peer.id, clock.now()).includes(source);
-    return `${peer.id} ${isAtHome ? source : "elsewhere"}`;
+    const homes =
+      sourceOfKey(manager.records, peer) === source ? homesOf(manager.records, peer.id, clock.now()) : [];
+    return holderAt(peer.id, source, homes);
   }
 
   get #node(): Id {

@@ -31,7 +31,7 @@ import {
 import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
-import { homesOf } from "./node-keys.ts";
+import { holderAt, homesOf } from "./node-keys.ts";
 import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 
@@ -209,14 +209,11 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
   const parts = sessionParts(manager, clock, log, quorum);
   const connections = new ConnectionLimits(clock, () =>
-    manager
-      .nodes()
-      .flatMap(({ id, address, vtep }) => [
-        address,
-        vtep,
-        manager.sources.get(id) ?? address,
-        ...homesOf(manager.records, id, clock.now()),
-      ]),
+    manager.nodes().flatMap(({ id, address, vtep }) => {
+      const homes = homesOf(manager.records, id, clock.now());
+      const addresses = [address, vtep, manager.sources.get(id) ?? address, ...homes];
+      return addresses.map((one) => ({ address: one, holder: holderAt(id, one, homes) }));
+    }),
   );
   return serveTls({
     application: new Application(managerRoutes),

@@ -25,13 +25,13 @@ export interface FactSources {
 }
 
 /**
- * Returns what this host tells the managers about itself. `known` is what they know: the host's addresses stay as long as
+ * Returns what this host tells the managers about itself. `known` is what it has told them before: the host's addresses stay as long as
  * the host has them. Throws INVALID_OPTION.
  */
 export async function nodeFacts(
   { facts, network = socketNetwork }: FactSources,
   { advertise, dataPath, manager, listen }: Partial<MemberRecord>,
-  known?: NodeRecord,
+  known?: Pick<NodeRecord, "address" | "vtep">,
 ): Promise<NodeFacts> {
   const own = new Set(facts.hostAddresses().map(({ address }) => address));
   const other = listen === undefined ? manager?.host : undefined; // a manager's own address says nothing

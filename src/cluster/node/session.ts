@@ -7,6 +7,7 @@ import {
   isId,
   isWeftError,
   KeyedLock,
+  parseAddress,
   type Random,
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
@@ -83,6 +84,8 @@ export class Session {
   /** Since when this node gets no records, in ms of the monotonic clock. Undefined while it does. */
   #unfollowedSince: number | undefined;
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
+  /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
+  #told: Pick<NodeRecord, "address" | "vtep"> | undefined;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
 
@@ -289,6 +292,7 @@ export class Session {
     };
     if (deepEqual(now, known)) return;
     await this.managers.ask((manager) => manager.update(now));
+    this.#told = { address: parseAddress(now.Address), vtep: parseAddress(now.DataAddress) };
     // No answer arrives at the former address.
     if (now.Address !== own.address) this.managers.reconnect();
   }
@@ -296,8 +300,9 @@ export class Session {
   /** Returns facts about this host that are at most a second old. Many records may change in a second. */
   async #factsNow(own: NodeRecord): Promise<NodeFacts> {
     const time = this.#init.clock.monotonic();
+    this.#told ??= own;
     if (this.#facts === undefined || time - this.#facts.time > factsLifetimeMs)
-      this.#facts = { time, found: await nodeFacts(this.#init, this.#init.records.joined, own) };
+      this.#facts = { time, found: await nodeFacts(this.#init, this.#init.records.joined, this.#told) };
     return this.#facts.found;
   }
 

@@ -461,22 +461,3 @@ test("the parser gets few of the requests that a stranger packs into one record"
     }
     assert.equal(parsed, 28);
   }));
-
-test("another change does not wait behind all reports of one node", () =>
-  withManager(async (server) => {
-    const { manager } = server;
-    const { node, credentials } = await join(server, 1);
-    const parts = sessionParts(manager, systemClock, { warn: () => {} }, () => new AbortController().signal);
-    const peer = { id: node, key: keyOf(credentials.certificate) };
-    const session = new NodeSession(parts, { source: "127.0.0.1", peer: () => peer });
-    await session.admitNode({ token: "", bodyBytes: 0 });
-    let reported = 0;
-    const reports = Array.from({ length: 20 }, (_, i) =>
-      session
-        .reportTasks({ Tasks: [], ClosedPorts: [{ Service: node, Message: `${i}` }] })
-        .then(() => reported++),
-    );
-    await manager.updateNode(node, { labels: { rack: "1" } });
-    assert.ok(reported <= 1, `it waited for ${reported}`);
-    await Promise.all(reports);
-  }));

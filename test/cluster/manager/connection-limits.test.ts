@@ -10,7 +10,7 @@ const recorded = "192.0.2.1";
 function manager() {
   let now = 0;
   let remotePort = 0;
-  const nodes = [recorded];
+  const nodes = [{ address: recorded, holder: "at home" }];
   const limits = new ConnectionLimits({ ...systemClock, monotonic: () => now }, () => nodes);
   const from = (address: string): Socket =>
     Object.defineProperties(new Socket(), {
@@ -37,8 +37,8 @@ const closedOf = (sockets: readonly Socket[]) =>
 test("an address gets its burst of handshakes and then its rate, and a node's address gets more", () => {
   for (const [address, burst, perSecond] of [
     ["198.51.100.1", 50, 10],
-    [recorded, 1000, 100],
-    [`::ffff:${recorded}`, 1000, 100],
+    [recorded, 1050, 110],
+    [`::ffff:${recorded}`, 1050, 110],
   ] as const) {
     const { connect, pass } = manager();
     assert.equal(connect(address, 1100).length, burst, address);
@@ -60,12 +60,22 @@ test("the address behind a NAT counts as the node's from its first admitted requ
   const nat = "198.51.100.1";
   admit(nat, 1);
   assert.equal(connect(nat, 100).length, 100);
-  nodes.push(nat);
+  nodes.push({ address: nat, holder: "elsewhere" });
   pass(1001);
   assert.equal(connect(nat, 100).length, 100);
   nodes.pop();
   pass(60_000);
   assert.equal(connect(nat, 100).length, 50);
+});
+
+test("a node gets no more handshakes by using more addresses, and takes none from a node whose address it claims", () => {
+  const { nodes, connect, admit } = manager();
+  nodes.unshift({ address: recorded, holder: "elsewhere" });
+  const counts = ["198.51.100.1", "198.51.100.2"].map((address) => {
+    admit(address, 1);
+    return connect(address, 1100).length;
+  });
+  assert.deepEqual([...counts, connect(recorded, 1100).length], [1049, 49, 1050]);
 });
 
 test("among too many strangers, the address with the most connections loses its oldest ones", () => {

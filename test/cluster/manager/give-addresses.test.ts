@@ -83,11 +83,3 @@ test("the other nodes give back their addresses only for a node that may ask for
     assert.equal(manager.overlays()[0]?.recalls, Number(mayRecall));
   }
 });
-
-test("another node's request does not wait behind all requests of one node", async () => {
-  const { boss, worker, ask } = await network();
-  const served: Id[] = [];
-  const askers = [worker, worker, worker, boss];
-  await Promise.all(askers.map((node) => ask(node, { Count: 1 }).then(() => served.push(node))));
-  assert.deepEqual(served, [worker, boss, worker, worker]);
-});

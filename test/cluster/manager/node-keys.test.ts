@@ -80,9 +80,9 @@ test("a node moves once a minute, so only two addresses have a quota of their ow
   const { store, renew } = await joined();
   await renew("first", "second", "one");
   await assert.rejects(renew("second", "third", "two", 59_999), { code: "QUOTA_EXCEEDED" });
-  assert.deepEqual(homesOf(store, id, 59_999), ["one", "home"]);
+  assert.deepEqual(homesOf(store, id, 59_999), ["home", "one"]);
   await renew("second", "third", "two", 60_000);
-  assert.deepEqual([homesOf(store, id, 60_000), homesOf(store, id, 120_000)], [["two", "one"], ["two"]]);
+  assert.deepEqual([homesOf(store, id, 60_000), homesOf(store, id, 120_000)], [["one", "two"], ["two"]]);
   await renew("first", "taken back", "home", 60_001);
 });
 

@@ -7,7 +7,7 @@ import { fabricIn, fabricKey } from "../../../src/cluster/manager/cluster-record
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
-import { heartbeat } from "../manager/manager-fixture.ts";
+import { facts, heartbeat } from "../manager/manager-fixture.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { MemoryHost } from "./memory-cluster.ts";
 import { memoryConnection } from "./memory-connection.ts";
@@ -186,6 +186,21 @@ test("a node takes its identity back from a thief who has renewed its certificat
   assert.ok(await thief.renews());
   await scene.pass(25);
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), scene.tasks()], [false, "ready", before]);
+});
+
+test("a node corrects an address that a thief has recorded, although the host has that address too", async () => {
+  const scene = await ServiceScene.create();
+  const { node, address, facts: host } = scene.host(3);
+  const bridge = parseAddress("172.17.0.1");
+  host.ownAddresses = [{ address }, { address: bridge }];
+  const { id } = node.records.own ?? assert.fail();
+  await scene.pass(2);
+  await scene.cluster.during(
+    scene.manager.updateFacts(id, { ...facts(3), Address: bridge, DataAddress: bridge }),
+  );
+  await scene.pass(10);
+  const record = scene.manager.nodes().find((one) => one.id === id);
+  assert.deepEqual([record?.address, record?.vtep], [address, address]);
 });
 
 test("a node whose first step a thief has reported trusts the new CA before it asks for a certificate", async () => {

@@ -47,7 +47,7 @@ export class MemoryHost {
   /** Whether the host's store refuses all writes. */
   isDiskFull = false;
   readonly #cluster: MemoryCluster;
-  readonly #facts: TwinFacts;
+  readonly facts: TwinFacts;
   readonly #base: WorldBase;
   #daemon: Daemon | undefined;
   #server: MemoryServer | undefined;
@@ -67,7 +67,7 @@ export class MemoryHost {
     facts.ownAddresses = [{ address: this.address }];
     facts.subnets = [{ subnet: parsePrefix("192.0.2.0/24"), link: "eth0", joined: true }];
     facts.addresses.set("eth0", [parseInterfaceAddress(`${this.address}/24`)]);
-    this.#facts = facts;
+    this.facts = facts;
     this.#base = twinBase(this.kernel, facts);
   }
 
@@ -157,7 +157,7 @@ export class MemoryHost {
     if (this.isUp) await this.kill();
     for (const { task } of this.containers.running()) this.containers.exit(task, null);
     this.kernel.begin([]);
-    this.#facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
+    this.facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
   }
 
   get #running(): Daemon {

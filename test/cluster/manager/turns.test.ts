@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
+import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
+import { Turns } from "../../../src/cluster/manager/turns.ts";
+import { systemClock } from "../../../src/core/index.ts";
+import { facts, front, heartbeat, join, withManager } from "./manager-fixture.ts";
+
+test("a holder has 64 open requests at most, and other holders do not wait for them", async () => {
+  const turns = new Turns();
+  const held = new AbortController();
+  const hold = () => new Promise<void>((resolve) => held.signal.addEventListener("abort", () => resolve()));
+  let done = 0;
+  const count = async () => done++;
+  const open = [turns.run("greedy", hold), ...Array.from({ length: 63 }, () => turns.run("greedy", count))];
+  await assert.rejects(turns.run("greedy", count), { code: "QUOTA_EXCEEDED" });
+  assert.equal(await turns.run("modest", count), 0);
+  held.abort();
+  await Promise.all(open);
+  await Promise.all(Array.from({ length: 64 }, () => turns.run("greedy", count)));
+  assert.equal(done, 128);
+});
+
+test("every request of a node that writes or signs needs the node's turn, except a heartbeat", () =>
+  withManager(async (server) => {
+    const { manager } = server;
+    const { node, credentials } = await join(server, 1);
+    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
+    const { request } = await createSigningRequest();
+    const parts = sessionParts(manager, systemClock, { warn: () => {} }, () => new AbortController().signal);
+    const peer = { id: node, key: keyOf(credentials.certificate) };
+    const session = new NodeSession(parts, { source: "127.0.0.1", peer: () => peer });
+    await session.admitNode({ token: "", bodyBytes: 0 });
+    for (let i = 0; i < 64; i++) void parts.turns.run(`${node} at home 0`, () => new Promise(() => {}));
+    const wanted = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recall: false, Revision: 0 };
+    const requests: Readonly<Record<string, () => Promise<unknown>>> = {
+      renew: () => session.renew(request),
+      goodbye: () => session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: [] }),
+      update: () => session.update(facts(1)),
+      leave: () => session.leave(),
+      assignAddresses: () => session.assignAddresses(id, wanted),
+      reportTasks: () => session.reportTasks({ Tasks: [], ClosedPorts: [] }),
+      sendLogs: () => session.sendLogs({ Request: node, Task: node, Lines: [], Last: true }),
+    };
+    for (const [name, ask] of Object.entries(requests))
+      await assert.rejects(async () => ask(), /64 requests of this node are open/, name);
+    await session.heartbeat(heartbeat);
+  }));
