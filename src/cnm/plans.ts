@@ -189,7 +189,13 @@ export function sandboxPlan(
   ];
   if (!sandbox.hostNetns) {
     objects.push(
-      { kind: "netns", netns, from: sandbox.externalNetns, identity: sandbox.externalIdentity },
+      {
+        kind: "netns",
+        netns,
+        from: sandbox.externalNetns,
+        identity: sandbox.externalIdentity,
+        userNamespace: sandbox.userNamespace,
+      },
       { kind: "up", netns, link: "lo" },
       ...Object.entries(sandbox.sysctls).map(
         ([key, value]): KernelObject => ({ kind: "sysctl", netns, key, value }),

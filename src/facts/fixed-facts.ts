@@ -160,6 +160,10 @@ export class FixedFacts implements HostFacts {
     return this.namespaces.get(path) ?? path;
   }
 
+  hasOwnUserNamespace(): boolean {
+    return false;
+  }
+
   sysctl(key: string): string | undefined {
     return this.sysctls.get(key);
   }

@@ -91,6 +91,8 @@ export interface HostFacts {
    * KernelError if there is no namespace.
    */
   netnsIdentity(path: string): string;
+  /** Whether the namespace at `path` belongs to another user namespace than the host's. Throws KernelError. */
+  hasOwnUserNamespace(path: string): boolean;
   /**
    * Returns the value of a sysctl, such as `net/ipv4/ip_forward`, or undefined if this kernel does not have it.
    * `netnsPath` is the path of another namespace than the host's. Throws KernelError if there is no namespace.

@@ -16,6 +16,7 @@ import {
   AddressProber,
   closeFd,
   type HeldAddress,
+  hasOwnUserNamespace,
   inNetns,
   inNetnsAt,
   isOwnLink,
@@ -218,6 +219,10 @@ export class LinuxFacts implements HostFacts {
 
   netnsIdentity(path: string): string {
     return lastingNetnsIdentity(path);
+  }
+
+  hasOwnUserNamespace(path: string): boolean {
+    return hasOwnUserNamespace(path);
   }
 
   sysctl(key: string, netnsPath?: string): string | undefined {

@@ -15,3 +15,4 @@ export * from "./objects.ts";
 export { findPathMtu, type Path } from "./path-mtu.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";
+export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns } from "./user-namespace.ts";

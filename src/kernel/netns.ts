@@ -13,6 +13,7 @@ import { isMainThread } from "node:worker_threads";
 import { WeftError } from "../core/index.ts";
 import { isKernelError } from "./kernel-error.ts";
 import * as sys from "./syscalls.ts";
+import { mountNetnsWithOwner } from "./user-namespace.ts";
 
 /** The calling thread's own namespace. /proc/self would be the main thread's. */
 const ownNetns = "/proc/thread-self/ns/net";
@@ -97,11 +98,14 @@ function returnTo(back: number): void {
  * Creates a network namespace and keeps it alive by a bind mount at `path`, until {@link removeNetns}. The folder must
  * be a private mount ({@link mountPrivateFolder}); otherwise other mount namespaces keep the namespace alive. Throws
  * KernelError, EEXIST when the file exists; nothing is created then.
+ *
+ * With `userNamespace`, it belongs to a new user namespace, whose capabilities count in no other network namespace.
  */
-export function createNetns(path: string): void {
+export function createNetns(path: string, { userNamespace = false } = {}): void {
   sys.close(sys.open(path, sys.O_RDONLY | sys.O_CREAT | sys.O_EXCL, 0o400));
   try {
-    inNewNetns(() => sys.mount(ownNetns, path, "none", sys.MS_BIND, null));
+    if (userNamespace) mountNetnsWithOwner(path);
+    else inNewNetns(() => sys.mount(ownNetns, path, "none", sys.MS_BIND, null));
   } catch (error) {
     unlinkSync(path);
     throw error;

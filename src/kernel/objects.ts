@@ -27,6 +27,8 @@ export interface NetnsObject {
    * namespace by now.
    */
   readonly identity?: string | undefined;
+  /** Whether a new namespace belongs to a user namespace of its own. This cannot change later. */
+  readonly userNamespace?: boolean | undefined;
 }
 
 /**

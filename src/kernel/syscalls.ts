@@ -52,6 +52,10 @@ const raw = {
     "int setxattr(const char *path, const char *name, const char *value, size_t length, int flags)",
   ),
   signal: libc.func("void *signal(int number, intptr_t handler)"),
+  sigprocmask: libc.func("int sigprocmask(int how, const void *mask, void *former)"),
+  clone: libc.func("int clone(void *function, uintptr_t stack, int flags, uintptr_t argument)"),
+  kill: libc.func("int kill(int pid, int signal)"),
+  waitpid: libc.func("int waitpid(int pid, void *status, int options)"),
   // For system calls that have no function in older C libraries.
   syscall: libc.func("long syscall(long number, ...)"),
 };
@@ -131,6 +135,8 @@ export const O_NOCTTY = 0o400;
 export const O_CLOEXEC = 0o2000000;
 export const O_PATH = 0o10000000;
 export const CLONE_NEWNET = 0x40000000;
+export const CLONE_NEWUSER = 0x10000000;
+const CLONE_FILES = 0x400;
 export const MS_NOSUID = 2;
 export const MS_NODEV = 4;
 export const MS_NOEXEC = 8;
@@ -143,13 +149,19 @@ export const LOCK_NB = 4;
 export const POLLIN = 1;
 /** Constants of signal(2). */
 const SIGCHLD = 17;
+const SIGKILL = 9;
 const SIG_IGN = 1;
+const SIG_SETMASK = 2;
+/** Lets waitpid(2) wait for a child that sends no SIGCHLD. */
+const WALL = 0x40000000;
 /** Constants of fcntl(2). */
 const F_SETFD = 2;
 const F_DUPFD_CLOEXEC = 1030;
 const FD_CLOEXEC = 1;
 /** ioctl(2) request for the protocol name of a wireless link (include/uapi/linux/wireless.h). */
 const SIOCGIWNAME = 0x8b01;
+/** ioctl(2) request for the user namespace that owns a namespace (include/uapi/linux/nsfs.h). */
+const NS_GET_USERNS = 0xb701;
 /** Number of the system call, the same on all architectures that Node supports. */
 const SYS_openat2 = 437;
 /** Flags of openat2(2). */
@@ -494,6 +506,40 @@ export function setns(fd: number, type: number, object: string): void {
 /** Moves the calling thread into new namespaces. `flags` selects their types (CLONE_NEW*). Throws KernelError. */
 export function unshare(flags: number): void {
   check(raw.unshare(flags), "unshare", `flags 0x${flags.toString(16)}`);
+}
+
+/** How long an idle child lives if this process dies before it, in seconds. It keeps this process's locks that long. */
+const idleSeconds = 2;
+
+/**
+ * Starts a child process in new namespaces (CLONE_NEW*) and returns its pid. It runs no program, only sleep(3). Call
+ * {@link endIdleChild} at once after using it. Throws KernelError.
+ */
+export function startIdleChild(namespaces: number): number {
+  const stack = fixedMemory(65_536);
+  const top = (stack.address + BigInt(stack.bytes.length)) & ~15n;
+  // The child inherits the blocked signals. A handler of Node would report the child's signal to this process.
+  const former = Buffer.alloc(128); // sigset_t
+  raw.sigprocmask(SIG_SETMASK, Buffer.alloc(former.length, 0xff), former);
+  try {
+    // With shared descriptors, the child has no copy that stays open. Without SIGCHLD, only endIdleChild() frees the pid.
+    const pid = raw.clone(libc.symbol("sleep"), top, namespaces | CLONE_FILES, idleSeconds);
+    return check(pid, "clone", `flags 0x${namespaces.toString(16)}`);
+  } finally {
+    raw.sigprocmask(SIG_SETMASK, former, null);
+    stack.bytes.fill(0); // keeps the garbage collector from freeing the stack before the child has its copy
+  }
+}
+
+/** Kills a child of {@link startIdleChild} and waits for its end. */
+export function endIdleChild(pid: number): void {
+  raw.kill(pid, SIGKILL);
+  while (raw.waitpid(pid, null, WALL) < 0 && koffi.errno() === EINTR);
+}
+
+/** Opens the user namespace that owns the namespace of the descriptor `fd`, close-on-exec. Throws KernelError. */
+export function openOwningNamespace(fd: number, object: string): number {
+  return check(raw.ioctl(fd, NS_GET_USERNS), "ioctl NS_GET_USERNS", object);
 }
 
 /** Calls mount(2). Throws KernelError. */

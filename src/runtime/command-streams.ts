@@ -75,6 +75,11 @@ export class CommandStreams {
   }
 }
 
+/** Ends the input of a command that has no client, through its monitor's socket. Throws KernelError. */
+export function endInput(socketPath: string): void {
+  sys.close(connectTo(socketPath));
+}
+
 /** Sets the size of a command's terminal in characters, through its monitor's control FIFO (conmon: src/ctrl.c). */
 export function resizeTerminal(controlPath: string, columns: number, rows: number): void {
   writeFileSync(controlPath, `1 ${rows} ${columns}\n`);

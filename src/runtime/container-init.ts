@@ -40,13 +40,16 @@ export interface CapabilityInit {
   readonly drop?: readonly string[];
 }
 
+/** Whose namespaces a sandbox has. Default: a network namespace of its own, and the host's user namespace. */
+export type SandboxNamespaces = Partial<Pick<SandboxRecord, "hostNetns" | "externalNetns" | "userNamespace">>;
+
 /** The configuration of a container: a command, its sandbox and its restrictions. */
 export interface ContainerInit {
   /** The container's id; random when not given. */
   readonly id?: Id;
   /** Provides the network, the host name, and the files hosts, resolv.conf and hostname. */
   readonly sandbox: Pick<Sandbox, "key" | "files"> & {
-    info(): Pick<SandboxRecord, "containerId" | "hostname" | "domainName">;
+    info(): Pick<SandboxRecord, "containerId" | "hostname" | "domainName"> & SandboxNamespaces;
   };
   /** The program and its arguments. A program name without a slash is searched in the PATH of `environment`. */
   readonly command: readonly string[];

@@ -7,6 +7,7 @@ export type {
   ContainerInit,
   LimitsInit,
   MountInit,
+  SandboxNamespaces,
   UlimitInit,
 } from "./container-init.ts";
 export { type ExecCall, type ExecInit, execQuietly } from "./exec-process.ts";
@@ -16,3 +17,9 @@ export { checkContainer } from "./oci-config.ts";
 export type { ProcessIdentity } from "./process-identity.ts";
 export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
 export { parseSignal } from "./signals.ts";
+export {
+  entersUserNamespace,
+  idleCapabilities,
+  needsUserNamespace,
+  type Privileges,
+} from "./user-namespace.ts";

@@ -15,20 +15,22 @@ import {
   systemRandom,
   WeftError,
 } from "../core/index.ts";
-import { CommandStreams } from "./command-streams.ts";
+import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
+import { CommandStreams, endInput } from "./command-streams.ts";
 import { type Container, OciContainer } from "./container.ts";
 import type { ContainerInit, MountInit } from "./container-init.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
-import { mountRoot, prepareLayers, unmountRoot } from "./layers.ts";
+import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
 import { createTimeoutMs, endMonitor, hasMonitor, startMonitor } from "./monitor.ts";
-import { ociConfig } from "./oci-config.ts";
+import { type ContainerFacts, ociConfig } from "./oci-config.ts";
 import { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 import { findProgram, findPrograms, type Programs } from "./programs.ts";
 import { removeTree } from "./remove-tree.ts";
 import { startCommand } from "./start-command.ts";
 import { startError } from "./start-error.ts";
+import { entersUserNamespace } from "./user-namespace.ts";
 
 const run = promisify(execFile);
 
@@ -234,18 +236,51 @@ export class Launcher {
     try {
       const user = findUser(init.user ?? "", readUserFiles(rootPath));
       const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram };
-      writeFileSync(join(folder, "config.json"), JSON.stringify(ociConfig(init, facts)), { mode: 0o600 });
-      return await startMonitor({
-        id,
-        init,
-        programs,
-        folder,
-        runtimeOptions: this.#runtimeOptions(),
-        exitFolder: join(this.#run, "exits"),
-        clock: this.#clock,
-      });
+      return await (entersUserNamespace(init, init.sandbox.info())
+        ? this.#launchInUserNamespace(id, init, facts, programs)
+        : this.#launch(id, init, facts, programs));
     } finally {
       unmountRoot(rootPath);
+    }
+  }
+
+  /** Has the OCI runtime create a container. Returns the pid of its first process. */
+  #launch(id: Id, init: ContainerInit, facts: ContainerFacts, programs: Programs): Promise<number> {
+    const folder = this.folderOf(id);
+    writeFileSync(join(folder, "config.json"), JSON.stringify(ociConfig(init, facts)), { mode: 0o600 });
+    return startMonitor({
+      id,
+      init,
+      programs,
+      folder,
+      runtimeOptions: this.#runtimeOptions(),
+      exitFolder: join(this.#run, "exits"),
+      clock: this.#clock,
+    });
+  }
+
+  async #launchInUserNamespace(
+    id: Id,
+    init: ContainerInit,
+    facts: ContainerFacts,
+    programs: Programs,
+  ): Promise<number> {
+    // A command without input gets an ended pipe. Through a descriptor of /dev/null, it could change the host's file.
+    const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
+    const owner = openOwnerOfNetns(init.sandbox.key);
+    try {
+      mountFurtherLayers(facts.layers);
+      const pid = await this.#launch(
+        id,
+        hasNoInput ? { ...init, input: "attached" } : init,
+        { ...facts, userNamespace: `/proc/${process.pid}/fd/${owner}` },
+        programs,
+      );
+      if (hasNoInput) endInput(join(this.folderOf(id), "attach"));
+      return pid;
+    } finally {
+      closeFd(owner);
+      unmountFurtherLayers(this.folderOf(id));
     }
   }
 
@@ -295,6 +330,7 @@ export class Launcher {
       await this.#clock.sleep(checkIntervalMs);
     }
     unmountRoot(join(folder, "root"));
+    unmountFurtherLayers(folder);
     rmSync(this.#mark(id), { force: true });
   }
 

@@ -109,14 +109,40 @@ function furtherPoints(cwd: string, hidden: readonly string[]): readonly string[
  */
 export function mountRoot([root]: readonly Layer[], path: string): void {
   if (root === undefined) throw new RangeError("there is no layer of /");
+  mountLayer(root, path, 0);
+}
+
+/**
+ * Mounts the layers besides `/`, each at its {@link mergedPath}, for a container in a user namespace. If the OCI runtime
+ * mounted them in there, overlayfs would ignore trusted.overlay.opaque and show the hidden folders. Throws as
+ * {@link mountRoot} does.
+ */
+export function mountFurtherLayers(layers: readonly Layer[]): void {
+  for (const layer of layers.slice(1)) mountLayer(layer, mergedPath(layer), sys.MS_NODEV);
+}
+
+/** Unmounts what {@link mountFurtherLayers} has mounted for the container with this folder. */
+export function unmountFurtherLayers(folder: string): void {
+  const layers = join(folder, "layers");
+  if (existsSync(layers)) for (const name of readdirSync(layers)) unmountRoot(join(layers, name, merged));
+}
+
+const merged = "merged";
+
+/** Returns where {@link mountFurtherLayers} mounts a layer on the host. */
+export function mergedPath({ upper }: Layer): string {
+  return join(dirname(upper), merged);
+}
+
+function mountLayer(layer: Layer, path: string, flags: number): void {
   mkdirSync(path, { recursive: true });
   try {
-    sys.mount("overlay", path, "overlay", 0, layerOptions(root).join(","));
+    sys.mount("overlay", path, "overlay", flags, layerOptions(layer).join(","));
   } catch (error) {
     if (!isKernelError(error, "EINVAL")) throw error;
     throw new WeftError(
       "LAUNCH",
-      `cannot copy the files of ${root.lower} for a command: ${root.upper} has to be on a disk or a tmpfs, not on an overlay`,
+      `cannot copy the files of ${layer.lower} for a command: ${layer.upper} has to be on a disk or a tmpfs, not on an overlay`,
       { cause: error },
     );
   }

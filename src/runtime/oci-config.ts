@@ -2,10 +2,12 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import os from "node:os";
 import { isAbsolute, join, normalize } from "node:path";
 import { WeftError } from "../core/index.ts";
+import { mappedIds } from "../kernel/index.ts";
 import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
 import type { FoundUser } from "./container-user.ts";
-import { type Layer, layerOptions } from "./layers.ts";
+import { type Layer, layerOptions, mergedPath } from "./layers.ts";
+import { lockedMountFlags } from "./mount-flags.ts";
 import { defaultSeccomp, parseSeccomp } from "./seccomp.ts";
 
 /** The input of {@link ociConfig} that depends on the host. */
@@ -18,6 +20,8 @@ export interface ContainerFacts {
   readonly cgroup: string;
   /** Path of the init program on the host; undefined when the container runs without one. */
   readonly initProgram: string | undefined;
+  /** Path of the user namespace that the container enters; absent when it stays in the host's. */
+  readonly userNamespace?: string | undefined;
 }
 
 /** An entry of `mounts` in the OCI runtime specification. */
@@ -67,6 +71,14 @@ export function thermalPaths(cpuFolder = "/sys/devices/system/cpu"): readonly st
 /** Settings of the whole host, which root could change without any capability. Docker makes them read-only too. */
 const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
+/**
+ * In a user namespace the runtime cannot create device files, so it mounts the host's. Root could change their owner and
+ * mode. A read-only mount prevents that, and still lets a command write to the device.
+ */
+const hostDeviceFiles = ["null", "zero", "full", "random", "urandom", "tty"].map((name) => `/dev/${name}`);
+
+const identityMap = [{ containerID: 0, hostID: 0, size: mappedIds }];
+
 /** Devices that every command may use, by major and minor number: null, zero, full, random, urandom, tty, ptmx, pts. */
 const usualDevices = [
   [1, 3],
@@ -87,6 +99,7 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
   const { hostname: ownName, domainName } = init.sandbox.info();
   const hostname = ownName === "" ? os.hostname() : ownName;
   const privileged = init.privileged === true;
+  const { userNamespace } = facts;
   const capabilities = privileged ? ownCapabilities() : capabilitiesOf(init.capabilities ?? {});
   return {
     ociVersion: "1.0.2",
@@ -103,13 +116,18 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
       namespaces: [
         ...["pid", "ipc", "uts", "mount", "cgroup"].map((type) => ({ type })),
         { type: "network", path: init.sandbox.key },
+        ...(userNamespace === undefined ? [] : [{ type: "user", path: userNamespace }]),
       ],
+      // The namespace has these maps already, but runc 1.1 does not read them from there.
+      ...(userNamespace !== undefined && { uidMappings: identityMap, gidMappings: identityMap }),
       // Older runtimes do not support the field `domainname`.
       ...(domainName !== "" && { sysctl: { "kernel.domainname": domainName } }),
       cgroupsPath: facts.cgroup,
       resources: { ...resourcesOf(init.limits ?? {}), devices: deviceRules(privileged) },
       maskedPaths: privileged ? [] : [...maskedPaths, ...thermalPaths()],
-      readonlyPaths: privileged ? [] : readonlyPaths,
+      readonlyPaths: privileged
+        ? []
+        : [...readonlyPaths, ...(userNamespace === undefined ? [] : hostDeviceFiles)],
       ...seccompOf(init, capabilities),
     },
   };
@@ -178,25 +196,36 @@ function checkCommand(command: readonly string[], environment: Readonly<Record<s
     throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(unfit)}`);
 }
 
-function mountsOf(init: ContainerInit, { layers, initProgram }: ContainerFacts): readonly OciMount[] {
+function mountsOf(
+  init: ContainerInit,
+  { layers, initProgram, userNamespace }: ContainerFacts,
+): readonly OciMount[] {
   const own = (init.mounts ?? []).toSorted((a, b) => a.target.length - b.target.length); // parent folders first
   const files = init.sandbox.files.filter(({ target }) => !own.some((mount) => mount.target === target));
-  return [
+  const mounts = [
     ...kernelMounts(init.privileged === true),
     // A new tmpfs at each start, as after a boot. tmpcopyup copies the folders that the layer of / has in /run.
     ...(init.rootfs === undefined ? [tmpfs("/run", ["nosuid", "nodev", "mode=755", "tmpcopyup"])] : []),
     ...layers
       .filter(({ point }) => point !== "/")
-      .map((layer) => ({
-        destination: layer.point,
-        type: "overlay",
-        source: "overlay",
-        options: ["nodev", ...layerOptions(layer)],
-      })),
+      .map((layer) =>
+        userNamespace === undefined ? overlay(layer) : bind(mergedPath(layer), layer.point, []),
+      ),
     ...own.map(ociMount),
     ...files.map(({ source, target }) => bind(source, target, ["nosuid", "nodev", "noexec"])),
     ...(initProgram === undefined ? [] : [bind(initProgram, initTarget, ["ro", "nosuid", "nodev"])]),
   ];
+  return userNamespace === undefined ? mounts : mounts.map(withLockedFlags);
+}
+
+function withLockedFlags(mount: OciMount): OciMount {
+  if (mount.type !== "bind") return mount;
+  return { ...mount, options: [...new Set([...mount.options, ...lockedMountFlags(mount.source)])] };
+}
+
+function overlay(layer: Layer): OciMount {
+  const options = ["nodev", ...layerOptions(layer)];
+  return { destination: layer.point, type: "overlay", source: "overlay", options };
 }
 
 function kernelMounts(privileged: boolean): readonly OciMount[] {

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { symlinkSync, unlinkSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Controller, isWeftError } from "../../src/index.ts";
-import { unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { createNetns, removeNetns, unmountPrivateFolder } from "../../src/kernel/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { withHost } from "./test-host.ts";
 
@@ -27,6 +28,24 @@ test("a sandbox lives in a namespace that a runtime made, and leaves it as it wa
     await host.controller.idle();
     assert.deepEqual(linkNames(host.far), before);
     assert.equal(host.far.exec("nft", "list", "ruleset"), "");
+  });
+});
+
+test("names are resolved in a namespace that belongs to an engine's user namespace", async () => {
+  await withHost(async (host) => {
+    const endpoints = [{ network: await host.controller.createNetwork("bridge", "front") }];
+    const netnsPath = join(dirname(host.far.path), "remapped");
+    createNetns(netnsPath, { userNamespace: true });
+    try {
+      await host.controller.createSandbox("own", { netnsPath, endpoints });
+      for (const transport of ["+notcp", "+tcp"]) {
+        const dig = [`--net=${netnsPath}`, "dig", "+short", transport, "@127.0.0.11", "own"];
+        assert.equal(execFileSync("nsenter", dig, { encoding: "utf8" }), "10.0.0.2\n");
+      }
+      assert.deepEqual(await host.controller.drift(), []);
+    } finally {
+      removeNetns(netnsPath);
+    }
   });
 });
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { isKernelError } from "../../src/kernel/kernel-error.ts";
@@ -13,6 +13,7 @@ import {
   openNetns,
   removeNetns,
 } from "../../src/kernel/netns.ts";
+import { openOwnerOfNetns } from "../../src/kernel/user-namespace.ts";
 import { withNetns } from "../netns-fixture.ts";
 
 const own = () => readlinkSync("/proc/thread-self/ns/net");
@@ -52,6 +53,38 @@ test("isNetns() recognises a mounted namespace, not a plain file", async () => {
     );
     assert.notEqual(netnsIdentity(a.path), netnsIdentity(b.path));
     assert.equal(netnsIdentity(a.path), netnsIdentity(`/proc/self/fd/${a.fd}`));
+  });
+});
+
+test("a namespace can belong to a user namespace of its own, which maps every id to itself", async () => {
+  const ownerOf = (netns: string) => {
+    const fd = openOwnerOfNetns(netns);
+    try {
+      const name = readlinkSync(`/proc/self/fd/${fd}`);
+      if (name === readlinkSync("/proc/self/ns/user")) return "the host's";
+      const read = [
+        `--user=/proc/${process.pid}/fd/${fd}`,
+        "cat",
+        "/proc/self/uid_map",
+        "/proc/self/gid_map",
+      ];
+      return execFileSync("nsenter", read, { encoding: "utf8" }).trim().replaceAll(/ +/g, " ");
+    } finally {
+      closeSync(fd);
+    }
+  };
+  const blockedSignals = () => /^SigBlk:.*/m.exec(readFileSync("/proc/thread-self/status", "utf8"))?.[0];
+  await withNetns(1, ([plain]) => {
+    const owned = path.join(path.dirname(plain.path), "owned");
+    const before = blockedSignals();
+    createNetns(owned, { userNamespace: true });
+    try {
+      assert.equal(blockedSignals(), before);
+      assert.equal(ownerOf(plain.path), "the host's");
+      assert.equal(ownerOf(owned), "0 0 4294967295\n 0 0 4294967295");
+    } finally {
+      removeNetns(owned);
+    }
   });
 });
 

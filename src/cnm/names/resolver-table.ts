@@ -3,7 +3,7 @@ import { askingAddress, resolverAddress } from "../../dns/index.ts";
 import { type NetnsRef, type NftTableObject, tableName } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 
-const { accept, expressionClause, match, meta, payload, payloadBits, priorities, rules } = nftables;
+const { accept, dnat, expressionClause, match, meta, payload, payloadBits, priorities, rules } = nftables;
 
 /** The tables by the resolver's port. Nearly all sandboxes have the same. */
 const tables = new Map<number, NftTableObject["definition"]>();
@@ -24,13 +24,29 @@ const toResolver = match(payload("ip daddr"), "==", parseIpv4(resolverAddress));
 /** Not weft's own queries to the resolver that Docker has in its containers. */
 const notOwn = match(payload("ip saddr"), "!=", parseIpv4(askingAddress));
 const fromOthers = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
+const query = [toResolver, notOwn, isDns, match(payload("th dport"), "==", dnsPort)];
+
+/**
+ * Like {@link resolverTable}, but with NAT. Newer kernels refuse rules that write into a packet if the network namespace
+ * belongs to another user namespace than the host's.
+ */
+export function resolverNatTable(netns: NetnsRef, port: number): NftTableObject {
+  const chain = {
+    hook: { type: "nat", hook: "output", priority: priorities.dstnat - 1, policy: "accept" },
+    rules: rules("ip", [[...query, dnat("ip", { address: parseIpv4(resolverAddress), port })]]),
+  } as const;
+  return {
+    kind: "nft-table",
+    netns,
+    definition: { family: "ip", table: tableName, sets: {}, chains: { query: chain } },
+  };
+}
 
 /**
  * The rules only replace ports. NAT would need conntrack, which would slow down every packet of the sandbox. If the sandbox
  * has rules of its own that need conntrack, it sees port 53 in both directions. That is why the chains have these priorities.
  */
 function definitionFor(port: number): NftTableObject["definition"] {
-  const query = [toResolver, notOwn, isDns, match(payload("th dport"), "==", dnsPort)];
   const answer = [isDns, match(payload("th sport"), "==", port)];
   const error = [
     match(payload("icmp type"), "==", unreachable),

@@ -13,7 +13,7 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.t
 import type { Attachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, resolverOptions, searchDomains } from "../sandboxes/sandbox-files.ts";
-import { resolverTable } from "./resolver-table.ts";
+import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
 /** The type of held objects for a resolver's sockets. */
 export const listenerType = "dns-listener";
@@ -88,7 +88,7 @@ export function resolverPlan(
   const within = [netnsIdentityOf(netns)]; // the same for all, so that they are replaced together
   return [
     { kind: "held", type: listenerType, id, spec: listener, within },
-    resolverTable(netns, port),
+    sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port),
     { kind: "held", type: "dns-view", id, spec: view, within },
     { kind: "held", type: "dns-forward", id, spec: forwarding, within },
   ];

@@ -154,6 +154,8 @@ export interface SandboxRecord {
   readonly externalNetns?: string | undefined;
   /** The identity of `externalNetns`. No other namespace ever has it, not even after a reboot. */
   readonly externalIdentity?: string | undefined;
+  /** Whether the network namespace belongs to another user namespace than the host's: weft's, or that of `externalNetns`. */
+  readonly userNamespace?: boolean | undefined;
   /** Sysctls of the sandbox's network namespace, by their paths below /proc/sys. */
   readonly sysctls: Sysctls;
   readonly extraHosts: readonly HostEntry[];

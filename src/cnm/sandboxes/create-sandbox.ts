@@ -45,6 +45,11 @@ export interface SandboxOptions {
   readonly hostNetns?: boolean;
   /** Path of an existing network namespace, such as `/proc/PID/ns/net`. Default: weft creates one. */
   readonly netnsPath?: string;
+  /**
+   * Whether the new network namespace belongs to a user namespace of its own, which maps every id to itself. A process in
+   * it can have CAP_NET_ADMIN without power over the host's network. ioctl NS_GET_USERNS on the sandbox's key opens it.
+   */
+  readonly userNamespace?: boolean | undefined;
   readonly signal?: AbortSignal;
 }
 
@@ -190,12 +195,7 @@ function draftSandbox(context: Context, containerId: string, options: SandboxOpt
     );
   checkHostname("hostname", hostname);
   checkHostname("domain name", domainName);
-  if (hostNetns && netnsPath !== undefined) {
-    throw new WeftError(
-      "INVALID_OPTION",
-      "a sandbox can use the host's network namespace or one given by path, not both",
-    );
-  }
+  checkNamespaces(options);
   const extraHosts = extraHostsOf(context, options.extraHosts ?? {});
   const sysctls = sandboxSysctls(options.sysctls ?? {}, { hostNetns, foreign: netnsPath !== undefined });
   for (const domain of options.dnsSearch ?? []) checkResolverWord("search domain", domain);
@@ -209,6 +209,7 @@ function draftSandbox(context: Context, containerId: string, options: SandboxOpt
     hostNetns,
     externalNetns: netnsPath,
     externalIdentity: netnsPath === undefined ? undefined : unusedNetns(context, netnsPath),
+    ...(hasUserNamespace(context, options) && { userNamespace: true }),
     sysctls,
     extraHosts,
     dns: (options.dns ?? []).map(parseAddress),
@@ -220,6 +221,26 @@ function draftSandbox(context: Context, containerId: string, options: SandboxOpt
     bindings: [],
     dnsPort: resolverPort,
   };
+}
+
+function hasUserNamespace({ facts }: Context, { netnsPath, userNamespace = false }: SandboxOptions): boolean {
+  return netnsPath === undefined ? userNamespace : facts.hasOwnUserNamespace(netnsPath);
+}
+
+/** Throws INVALID_OPTION if the options for a sandbox's namespaces contradict each other. */
+function checkNamespaces({ hostNetns = false, netnsPath, userNamespace = false }: SandboxOptions): void {
+  if (hostNetns && netnsPath !== undefined) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a sandbox can use the host's network namespace or one given by path, not both",
+    );
+  }
+  if (userNamespace && (hostNetns || netnsPath !== undefined)) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a sandbox in an existing network namespace cannot have a user namespace of its own",
+    );
+  }
 }
 
 /**

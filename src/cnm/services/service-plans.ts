@@ -147,9 +147,13 @@ function clientPlan(
   if (sandbox === undefined || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
   const { join } = client;
+  const isMeshTask = ports.length > 0 && join?.backend?.service === id;
+  // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
+  // old tasks may still run after an update.
+  const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
   const objects: readonly KernelObject[] = [
     ...vips.flatMap((vip) => planVip(netns, vip, balance, targets)),
-    ...(ports.length > 0 && join?.backend?.service === id ? planMeshAnswers(netns, join.ifname) : []),
+    ...(isMeshTask && !hasUserNamespace ? planMeshAnswers(netns, join.ifname) : []),
   ];
   return objects
     .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins

@@ -196,6 +196,10 @@ export class DryRunFacts implements HostFacts {
     return this.#real.netnsIdentity(path);
   }
 
+  hasOwnUserNamespace(path: string): boolean {
+    return this.#real.hasOwnUserNamespace(path);
+  }
+
   resolvConf(): string {
     return this.#real.resolvConf();
   }

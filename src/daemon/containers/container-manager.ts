@@ -18,7 +18,13 @@ import { CommandLifecycle, type CommandRunner } from "./command-lifecycle.ts";
 import { ContainerNetworks } from "./container-networks.ts";
 import { type ContainerRecord, refuseEnded, requireCommand } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
-import { checkRequest, initialNetworks, warningsFor, withDefaults } from "./container-request.ts";
+import {
+  checkCapabilities,
+  checkRequest,
+  initialNetworks,
+  warningsFor,
+  withDefaults,
+} from "./container-request.ts";
 import { OpenSandboxes } from "./open-sandboxes.ts";
 
 /** The parts of a daemon that {@link ContainerManager} uses. */
@@ -87,10 +93,11 @@ export class ContainerManager implements ContainerOperations {
       restarts: 0,
       stopped: false,
     };
-    const Warnings = warningsFor(
-      config,
-      draft.networks.map(({ Network }) => controller.network(Network)),
-    );
+    const networks = draft.networks.map(({ Network }) => controller.network(Network));
+    const Warnings = [
+      ...warningsFor(config, networks),
+      ...checkCapabilities(config, this.#openSandboxes.ownerOf(draft).config),
+    ];
     registry.claim(name, id);
     try {
       await this.#lock.run(id, () => this.#createNow(draft, start));

@@ -2,7 +2,17 @@ import { isAbsolute, resolve } from "node:path";
 import type { CommandConfig, EndpointConfig, SandboxCreate } from "../../api/index.ts";
 import type { Network } from "../../cnm/index.ts";
 import { parseByteSize, WeftError } from "../../core/index.ts";
-import { type ContainerInit, checkContainer, type MountInit, parseSignal } from "../../runtime/index.ts";
+import {
+  type ContainerInit,
+  checkContainer,
+  entersUserNamespace,
+  idleCapabilities,
+  type MountInit,
+  needsUserNamespace,
+  type Privileges,
+  parseSignal,
+  type SandboxNamespaces,
+} from "../../runtime/index.ts";
 import type { DaemonConfig } from "../config.ts";
 import type { ContainerRecord } from "./container-record.ts";
 
@@ -139,6 +149,34 @@ function sharedNamespaceConflict({
   return sysctl === undefined
     ? undefined
     : `sysctl ${JSON.stringify(sysctl)} not allowed in the network namespace of another sandbox`;
+}
+
+/** Returns the kind of namespaces that a container gets if it does not use those of another one. */
+export function namespacesOf({ NetworkMode, Netns, Command }: SandboxCreate): SandboxNamespaces {
+  const hostNetns = parseNetworkMode(NetworkMode).mode === "host";
+  const isNew = !hostNetns && Netns === "";
+  return {
+    hostNetns,
+    userNamespace: isNew && Command !== undefined && needsUserNamespace(privilegesOf(Command)),
+  };
+}
+
+/**
+ * Checks the capabilities of a container that uses the namespaces of `owner`, which may be the container itself. Returns
+ * a warning if some have no effect there. Throws INVALID_CAPABILITY.
+ */
+export function checkCapabilities({ Command }: SandboxCreate, owner: SandboxCreate): string[] {
+  if (Command === undefined) return [];
+  const privileges = privilegesOf(Command);
+  const idle = entersUserNamespace(privileges, namespacesOf(owner)) ? idleCapabilities(privileges) : [];
+  if (idle.length === 0) return [];
+  return [
+    `${idle.join(", ")} will have no effect, because a sandbox with NET_ADMIN has a user namespace of its own: if the command needs more, use --privileged`,
+  ];
+}
+
+function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privileges {
+  return { capabilities: { add: CapAdd, drop: CapDrop }, privileged: Privileged };
 }
 
 /** Returns warnings about options that do not have the full effect that a user may expect. */

@@ -10,7 +10,7 @@ import type {
 import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import { type ContainerRecord, isOpen } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
-import { parseNetworkMode } from "./container-request.ts";
+import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
 /** The sandboxes in the controller that belong to open containers. They have the namespaces, files and endpoints. */
 export class OpenSandboxes {
@@ -57,7 +57,7 @@ export class OpenSandboxes {
    * controller's errors. The sandbox is closed then.
    */
   async open(record: ContainerRecord): Promise<ModelSandbox> {
-    const owner = this.#ownerOf(record);
+    const owner = this.ownerOf(record);
     if (owner !== record) return this.#share(record, owner);
     let sandbox = this.#open.get(record.id);
     if (sandbox === undefined) {
@@ -70,7 +70,7 @@ export class OpenSandboxes {
 
   /** Throws the errors that {@link open} would throw, as far as they are known before. */
   check(record: ContainerRecord): void {
-    if (this.#ownerOf(record) === record)
+    if (this.ownerOf(record) === record)
       this.#controller.checkSandbox(record.name, sandboxOptions(this.#controller, record));
   }
 
@@ -109,19 +109,19 @@ export class OpenSandboxes {
   recordedMode(mode: string): string {
     const network = parseNetworkMode(mode);
     if (network.mode !== "shared") return mode;
-    return `container:${this.#ownerOf(this.#registry.find(network.sandbox)).id}`;
+    return `container:${this.ownerOf(this.#registry.find(network.sandbox)).id}`;
   }
 
   /** Returns the container whose namespace a container uses: itself, or another one. Throws SANDBOX_NOT_FOUND. */
-  #ownerOf(record: ContainerRecord): ContainerRecord {
+  ownerOf(record: ContainerRecord): ContainerRecord {
     const network = parseNetworkMode(record.config.NetworkMode);
     // This ends, because a container can only refer to containers that existed before it.
-    return network.mode === "shared" ? this.#ownerOf(this.#registry.find(network.sandbox)) : record;
+    return network.mode === "shared" ? this.ownerOf(this.#registry.find(network.sandbox)) : record;
   }
 
   #restoreGuest(record: ContainerRecord): void {
     try {
-      const owner = this.#ownerOf(record);
+      const owner = this.ownerOf(record);
       if (owner !== record) this.#guests.set(record.id, owner.id);
     } catch (error) {
       if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // the owner was removed by force
@@ -165,7 +165,7 @@ function sandboxOptions(
     ports: config.Ports,
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
-    hostNetns: mode === "host",
+    ...namespacesOf(config),
     // weft does not change the settings of an existing namespace.
     sysctls: { ...(mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls), ...config.Sysctls },
     ...(config.Netns === "" ? {} : { netnsPath: config.Netns }),

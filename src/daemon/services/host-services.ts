@@ -17,8 +17,8 @@ import {
   type ServiceRecord,
   type TaskRecord,
 } from "../../cluster/index.ts";
-import { type Clock, compact, type Id, shortId } from "../../core/index.ts";
-import { checkRequest } from "../containers/container-request.ts";
+import { type Clock, compact, type Id, shortId, WeftError } from "../../core/index.ts";
+import { checkCapabilities, checkRequest, namespacesOf } from "../containers/container-request.ts";
 import { filterBy, hasLabel, identityKeys } from "../listing-filters.ts";
 import { overlayRequest } from "../networks/host-networks.ts";
 import { parseTime, timeText } from "../time-text.ts";
@@ -37,8 +37,8 @@ export class HostServices implements ServiceOperations {
 
   async createService(spec: ServiceSpec): Promise<Created> {
     const { services } = this.#node.manager;
-    checkSandbox(spec);
-    return { Id: (await services.create(spec)).id, Warnings: [] };
+    const Warnings = checkSandbox(spec);
+    return { Id: (await services.create(spec)).id, Warnings };
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
@@ -162,8 +162,19 @@ export class HostServices implements ServiceOperations {
   }
 }
 
-/** Refuses options with which no node could start a task. Throws the errors of {@link checkRequest}. */
-function checkSandbox({ Name: name, Sandbox }: ServiceSpec): void {
+/**
+ * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
+ * {@link checkRequest}.
+ */
+export function checkSandbox({ Name: name, Sandbox, Ports }: ServiceSpec): string[] {
   const sandbox = { ...Sandbox, Command: { ...Sandbox.Command, Args: ["program"] } }; // an image may bring its own program
-  checkRequest({ id: "0".repeat(64) as Id, config: sandboxRequest({ name, sandbox, ports: [] }) }); // no container gets this id
+  const config = sandboxRequest({ name, sandbox, ports: [] });
+  checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
+  if (namespacesOf(config).userNamespace === true && Ports.some(({ Mode }) => Mode === "ingress")) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host",
+    );
+  }
+  return checkCapabilities(config, config);
 }

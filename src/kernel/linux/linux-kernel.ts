@@ -337,11 +337,11 @@ function applyOne(session: Session, { op, object }: Operation): void {
   }
 }
 
-function makeNetns(session: Session, { netns, from, identity }: NetnsObject): void {
+function makeNetns(session: Session, { netns, from, identity, userNamespace = false }: NetnsObject): void {
   // After a crash between the creation of the file and the mount, the path may be a plain file.
   if (!isNetns(netns)) removeNetns(netns);
   if (from === undefined) {
-    createNetns(netns);
+    createNetns(netns, { userNamespace });
     return;
   }
   sys.close(openNetns(from)); // throws if the path does not exist

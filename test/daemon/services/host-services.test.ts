@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import { checkSandbox } from "../../../src/daemon/services/host-services.ts";
+
+function check(CapAdd: readonly string[], Mode: "ingress" | "host"): readonly string[] {
+  const Ports = [{ Published: 8080, Target: 80, Mode }];
+  return checkSandbox(
+    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"], CapAdd } }, Ports }),
+  );
+}
+
+test("a service with NET_ADMIN cannot use the routing mesh, and is warned of idle capabilities", () => {
+  assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
+  assert.deepEqual(check(["NET_ADMIN"], "host"), []);
+  assert.throws(() => check(["NET_ADMIN"], "ingress"), /publish with mode=host/);
+  assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
+});
