@@ -166,11 +166,16 @@ export class HostServices implements ServiceOperations {
  * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
  * {@link checkRequest}.
  */
-export function checkSandbox({ Name: name, Sandbox, Ports }: ServiceSpec): string[] {
+export function checkSandbox({ Name: name, Sandbox, Image, Ports }: ServiceSpec): string[] {
   const sandbox = { ...Sandbox, Command: { ...Sandbox.Command, Args: ["program"] } }; // an image may bring its own program
   const config = sandboxRequest({ name, sandbox, ports: [] });
   checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
-  if (namespacesOf(config).userNamespace === true && Ports.some(({ Mode }) => Mode === "ingress")) {
+  if (namespacesOf(config).userNamespace !== true) return [];
+  if (Image !== undefined)
+    return [
+      "with NET_ADMIN, a task can enter every network on its node, unless the engine there uses user namespaces: see SECURITY.md",
+    ];
+  if (Ports.some(({ Mode }) => Mode === "ingress")) {
     throw new WeftError(
       "INVALID_OPTION",
       "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host",

@@ -3,10 +3,14 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { checkSandbox } from "../../../src/daemon/services/host-services.ts";
 
-function check(CapAdd: readonly string[], Mode: "ingress" | "host"): readonly string[] {
+function check(
+  CapAdd: readonly string[],
+  Mode: "ingress" | "host",
+  Image?: { Name: string },
+): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];
   return checkSandbox(
-    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"], CapAdd } }, Ports }),
+    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"], CapAdd } }, Image, Ports }),
   );
 }
 
@@ -15,4 +19,12 @@ test("a service with NET_ADMIN cannot use the routing mesh, and is warned of idl
   assert.deepEqual(check(["NET_ADMIN"], "host"), []);
   assert.throws(() => check(["NET_ADMIN"], "ingress"), /publish with mode=host/);
   assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
+});
+
+test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is warned of their power", () => {
+  assert.deepEqual(check([], "ingress", { Name: "pihole" }), []);
+  assert.match(
+    check(["NET_ADMIN"], "ingress", { Name: "pihole" }).join(),
+    /can enter every network on its node/,
+  );
 });
