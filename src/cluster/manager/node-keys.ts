@@ -10,8 +10,8 @@ export interface CertifiedKey {
   readonly key: string;
   /** The address from which the request came. Empty for a manager's own. */
   readonly source: string;
-  /** The key of the CA that has signed; see keyOf(). Older managers have not recorded it. */
-  readonly issuer?: string;
+  /** The key of the CA that has signed; see keyOf(). */
+  readonly issuer: string;
   /** Times of the signature and of the certificate's end, in ms since 1970. */
   readonly signed: number;
   readonly expires: number;
@@ -23,6 +23,8 @@ const overlapMs = 10_000;
 const takeBackMs = 60_000;
 /** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
 const mostKeys = 100;
+/** The most addresses at which a node has got them. */
+const mostHomes = 4;
 
 /** The folder with each node's keys, the oldest first. */
 export const nodeKeysFolder = "node-keys/";
@@ -42,17 +44,20 @@ export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | un
 }
 
 /**
- * Returns the addresses at which a node has a quota: an address that the node has left in the last minute, and the address of its latest key.
- * The node may have to take its identity back from the first one.
+ * Returns the addresses at which a node got its keys, the oldest first. It has a quota at each of them. After a theft, the node has to
+ * take its identity back from one of them, however long it was off, and the thief must not be able to use up that quota.
  */
-export function homesOf(reader: StoreReader, node: Id, now: number): readonly string[] {
-  const keys = keysOf(reader, node);
-  return [latelyLeft(keys, now), keys.at(-1)?.source ?? []].flat();
+export function homesOf(reader: StoreReader, node: Id): readonly string[] {
+  return sourcesOf(keysOf(reader, node));
+}
+
+function sourcesOf(keys: readonly CertifiedKey[]): readonly string[] {
+  return [...new Set(keys.map(({ source }) => source))].filter((source) => source !== "");
 }
 
 /**
  * Returns whose quota a node uses at an address. `homes` is the result of {@link homesOf}. The name has no address in it, so a node
- * has three quotas however many addresses it uses.
+ * gets no more quotas by using more addresses.
  */
 export function holderAt(node: Id, address: string, homes: readonly string[]): string {
   return homes.includes(address) ? `${node} at home ${homes.indexOf(address)}` : `${node} elsewhere`;
@@ -60,17 +65,10 @@ export function holderAt(node: Id, address: string, homes: readonly string[]): s
 
 /** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */
 export function hasMovedLately(reader: StoreReader, node: Id, now: number): boolean {
-  return latelyLeft(keysOf(reader, node), now).length > 0;
-}
-
-function latelyLeft(all: readonly CertifiedKey[], now: number): readonly string[] {
-  const keys = all.filter(({ source }) => source !== "");
-  return keys.flatMap(({ source }, i) => {
-    const next = keys[i + 1];
-    return next !== undefined && next.source !== source && Math.abs(now - next.signed) < takeBackMs
-      ? [source]
-      : [];
-  });
+  const keys = keysOf(reader, node).filter(({ source }) => source !== "");
+  return keys.some(
+    ({ source, signed }, i) => i > 0 && source !== keys[i - 1]?.source && Math.abs(now - signed) < takeBackMs,
+  );
 }
 
 /** Whether another CA than this one has signed a node's latest key. `issuer` is the CA's key. */
@@ -107,24 +105,19 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   const isLatest = proved === undefined || latest === undefined || latest.key === proved;
   const isOwner = keys[at]?.source === next.source && latest?.source !== next.source;
   if (!isLatest && !isOwner) throw replaced();
-  // Each address of a node has a quota.
-  if (
-    isLatest &&
-    proved !== undefined &&
-    latest?.source !== next.source &&
-    latelyLeft(keys, next.signed).length > 0
-  )
+  const kept = stillValid([...(isLatest ? keys : keys.slice(0, at + 1)), next], next.signed);
+  if (proved !== undefined && (kept.length > mostKeys || sourcesOf(kept).length > mostHomes))
     throw new WeftError(
       "QUOTA_EXCEEDED",
-      "this node has just got a certificate at another address: it has to wait a minute",
+      `a node can have ${mostKeys} valid certificates from ${mostHomes} addresses, and this one has them: remove the node, and let it join again`,
     );
-  const kept = (isLatest ? keys : keys.slice(0, at + 1)).filter(({ expires }) => expires > next.signed);
-  if (kept.length >= mostKeys && proved !== undefined)
-    throw new WeftError(
-      "QUOTA_EXCEEDED",
-      `this node has got ${mostKeys} certificates that are still valid: remove the node, and let it join again`,
-    );
-  transaction.put(nodeKeysKey(node), [...kept, next].slice(-mostKeys));
+  transaction.put(nodeKeysKey(node), kept.slice(-mostKeys));
+}
+
+/** Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. */
+function stillValid(keys: readonly CertifiedKey[], now: number): readonly CertifiedKey[] {
+  const issuers = [...new Set(keys.map(({ issuer }) => issuer))].slice(-2);
+  return keys.filter(({ issuer, expires }) => expires > now && issuers.includes(issuer));
 }
 
 function replaced(): WeftError {

@@ -102,10 +102,13 @@ export class NodeSession {
     this.#connection = connection;
   }
 
-  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
-  admitJoiner({ token }: RequestHead): Promise<void> {
+  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED and QUOTA_EXCEEDED. */
+  admitJoiner({ token, bodyBytes }: RequestHead): Promise<void> {
     return this.#logged(async () => {
       this.#parts.manager.roleOfToken(token);
+      const tokens = heavyTokens + bodyBytes / bytesPerToken;
+      if (this.#parts.quotas.work.reserve(this.#joiner, tokens, 0) === undefined)
+        throw new WeftError("QUOTA_EXCEEDED", "this machine tries to join too often: it has to wait");
       this.#token = token;
     });
   }
@@ -148,7 +151,9 @@ export class NodeSession {
   }
 
   join(request: JoinRequest): Promise<Joined> {
-    return this.#logged(() => this.#parts.manager.join(this.#token, request, this.#connection.source));
+    const { manager, turns } = this.#parts;
+    const { source } = this.#connection;
+    return this.#logged(() => turns.run(this.#joiner, () => manager.join(this.#token, request, source)));
   }
 
   renew(signingRequest: string): Promise<Renewed> {
@@ -272,11 +277,15 @@ export class NodeSession {
 
   /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
   #holder(peer: Peer): string {
-    const { manager, clock } = this.#parts;
+    const { manager } = this.#parts;
     const { source } = this.#connection;
-    const homes =
-      sourceOfKey(manager.records, peer) === source ? homesOf(manager.records, peer.id, clock.now()) : [];
+    const homes = sourceOfKey(manager.records, peer) === source ? homesOf(manager.records, peer.id) : [];
     return holderAt(peer.id, source, homes);
+  }
+
+  /** Whose quota a join uses. */
+  get #joiner(): string {
+    return `joiner at ${this.#connection.source}`;
   }
 
   get #node(): Id {

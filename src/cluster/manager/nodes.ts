@@ -16,7 +16,7 @@ import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
-import { nodeKeysKey } from "./node-keys.ts";
+import { homesOf, nodeKeysKey } from "./node-keys.ts";
 import { statusKeys, statusOf } from "./node-status.ts";
 import {
   type Availability,
@@ -44,6 +44,8 @@ export interface NodeChange {
 }
 
 const maxNodes = 65_535;
+/** The most nodes that have got a certificate at one address. Each node has quotas, and its record costs every other node. */
+const mostAtOneAddress = 16;
 
 /** Records a new node. Throws CLUSTER_FULL, and the errors of {@link updateFacts}. */
 export function addNode(
@@ -54,6 +56,11 @@ export function addNode(
   clock: Clock,
 ): void {
   const others = nodesIn(transaction);
+  if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= mostAtOneAddress)
+    throw new WeftError(
+      "CLUSTER_FULL",
+      `${mostAtOneAddress} nodes have joined from ${source}, which is the limit: remove those that are gone by weft node rm`,
+    );
   const numbers = new Set(others.map((node) => node.number));
   let number = 1;
   while (numbers.has(number)) number++;

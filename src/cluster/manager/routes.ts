@@ -210,7 +210,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   const parts = sessionParts(manager, clock, log, quorum);
   const connections = new ConnectionLimits(clock, () =>
     manager.nodes().flatMap(({ id, address, vtep }) => {
-      const homes = homesOf(manager.records, id, clock.now());
+      const homes = homesOf(manager.records, id);
       const addresses = [address, vtep, manager.sources.get(id) ?? address, ...homes];
       return addresses.map((one) => ({ address: one, holder: holderAt(id, one, homes) }));
     }),

@@ -329,11 +329,7 @@ test("a thief cannot use up the node's quota, and the old CA stays for a minute 
     assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
     await from("127.0.0.1").admitNode(head, { anyKey: true });
     now += 60_000;
-    await assert.rejects(
-      from("127.0.0.1").admitNode(head, { anyKey: true }),
-      { code: "QUOTA_EXCEEDED" },
-      "it is no home any more",
-    );
+    await from("127.0.0.1").admitNode(head, { anyKey: true }); // a node that was off has its quota too
     await later.rotation.turnCa();
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));
@@ -460,4 +456,23 @@ test("the parser gets few of the requests that a stranger packs into one record"
       unsubscribe("http.server.request.start", count);
     }
     assert.equal(parsed, 28);
+  }));
+
+test("a join token adds only so many nodes from one address, and refused joins use up a quota", () =>
+  withManager(async ({ manager }) => {
+    const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
+    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const { request: SigningRequest } = await createSigningRequest();
+    const admitted = async (source: string) => {
+      const session = new NodeSession(parts, { source, peer: () => assert.fail() });
+      await session.admitJoiner({ token: manager.joinToken("worker"), bodyBytes: 20 * 4096 });
+      return session;
+    };
+    const joinFrom = async (source: string, number: number) =>
+      (await admitted(source)).join({ SigningRequest, Node: facts(number) });
+    for (let number = 1; number <= 16; number++) await joinFrom("192.0.2.66", number);
+    await assert.rejects(joinFrom("192.0.2.66", 17), /16 nodes have joined from 192.0.2.66/);
+    for (let count = 17; count < 50; count++) await admitted("192.0.2.66");
+    await assert.rejects(admitted("192.0.2.66"), { code: "QUOTA_EXCEEDED" });
+    await joinFrom("192.0.2.67", 17);
   }));

@@ -76,14 +76,16 @@ test("a thief cannot make the managers forget the node's key, but expired keys g
   await renew("key99", "key100", "elsewhere", 1_000_000);
 });
 
-test("a node moves once a minute, so only two addresses have a quota of their own", async () => {
+test("a node has a quota at each of four addresses, as long as its certificate from there is valid", async () => {
   const { store, renew } = await joined();
-  await renew("first", "second", "one");
-  await assert.rejects(renew("second", "third", "two", 59_999), { code: "QUOTA_EXCEEDED" });
-  assert.deepEqual(homesOf(store, id, 59_999), ["home", "one"]);
-  await renew("second", "third", "two", 60_000);
-  assert.deepEqual([homesOf(store, id, 60_000), homesOf(store, id, 120_000)], [["one", "two"], ["two"]]);
-  await renew("first", "taken back", "home", 60_001);
+  for (const [i, source] of ["one", "two", "one", "three"].entries())
+    await renew(i === 0 ? "first" : `key${i}`, `key${i + 1}`, source);
+  await assert.rejects(renew("key4", "key5", "four"), { code: "QUOTA_EXCEEDED" });
+  await renew("key4", "key5", "three", 0, "new CA");
+  await renew("key5", "key6", "three", 0, "new CA");
+  assert.deepEqual(homesOf(store, id), ["home", "one", "two", "three"]);
+  await renew("key6", "key7", "four", 0, "third CA");
+  assert.deepEqual(homesOf(store, id), ["three", "four"]);
 });
 
 test("the record names the CA of the last answer, also if an answer was lost", async () => {

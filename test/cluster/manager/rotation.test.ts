@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
 import { clusterIn, fabricIn } from "../../../src/cluster/manager/cluster-records.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { recordKey } from "../../../src/cluster/manager/node-keys.ts";
@@ -192,7 +192,13 @@ test("a renewal at another address keeps the old CA also if it is recorded just 
   await inTurn(allFollow, () => rotation.turnCa(), allFollow)(cluster);
   const transact = store.transact.bind(store);
   store.transact = async (work) => {
-    const thiefs = { key: "its key", source: "198.51.100.1", signed: time.now, expires: time.now + hour };
+    const thiefs = {
+      key: "its key",
+      issuer: keyOf(clusterIn(store).cas.members[0].certificate),
+      source: "198.51.100.1",
+      signed: time.now,
+      expires: time.now + hour,
+    };
     await transact((transaction) => recordKey(transaction, one, thiefs));
     return transact(work);
   };
@@ -212,13 +218,4 @@ test("a renewal is refused if the signing CA changes meanwhile", async () => {
     return transact(work);
   };
   await assert.rejects(renew(one), { code: "KEYS_CHANGING" });
-});
-
-test("another node's renewal does not wait behind all renewals of one node", async () => {
-  const { manager, one, two } = await newCluster();
-  const { request } = await createSigningRequest();
-  const served: Id[] = [];
-  const askers = [...Array.from({ length: 30 }, () => one), two];
-  await Promise.all(askers.map((id) => manager.renew({ id }, request).then(() => served.push(id))));
-  assert.ok(served.indexOf(two) < 15);
 });

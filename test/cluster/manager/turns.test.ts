@@ -31,9 +31,11 @@ test("every request of a node that writes or signs needs the node's turn, except
     const peer = { id: node, key: keyOf(credentials.certificate) };
     const session = new NodeSession(parts, { source: "127.0.0.1", peer: () => peer });
     await session.admitNode({ token: "", bodyBytes: 0 });
-    for (let i = 0; i < 64; i++) void parts.turns.run(`${node} at home 0`, () => new Promise(() => {}));
+    for (const holder of [`${node} at home 0`, "joiner at 127.0.0.1"])
+      for (let i = 0; i < 64; i++) void parts.turns.run(holder, () => new Promise(() => {}));
     const wanted = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recall: false, Revision: 0 };
     const requests: Readonly<Record<string, () => Promise<unknown>>> = {
+      join: () => session.join({ SigningRequest: request, Node: facts(2) }),
       renew: () => session.renew(request),
       goodbye: () => session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: [] }),
       update: () => session.update(facts(1)),
