@@ -15,6 +15,11 @@ export function isOwnLink({ group }: { readonly group: number }): boolean {
 export const protocolNumber = 119;
 /** reqid of weft's IPsec states and policies: "weft" in ASCII. Key daemons count theirs up from small numbers. */
 export const ipsecReqid = 0x77656674;
+/**
+ * The UDP source ports of weft's tunnels. Only root can bind a port below 1024, so a host's users cannot pose as its tunnel even
+ * while the host has no guard, as after a boot.
+ */
+export const tunnelSourcePorts = { from: 768, to: 1023 } as const;
 /** Name of weft's nftables table in every namespace that needs one. */
 export const tableName = "weft";
 /** Name of the host's tables that only overlay networks need. */

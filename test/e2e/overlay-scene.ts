@@ -53,7 +53,7 @@ export const strangerBridge = "plain0";
 export const strangerGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
 export const strangerAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
 /** The UDP port that the stranger publishes. */
-export const strangerPort = 5353;
+export const strangerPort = 1023;
 
 /** The addresses of a host on the wire between the hosts. `number` is 1 to 3. */
 export const underlayOf = (number: number): PlainAddresses => addresses("192.168.57.", "fd57::", number);

@@ -18,6 +18,7 @@ import {
 } from "../packets/index.ts";
 import { families, labelled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
+import { computeChecksums, waysByChecksum } from "./checksum-ways.ts";
 import { withEars } from "./ears.ts";
 import { uplink } from "./lan.ts";
 import {
@@ -31,7 +32,7 @@ import {
 } from "./overlay-scene.ts";
 import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
 import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
-import { reservedMacs, sendRaw, type Way, waysTo, withTricks } from "./tunnel-ways.ts";
+import { bySocket, nextSourcePort, reservedMacs, sendRaw, type Way, waysTo } from "./tunnel-ways.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
@@ -59,7 +60,7 @@ function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScen
     frame({ from: linkOf(neighbour.path, "eth0").mac, to: mac }, packet(route, message)),
   );
   return withEars([path], async (hear) => {
-    sendFrom(neighbour.path, { ...node, port: vxlanPort }, payload);
+    sendFrom(neighbour.path, { ...node, port: vxlanPort, sourcePort: nextSourcePort() }, payload);
     sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labelled("control")));
     return (await hear("control")).has("inside");
   });
@@ -107,7 +108,7 @@ function waysByFirstFragment({
     what: `${who} by a first fragment`,
     host: 1,
     send: async (payload) => {
-      const [first, last] = inTwo(packet(route, udp(quietPort, vxlanPort, payload)), 16);
+      const [first, last] = inTwo(packet(route, udp(nextSourcePort(), vxlanPort, payload)), 16);
       const idAt = underlay === "ipv4" ? 4 : 46;
       id++;
       for (const fragment of [first, last]) {
@@ -163,6 +164,17 @@ for (const underlay of families) {
       const ways = waysByFirstFragment(scene);
       assert.deepEqual(await openAmong(scene, ways), []);
       scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
+      await untilOpen(scene, ways);
+    }));
+
+  test(`no sandbox makes a network card change its packet into a tunnel's, over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const [one, two] = scene.hosts;
+      computeChecksums(one.host.netns, uplink);
+      const ways = waysByChecksum(scene);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      one.host.netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
+      two.host.netns.exec("nft", "flush chain inet weft-overlay receiving");
       await untilOpen(scene, ways);
     }));
 
@@ -235,8 +247,12 @@ for (const underlay of families) {
   test(`a node routes the tunnels of others over ${underlay}, and takes nothing from a node that was removed or shares no network`, () =>
     withTunnelScene(underlay, async (scene) => {
       const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
-      const ways = withTricks("the third node", 2, scene.neighbour.path, third);
+      const from = (sourcePort: number) =>
+        bySocket(`the third node from port ${sourcePort}`, 2, scene.neighbour.path, { ...third, sourcePort });
+      const ways = [768, 1023].map(from);
       await untilOpen(scene, ways);
+      // After a boot, a node has no guard yet. Its users can bind only ports from 1024 on.
+      assert.deepEqual(await openAmong(scene, [767, 1024].map(from)), []);
       routeThroughThird(scene);
       assert.deepEqual(await openAmong(scene, []), []);
       assertTunnelsUntracked(scene);

@@ -1,6 +1,6 @@
 import type { MacAddress } from "../../src/core/index.ts";
 import { nodeMac } from "../../src/drivers/index.ts";
-import { encryptedMark, tunnelMark } from "../../src/kernel/index.ts";
+import { encryptedMark, tunnelMark, tunnelSourcePorts } from "../../src/kernel/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import {
   frame,
@@ -52,7 +52,11 @@ export function withTricks(what: string, host: Way["host"], netns: string, sendi
   // Rules that read the VNI see only that of the first part.
   const inParts = (payload: Buffer) => {
     const decoy = vxlanPayload(1, payload.subarray(8));
-    sendFrom(netns, { ...sending, segment: payload.length }, Buffer.concat([decoy, payload]));
+    sendFrom(
+      netns,
+      { sourcePort: nextSourcePort(), ...sending, segment: payload.length },
+      Buffer.concat([decoy, payload]),
+    );
   };
   const tricks = { plainly: {}, "with options": { hasOptions: true } };
   return [
@@ -63,8 +67,13 @@ export function withTricks(what: string, host: Way["host"], netns: string, sendi
   ];
 }
 
-function bySocket(what: string, host: Way["host"], netns: string, sending: Sending): Way {
-  return { what, host, send: (payload) => sendFrom(netns, sending, payload) };
+/** Returns a way by an ordinary socket of root. */
+export function bySocket(what: string, host: Way["host"], netns: string, sending: Sending): Way {
+  return {
+    what,
+    host,
+    send: (payload) => sendFrom(netns, { sourcePort: nextSourcePort(), ...sending }, payload),
+  };
 }
 
 /** The addresses of everybody on a link. `subnet` is the beginning of its IPv4 addresses. */
@@ -132,8 +141,13 @@ function waysWithinHost(scene: TunnelScene, port: number): readonly Way[] {
   ];
 }
 
-/** Each packet has a source port of its own, so that it belongs to no connection. */
-let sourcePort = 21_000;
+let sent = 0;
+
+/** Returns a source port as the tunnels have. The ports take turns, so that a packet seldom belongs to an older connection. */
+export function nextSourcePort(): number {
+  const { from, to } = tunnelSourcePorts;
+  return from + (sent++ % (to - from)); // the last one is `strangerPort`
+}
 
 /** Sends packets from the link eth0 of a namespace to a MAC address. */
 export async function sendRaw(netns: string, to: MacAddress, packets: readonly Buffer[]): Promise<void> {
@@ -165,7 +179,7 @@ function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
   const raw =
     (who: keyof typeof senders, route: Route, split = (whole: Buffer): readonly Buffer[] => [whole]) =>
     (payload: Buffer) =>
-      sendRaw(senders[who][0], senders[who][1], split(packet(route, udp(++sourcePort, port, payload))));
+      sendRaw(senders[who][0], senders[who][1], split(packet(route, udp(nextSourcePort(), port, payload))));
   const from = (source: string, target = node2): Route => ({ source, target });
   const inFragments = (whole: Buffer) => inTwo(whole, 8).toReversed();
   const [outside, inside] = [neighbourAddresses[underlay], strangerAddresses[underlay]];
@@ -188,7 +202,7 @@ function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
           what: `container ${number} as a node by ${mac}`,
           host: 1,
           send: (payload) =>
-            sendRaw(netns, mac, [packet(from(node2, node1), udp(++sourcePort, port, payload))]),
+            sendRaw(netns, mac, [packet(from(node2, node1), udp(nextSourcePort(), port, payload))]),
           // weft's other table has the same rule.
           ...twice,
         }),
@@ -207,7 +221,9 @@ function waysByOtherRules({ hosts, underlay }: TunnelScene, port: number): reado
   const other = 5000;
   const dnat = `udp dport ${other} dnat ${underlay === "ipv4" ? `ip to ${address}` : `ip6 to [${address}]`}:${port}`;
   const by = (host: TestNetns, chain: string, rule: string, to: number) => (payload: Buffer) =>
-    withForeignRule(host, chain, rule, () => sendFrom(one.path, { address, port: to }, payload));
+    withForeignRule(host, chain, rule, () =>
+      sendFrom(one.path, { address, port: to, sourcePort: nextSourcePort() }, payload),
+    );
   const [natOut, natIn] = ["type nat hook output priority -100", "type nat hook prerouting priority -100"];
   const untracked = by(one, "type filter hook output priority -350", "meta l4proto udp notrack", port);
   return [

@@ -20,6 +20,8 @@ export interface Sending {
   readonly link?: string;
   /** The source address. The sender need not have it. */
   readonly source?: string;
+  /** Default: any. */
+  readonly sourcePort?: number;
   /** Bytes. The kernel splits the datagram into parts of this size, but only after the firewalls have seen it whole. */
   readonly segment?: number;
   readonly mark?: number;
@@ -37,6 +39,8 @@ export function sendFrom(netns: string, sending: Sending, payload: Uint8Array): 
   const fd = inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_DGRAM, 0));
   try {
     setOptions(fd, sending, isIpv4(address));
+    const { source = domain === sys.AF_INET ? "0.0.0.0" : "::", sourcePort = 0 } = sending;
+    sys.bind(fd, socketAddress(parseAddress(source), sourcePort), source);
     const target = isMapped ? parseAddress(`::ffff:${address}`) : address;
     sys.connect(fd, socketAddress(target, sending.port), address);
     sys.send(fd, payload, "send", address);
@@ -56,7 +60,5 @@ function setOptions(fd: number, { link, source, segment, mark, hasOptions }: Sen
   // Both are only padding (RFC 791 §3.1, RFC 8200 §4.2).
   const padding = isFour ? Buffer.of(1, 1, 1, 1) : Buffer.of(0, 0, 1, 4, 0, 0, 0, 0);
   if (hasOptions) sys.setsockoptBytes(fd, level, isFour ? IP_OPTIONS : IPV6_DSTOPTS, padding);
-  if (source === undefined) return;
-  sys.setsockopt(fd, level, isFour ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);
-  sys.bind(fd, socketAddress(parseAddress(source), 0), source);
+  if (source !== undefined) sys.setsockopt(fd, level, isFour ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);
 }

@@ -62,6 +62,7 @@ function ipv6Packet(
 /** The message with its checksum, which covers the addresses too, except in ICMP for IPv4 (RFC 8200 §8.1). */
 function checked(source: IpAddress, target: IpAddress, message: Message): Buffer {
   const bytes = Buffer.from(message.bytes);
+  if (message.checksumAt === undefined) return bytes;
   const { length } = bytes;
   const pseudoHeader =
     message.kind === "icmp" && isIpv4(source)
@@ -75,8 +76,8 @@ function checked(source: IpAddress, target: IpAddress, message: Message): Buffer
   return bytes;
 }
 
-/** RFC 1071. */
-function internetChecksum(bytes: Buffer): number {
+/** Returns the checksum of RFC 1071. */
+export function internetChecksum(bytes: Buffer): number {
   const even = bytes.length % 2 === 0 ? bytes : Buffer.concat([bytes, Buffer.alloc(1)]);
   let sum = 0;
   for (let i = 0; i < even.length; i += 2) sum += even.readUInt16BE(i);

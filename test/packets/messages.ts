@@ -2,12 +2,12 @@ import type { Family } from "../../src/core/index.ts";
 
 /** What a packet carries; the packet fills its checksum in. */
 export interface Message {
-  readonly kind: "udp" | "tcp" | "icmp";
+  readonly kind: "udp" | "tcp" | "icmp" | "other";
   /** IPPROTO_*. */
   readonly protocol: number;
   readonly bytes: Uint8Array;
-  /** Where in the bytes the checksum stands. */
-  readonly checksumAt: number;
+  /** Where in the bytes the checksum stands. Without it, the bytes are sent as they are. */
+  readonly checksumAt?: number;
 }
 
 /** A UDP datagram (RFC 768). */
@@ -20,9 +20,9 @@ export function udp(sourcePort: number, targetPort: number, content: string | Ui
   return { kind: "udp", protocol: 17, bytes: Buffer.concat([header, data]), checksumAt: 6 };
 }
 
-/** A frame in a VXLAN packet, to {@link vxlanPort}. */
+/** A frame in a VXLAN packet, from a source port as weft's tunnels have to {@link vxlanPort}. */
 export function vxlan(vni: number, frame: Uint8Array): Message {
-  return udp(54_321, vxlanPort, vxlanPayload(vni, frame));
+  return udp(1000, vxlanPort, vxlanPayload(vni, frame));
 }
 
 /** What a VXLAN packet has after its UDP header (RFC 7348 §5). */

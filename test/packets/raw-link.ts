@@ -8,6 +8,7 @@ const AF_PACKET = 17;
 const SOL_PACKET = 263;
 const PACKET_ADD_MEMBERSHIP = 1;
 const PACKET_MR_PROMISC = 1;
+const PACKET_VNET_HDR = 15;
 const PACKET_IGNORE_OUTGOING = 23;
 const ETH_P_ALL = 3;
 
@@ -56,6 +57,19 @@ export class RawLink {
   /** Sends a frame. Where the kernel can go on at once, it has arrived when this returns. Throws KernelError. */
   send(frame: Uint8Array): void {
     sys.send(this.#fd, frame, "send", `frame on ${this.#name}`);
+  }
+
+  /**
+   * Sends a frame, and leaves a checksum to the last network card on its way. That card sums the bytes from `start` on, and writes the
+   * result `offset` bytes further. Nothing else can be sent afterwards.
+   */
+  sendWithLateChecksum(frame: Uint8Array, start: number, offset: number): void {
+    sys.setsockopt(this.#fd, SOL_PACKET, PACKET_VNET_HDR, 1);
+    const header = Buffer.alloc(10); // struct virtio_net_hdr of include/uapi/linux/virtio_net.h
+    header[0] = 1; // VIRTIO_NET_HDR_F_NEEDS_CSUM
+    header.writeUInt16LE(start, 6);
+    header.writeUInt16LE(offset, 8);
+    this.send(Buffer.concat([header, frame]));
   }
 
   /** The frames that came since this was last asked. */

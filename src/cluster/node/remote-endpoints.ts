@@ -253,8 +253,11 @@ export class RemoteEndpoints {
       this.#init.dropped.addContradicted(node.id, why, endpoint);
       this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
     });
-    if (heard.length === 0 && this.#hosts.isDead(node.id))
-      return counted.map((one) => ({ ...one, silent: true }));
+    if (heard.length === 0 && this.#hosts.isDead(node.id)) {
+      // A host that has shut down may come up without its guard. Without endpoints, it is no peer of the tunnels.
+      const hasShutDown = this.#init.records.goodbyes.get(node.id)?.Reason === "shutdown";
+      return hasShutDown ? [] : counted.map((one) => ({ ...one, silent: true }));
+    }
     const hasFailed = heard.length === 0 && gossip.hasFailed(node.id);
     const isAway = hasFailed || this.#init.records.goodbyes.has(node.id);
     return isAway ? counted.map((one) => ({ ...one, away: true })) : counted;

@@ -6,6 +6,7 @@ import {
   type NftTableObject,
   overlayTableName,
   tunnelMark,
+  tunnelSourcePorts,
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp, bypassesBridge, isSpoofed, isUntracked, notrack } from "./filter.ts";
@@ -21,6 +22,7 @@ const {
   match,
   meta,
   payload,
+  payloadBits,
   priorities,
   rules,
   set,
@@ -76,7 +78,16 @@ export const isFromProgram = [
 const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} saddr`), "in", set(`peers${family}`)),
   match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
+  match(payload("udp sport"), "==", tunnelSourcePorts),
 ];
+
+/** Matches a datagram that a tunnel would take if it came to its port: a VXLAN header with a VNI other than 0 (RFC 7348 §5). */
+const hasVxlanHeader = [
+  match(meta("l4proto"), "==", "udp"),
+  match(payloadBits("transport", 64, 32), "==", 0x0800_0000),
+  match(payloadBits("transport", 96, 24), "!=", 0),
+  match(payloadBits("transport", 120, 8), "==", 0),
+] as const;
 
 const betweenNodes = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} saddr`), "in", set(`nodes${family}`)),
@@ -107,8 +118,17 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   receiving: {
     rules: rules("inet", [
       [isUntracked, ...fromPeerToNode("ip", 4), accept],
-      [isUntracked, ...fromPeerToNode("ip6", 6), accept],
+      // An extension header can hide the UDP header from the sender's rules; see the chain `forward`.
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
       [drop],
+    ]),
+  },
+  // A node may route another program's tunnels between the other nodes.
+  "forwarded-vxlan": {
+    rules: rules("inet", [
+      [match(payload("ip saddr"), "in", set("nodes4")), accept],
+      [match(payload("ip6 saddr"), "in", set("nodes6")), accept],
+      [goTo("no-tunnel")],
     ]),
   },
   // The packet would arrive with this host's address, so the other host could not tell it from a tunnel's packet.
@@ -150,7 +170,7 @@ function filterChain(
 
 /**
  * VXLAN has no authentication, so this table lets only the tunnels of the cluster's hosts send to the tunnels' ports. It never
- * reads the VNI: the kernel may split a packet after the rules have seen it, and each part has a VNI of its own.
+ * trusts a VNI: the kernel may split a packet after the rules have seen it, and each part has a VNI of its own.
  *
  * Every packet between the hosts passes these rules, so they are few. VXLAN packets get no conntrack entry, which would cost
  * more than all the rules.
@@ -198,6 +218,9 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         match(meta("iifname"), "in", set("overlays")),
         drop,
       ],
+      // With NET_RAW, a container chooses where the network card writes its packet's checksum (PACKET_VNET_HDR of packet(7)).
+      // So two bytes can change after all rules. They can be the port or a part of the VXLAN header, but not both.
+      [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
     // All NAT has chosen the packet's destination by now. Only a tracked packet can get this host's address by NAT, so the

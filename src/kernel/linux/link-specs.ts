@@ -1,5 +1,5 @@
 import { deepEqual } from "../../core/index.ts";
-import { isOwnLink } from "../marks.ts";
+import { isOwnLink, tunnelSourcePorts } from "../marks.ts";
 import {
   type BridgePort,
   IPVLAN_F_PRIVATE,
@@ -28,7 +28,11 @@ export const ipvlanFlags: Readonly<Record<IpvlanSpec["flag"], number>> = {
  * Settings of every VXLAN link. With another `df`, a packet that is too large for a router on the way may be fragmented
  * or vanish, instead of being reported to its sender.
  */
-export const vxlanSettings = { learning: false, df: VXLAN_DF_INHERIT } as const;
+export const vxlanSettings = {
+  learning: false,
+  df: VXLAN_DF_INHERIT,
+  sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to + 1 },
+} as const;
 
 /** Settings of a port that is a tunnel, see {@link PortObject}. */
 export const tunnelSettings = {

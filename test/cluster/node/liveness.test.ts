@@ -93,6 +93,20 @@ for (const number of [2, 1])
     assert.ok(!scene.backends(3).includes(`192.0.2.${number} 1`));
   });
 
+test("a host that has shut down is no peer of the tunnels any more, until its daemon is back", async () => {
+  const { scene, cluster } = await busyScene();
+  const isPeer = () => scene.remotes(3).some(({ vtep }) => vtep === scene.host(2).address);
+  await scene.host(2).stop("shutdown");
+  assert.ok(isPeer(), "its tasks still answer their last requests");
+  await scene.host(2).powerOff();
+  await scene.pass(20);
+  assert.ok(!isPeer());
+  await cluster.during(scene.host(2).start());
+  await scene.run(2, "late");
+  await scene.pass(10);
+  assert.ok(isPeer());
+});
+
 test("a crashed daemon's tasks move, but it keeps those without a successor, and its containers keep their names", async () => {
   const { scene, cluster } = await busyScene();
   await scene.serve("db", onHost2);

@@ -181,6 +181,7 @@ const vxlanAttributes = attributes({
   learning: attribute(7, bool8),
   ageingSeconds: attribute(8, u32),
   limit: attribute(9, u32),
+  sourcePorts: attribute(10, struct({ low: u16be, high: u16be })),
   proxy: attribute(11, bool8),
   shortCircuit: attribute(12, bool8),
   l2miss: attribute(13, bool8),
@@ -207,6 +208,7 @@ type VxlanAttributes = Attributes<typeof vxlanAttributes>;
  * - `local`: the source address.
  * - `link`: the index of the underlay link.
  * - `port`: the UDP port. The kernel's default is 8472; IANA assigned 4789.
+ * - `sourcePorts`: the UDP source ports, from `low` up to before `high`. With 0 for both, the host's ephemeral ports.
  * - `limit`: the maximum number of FDB entries; 0 for no limit.
  *
  * Only `learning`, `ageingSeconds` and the destination can be changed later. The kernel does not report unspecified

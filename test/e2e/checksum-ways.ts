@@ -1,0 +1,67 @@
+// A container with NET_RAW can have two bytes of its packet overwritten after all firewalls of its host: it tells the network card to
+// put a checksum there, and chooses the other bytes so that the checksum is the value that it wants.
+import { addressToBytes, parseAddress } from "../../src/core/index.ts";
+import type { TestNetns } from "../netns-fixture.ts";
+import { frame, internetChecksum, linkOf, packet, RawLink, udp, vxlanPort } from "../packets/index.ts";
+import { strangerAddresses, strangerBridge, underlayOf } from "./overlay-scene.ts";
+import type { TunnelScene } from "./tunnel-scene.ts";
+import { nextSourcePort, type Way } from "./tunnel-ways.ts";
+
+const ethernetBytes = 14;
+/** IANA's numbers: UDP, IPv6's destination options, and a protocol for experiments (RFC 3692). */
+const protocols = { udp: 17, options: 60, unknown: 253 } as const;
+
+/** Makes a veth write checksums as a real card does. It leaves them out otherwise. This is `ethtool -K LINK tx off`. */
+export function computeChecksums(host: TestNetns, link: string): void {
+  const [SIOCETHTOOL, ETHTOOL_STXCSUM] = [0x8946, 0x17];
+  const program = `socket(S, 2, 2, 0); $off = pack("L L", ${ETHTOOL_STXCSUM}, 0);
+    ioctl(S, ${SIOCETHTOOL}, $request = pack("a16 P x16", "${link}", $off)) or die $!`;
+  host.exec("perl", "-e", program);
+}
+
+/** Returns the ways of a sandbox on the first host to the second host's tunnel. */
+export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene): readonly Way[] {
+  const [own, node, target] = [strangerAddresses[underlay], underlayOf(1)[underlay], underlayOf(2)[underlay]];
+  const ipBytes = underlay === "ipv4" ? 20 : 40;
+  /** Returns the datagram as it has to arrive. */
+  const wanted = (payload: Buffer) =>
+    packet({ source: node, target }, udp(nextSourcePort(), vxlanPort, payload)).subarray(ipBytes);
+  const send = async (protocol: number, bytes: Buffer, offset: number) => {
+    const whole = packet({ source: own, target }, { kind: "other", protocol, bytes });
+    const link = RawLink.open(stranger.key, "eth0");
+    const hop = { from: link.mac, to: linkOf(one.host.netns.path, strangerBridge).mac };
+    link.sendWithLateChecksum(frame(hop, whole), ethernetBytes + ipBytes, offset);
+    await link.close();
+  };
+  const byPort = (payload: Buffer) => {
+    const datagram = wanted(payload);
+    tune(datagram, 2, vxlanPort);
+    // NAT adds the difference between the two source addresses to the datagram's own checksum.
+    const difference = [
+      addressToBytes(parseAddress(own)),
+      addressToBytes(parseAddress(node)).map((byte) => ~byte),
+    ];
+    datagram.writeUInt16BE(
+      ~internetChecksum(Buffer.concat([datagram.subarray(6, 8), ...difference])) & 0xffff,
+      6,
+    );
+    return send(protocols.udp, datagram, 2);
+  };
+  const byProtocol = (payload: Buffer) => {
+    // One option with four bytes, which a receiver skips (RFC 4727 §3.5).
+    const bytes = Buffer.concat([Buffer.of(protocols.unknown, 0, 0x1e, 4, 0, 0, 0, 0), wanted(payload)]);
+    tune(bytes, 4, protocols.udp << 8);
+    return send(protocols.options, bytes, 0);
+  };
+  const ways: readonly Way[] = [
+    { what: "a sandbox by a checksum in place of the port", host: 2, send: byPort },
+    { what: "a sandbox by a checksum in place of the next header", host: 2, send: byProtocol },
+  ];
+  return underlay === "ipv4" ? ways.slice(0, 1) : ways;
+}
+
+/** Chooses the two bytes at `offset` so that all bytes have this checksum. */
+function tune(bytes: Buffer, offset: number, checksum: number): void {
+  bytes.writeUInt16BE(checksum, offset);
+  bytes.writeUInt16BE(internetChecksum(bytes), offset);
+}
