@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import { frame, type Message, packet, portUnreachable, type Route, tcp, udp } from "../packets/index.ts";
 import { type Attack, attack, type FamilyName, families, labelled, type Station } from "./attack.ts";
-import { type AttackScene, attacks, publishedPort, quietPort, targetPort } from "./attack-scene.ts";
+import {
+  type AttackScene,
+  attacks,
+  publishedPort,
+  quietPort,
+  setBridgeNetfilter,
+  targetPort,
+} from "./attack-scene.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 
@@ -157,6 +164,26 @@ for (const masquerade of ["true", "false"] as const) {
   attacks(
     `a neighbour of a router, with masquerading ${masquerade},`,
     {
+      "writes into no flow between two sandboxes": async (scene) => {
+        const { outside, attacker, accomplice } = scene;
+        setBridgeNetfilter(scene.host, "1");
+        for (const family of families) {
+          const there = { source: attacker.addresses[family], target: accomplice.addresses[family] };
+          const back = { source: there.target, target: there.source };
+          const bridged = (from: Station, to: Station, route: Route, label: string): Attack => ({
+            from,
+            frame: frame(
+              { from: from.link.mac, to: to.link.mac },
+              packet(route, udp(4200, 4200, labelled(label))),
+            ),
+          });
+          await scene.arrives("accomplice", bridged(attacker, accomplice, there, "a request"));
+          await scene.arrives("attacker", bridged(accomplice, attacker, back, "an answer"));
+          const forged = attack(outside, there, udp(4200, 4200, labelled("a forged request")));
+          assert.deepEqual(await scene.arrivals([forged]), []);
+        }
+      },
+
       "reaches no sandbox by a flow that it invents": async (scene) => {
         const { outside, victim, insider } = scene;
         const invent = (name: PlainAddresses, as: string, seen = name) =>

@@ -171,9 +171,21 @@ const raw: nftables.ChainDefinition = {
     // Packets between the hosts of a cluster, and frames that only pass an overlay's bridge, need no further lookup.
     [isUntracked, accept],
     [bypassesBridge, drop],
-    [fromOthers, accept],
+    [fromOthers, goTo("strangers")],
     [...fromUnderlay, accept],
     [isSpoofed, notrack],
+  ]),
+};
+
+/**
+ * Drops packets that have a sandbox's address as source but do not come from a network of weft. Conntrack must not see them: it
+ * would count them as part of the sandbox's connections, and the host's errors about them would go to the sandbox.
+ */
+const strangers: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
+    // Other machines on the underlay have addresses of the same subnet, and their packets may arrive on any link.
+    [match(fib("saddr", "oifname"), "!=", set("uplinked")), drop],
   ]),
 };
 
@@ -181,6 +193,7 @@ const raw: nftables.ChainDefinition = {
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
+  strangers,
   related,
   input,
   forward,

@@ -1,11 +1,10 @@
 import { nftables } from "../../kernel/netlink/index.ts";
-import { fromOthers, fromUnderlay, isNat, outOfOthers, outOfOurs } from "./filter.ts";
+import { fromUnderlay, isNat, outOfOthers, outOfOurs } from "./filter.ts";
 
 const {
   accept,
   concat,
   dnat,
-  drop,
   fib,
   goBack,
   jump,
@@ -53,19 +52,6 @@ const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
 };
 
 /**
- * Drops new connections that use a sandbox's address as source but do not come from a network of weft. A NAT chain sees
- * only the first packet of each connection.
- */
-const strangers: nftables.ChainDefinition = {
-  hook: { type: "nat", hook: "prerouting", priority: priorities.dstnat - 1, policy: "accept" },
-  rules: rules("inet", [
-    // Other machines on the underlay have addresses of the same subnet, and their packets may arrive on any link.
-    [match(fib("saddr", "oifname"), "in", set("uplinked")), accept],
-    [fromOthers, match(fib("saddr", "oifname"), "in", set("ifs")), drop],
-  ]),
-};
-
-/**
  * Chooses the source address. Packets to the outside get the host's address. So do packets whose answers would
  * otherwise not return through the host.
  */
@@ -90,6 +76,5 @@ const postrouting: nftables.ChainDefinition = {
 /** The chains that rewrite addresses: the target for published ports, the source for packets to the outside. */
 export const natChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   ...portChains,
-  strangers,
   postrouting,
 };
