@@ -151,9 +151,10 @@ class EchoSocket implements Echoes {
   answered(): readonly number[] {
     const { domain, reply, ipBytes } = this.#family;
     const sizes: number[] = [];
-    for (;;) {
+    // A stranger's flood could keep the socket full for ever.
+    for (let count = 0; count < 1000; count++) {
       const length = lostIfRefused(() => sys.recvNow(this.#fd, this.#received, "echoes"));
-      if (length === undefined) return sizes;
+      if (length === undefined) break;
       // Only IPv4 sockets receive the IP header (raw(7)).
       const start = domain === sys.AF_INET ? ((this.#received[0] ?? 0) & 0xf) * 4 : 0;
       const message = this.#received.subarray(start, length);
@@ -161,6 +162,7 @@ class EchoSocket implements Echoes {
       if (message[0] === reply && content.equals(this.#content.subarray(0, content.length)))
         sizes.push(ipBytes + message.length);
     }
+    return sizes;
   }
 
   close(): void {

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
-import { isWeftError, WeftError } from "../../core/index.ts";
+import { isWeftError, KeyedLock, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
 /** A request that arrived on a connection. */
@@ -36,7 +37,21 @@ export async function readJson(
     );
   if (Number(incoming.headers["content-length"] ?? 0) > bodyBytes) throw tooLarge(bodyBytes);
   if (awaitsContinue) outgoing.writeContinue();
-  return parseBody(await readBody(incoming, bodyBytes));
+  const bytes = await readBody(incoming, bodyBytes);
+  if (bytes.length > smallBodyBytes) await turnToParse(incoming.socket.remoteAddress ?? "");
+  return parseBody(bytes);
+}
+
+/** A body of this size takes a millisecond at most to parse and check. */
+const smallBodyBytes = 4096;
+const parsingTurns = new KeyedLock();
+
+/**
+ * Resolves for one caller in each round of the event loop, and the clients' addresses take turns. A client can hold back the last
+ * bytes of many bodies and send them at once. Parsing them without a break would take seconds.
+ */
+function turnToParse(address: string): Promise<void> {
+  return parsingTurns.run(`from ${address}`, () => parsingTurns.run("all", () => setImmediate()));
 }
 
 /** Stops reading when more than `limit` bytes have arrived. */
