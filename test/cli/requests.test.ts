@@ -313,7 +313,6 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   ["cluster keys ls", ["keys"]],
   ["cluster keys rotate", ["rotateKeys"]],
-  ["cluster ca rotate", ["rotateCa"]],
   ["cluster join-token --rotate manager", ["joinToken", "manager", { rotate: true }]],
   ["node ls -f role=worker", ["nodes", { role: ["worker"] }]],
   ["node inspect self east", ["node", "self"], ["node", "east"]],
@@ -363,6 +362,12 @@ for (const [line, ...expected] of table) {
     assert.equal(status, 0);
   });
 }
+
+test("weft cluster ca rotate says that it does not wait for the end", async () => {
+  const { status, stderr, calls } = await weft(["cluster", "ca", "rotate"]);
+  assert.deepEqual([status, calls], [0, [["rotateCa"]]]);
+  assert.match(stderr, /goes on in the background/);
+});
 
 function withoutUndefined(calls: readonly Call[]): unknown {
   return JSON.parse(JSON.stringify(calls));

@@ -46,7 +46,12 @@ export function clusterCommand(command: Command, context: Context): void {
     .description("Manage the certificate authority of the cluster")
     .command("rotate")
     .description("Replace the authority, the certificates of all nodes, and the join tokens")
-    .action(() => context.client.rotateClusterCa());
+    .action(async () => {
+      await context.client.rotateClusterCa();
+      await context.printWarnings([
+        "the replacement goes on in the background: after a theft, wait some minutes before you change secrets",
+      ]);
+    });
 }
 
 /** The options of `weft cluster init` by the field of the API request that they set. */

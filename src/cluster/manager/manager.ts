@@ -34,7 +34,7 @@ import {
   newSecret,
 } from "./cluster-records.ts";
 import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
-import { recordKey } from "./node-keys.ts";
+import { contestKey, isRival, recordKey } from "./node-keys.ts";
 import {
   defaultTimes,
   goodbyeFolder,
@@ -232,6 +232,12 @@ export class Manager {
       recordKey(transaction, id, certified, key);
     });
     return { Certificate };
+  }
+
+  /** Notes that a machine at `source` has proved a key of a node. Writes only if it is a rival of the key's holder; see isRival(). */
+  async noteKey(peer: Peer, source: string): Promise<void> {
+    if (isRival(this.#store, peer, source, this.#clock.now()))
+      await this.#store.transact((transaction) => contestKey(transaction, peer, source, this.#clock.now()));
   }
 
   async #certify(identity: NodeIdentity, signingRequest: string, source: string) {

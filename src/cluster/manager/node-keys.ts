@@ -3,6 +3,7 @@
 import { type Id, WeftError } from "../../core/index.ts";
 import type { StoreKey, StoreReader, Transaction } from "../../store/index.ts";
 import type { Peer } from "../identity/index.ts";
+import { type NodeRecord, nodeKey } from "./records.ts";
 
 /** A public key for which a node has got a certificate. */
 export interface CertifiedKey {
@@ -15,6 +16,8 @@ export interface CertifiedKey {
   /** Times of the signature and of the certificate's end, in ms since 1970. */
   readonly signed: number;
   readonly expires: number;
+  /** Set on the latest key if two machines claim the node; see {@link isRival}. No key counts any more then. */
+  readonly isContested?: true;
 }
 
 /** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
@@ -78,10 +81,37 @@ export function hasOtherIssuer(reader: StoreReader, node: Id, issuer: string): b
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
 export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): void {
-  const [latest, former] = keysOf(reader, id).toReversed();
-  if (latest === undefined || latest.key === key) return;
-  if (former?.key === key && Math.abs(now - latest.signed) < overlapMs) return;
-  throw replaced();
+  const keys = keysOf(reader, id);
+  if (keys.at(-1)?.isContested) throw contested();
+  if (!counts(keys, key, now)) throw replaced();
+}
+
+function counts(keys: readonly CertifiedKey[], key: string, now: number): boolean {
+  const [latest, former] = keys.toReversed();
+  if (latest === undefined || latest.key === key) return true;
+  return former?.key === key && Math.abs(now - latest.signed) < overlapMs;
+}
+
+/**
+ * Whether a machine at `source` has a replaced key of a worker, and may be the worker as well as the holder of the latest key. The
+ * address at which the stolen key was certified usually tells the node from the thief, but not if the node has moved since.
+ */
+export function isRival(reader: StoreReader, { id, key }: Peer, source: string, now: number): boolean {
+  const keys = keysOf(reader, id);
+  const latest = keys.at(-1);
+  if (latest === undefined || latest.isContested || counts(keys, key, now)) return false;
+  const home = keys.find((one) => one.key === key)?.source;
+  if (source === latest.source || source === home) return false; // the node itself, or the owner that takes its identity back
+  const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only managers write it
+  if (node?.role !== "worker") return false;
+  return source === node.address || (home !== undefined && home !== latest.source);
+}
+
+/** Ends all keys of a worker if {@link isRival} is true. A wrong guess would give the node's secrets to the thief for good. */
+export function contestKey(transaction: Transaction, peer: Peer, source: string, now: number): void {
+  if (!isRival(transaction, peer, source, now)) return;
+  const keys = keysOf(transaction, peer.id);
+  transaction.put(nodeKeysKey(peer.id), [...keys.slice(0, -1), { ...keys.at(-1), isContested: true }]);
 }
 
 /**
@@ -94,6 +124,7 @@ export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): v
 export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey, proved?: string): void {
   const keys = keysOf(transaction, node);
   const latest = keys.at(-1);
+  if (latest?.isContested && proved !== undefined) throw contested();
   // The answer was lost, and the same machine asks again. Anybody else would get a certificate of a new CA for a stolen key.
   if (latest?.key === next.key && latest.source === next.source && proved !== next.key) {
     transaction.put(nodeKeysKey(node), [...keys.slice(0, -1), { ...next, signed: latest.signed }]);
@@ -124,5 +155,12 @@ function replaced(): WeftError {
   return new WeftError(
     "CERTIFICATE_REPLACED",
     "another machine has renewed this node's certificate, so it has a copy of the node's key: run weft node rm --force on a manager, and join again",
+  );
+}
+
+function contested(): WeftError {
+  return new WeftError(
+    "CERTIFICATE_REPLACED",
+    "two machines have keys of this node, and the managers cannot tell which one is a thief: run weft node rm --force on a manager, and join again",
   );
 }

@@ -120,7 +120,7 @@ export class NodeSession {
   admitNode({ bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
     return this.#logged(async () => {
       const { quotas, clock } = this.#parts;
-      const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
+      const peer = await this.#provedPeer();
       const waitMs = quotas.work.reserve(this.#holder(peer), tokens + bodyBytes / bytesPerToken, patienceMs);
       if (waitMs === undefined) throw tooOften(peer.id, "asks");
       if (waitMs > 0) await clock.sleep(waitMs);
@@ -131,7 +131,7 @@ export class NodeSession {
   /** Admits a node's heartbeat. Throws as {@link admitNode} does. */
   admitHeartbeat(): Promise<void> {
     return this.#logged(async () => {
-      const peer = this.#connection.peer(this.#parts.manager.cluster.ca);
+      const peer = await this.#provedPeer();
       if (!this.#parts.quotas.heartbeats.take(this.#holder(peer)))
         throw tooOften(peer.id, "sends heartbeats");
       await this.#identify(false);
@@ -242,7 +242,7 @@ export class NodeSession {
    */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     const { manager, quorum, streams } = this.#parts;
-    await manager.catchUp(); // the node may have newer records from another manager
+    await this.#inTurn(() => manager.catchUp()); // the node may have newer records from another manager
     const holder = this.#holder(this.#peer);
     const own = new AbortController();
     const open = streams.get(holder) ?? new Set<AbortController>();
@@ -262,7 +262,7 @@ export class NodeSession {
     }
   }
 
-  /** Every request of a node that writes or signs goes through here, except its heartbeats. */
+  /** Every request of a node that writes, signs or reads all records goes through here, except its heartbeats. */
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     return this.#parts.turns.run(this.#holder(this.#peer), work);
   }
@@ -290,6 +290,14 @@ export class NodeSession {
 
   get #node(): Id {
     return this.#peer.id;
+  }
+
+  /** Comes before the quotas, so that a thief cannot keep the node from being heard. */
+  async #provedPeer(): Promise<Peer> {
+    const { manager } = this.#parts;
+    const peer = this.#connection.peer(manager.cluster.ca);
+    await manager.noteKey(peer, this.#connection.source);
+    return peer;
   }
 
   async #identify(anyKey: boolean): Promise<void> {

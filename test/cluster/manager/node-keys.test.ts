@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkKey, hasOtherIssuer, homesOf, recordKey } from "../../../src/cluster/manager/node-keys.ts";
+import {
+  checkKey,
+  hasOtherIssuer,
+  homesOf,
+  isRival,
+  recordKey,
+} from "../../../src/cluster/manager/node-keys.ts";
+import { nodeKey } from "../../../src/cluster/manager/records.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 
@@ -95,3 +102,23 @@ test("the record names the CA of the last answer, also if an answer was lost", a
   await renew("first", "second", "home", 9000, "new CA");
   assert.deepEqual([hasOtherIssuer(store, id, "new CA"), counts("first")], [false, false]);
 });
+
+// The key `first` was certified at `home`. The managers have recorded the address `recorded` for the node.
+for (const [renewedAt, key, source, expected, role = "worker", now = 10_000] of [
+  ["home", "first", "elsewhere", false], // a thief who came second
+  ["elsewhere", "first", "home", false], // the node takes its identity back
+  ["elsewhere", "first", "elsewhere", false], // the node has moved, and the answer was lost
+  ["elsewhere", "first", "far away", true], // one of the two is the node, which has moved
+  ["home", "first", "recorded", true], // the thief has planted the key, or has the node's former address
+  ["home", "forgotten", "recorded", true],
+  ["elsewhere", "forgotten", "far away", false],
+  ["elsewhere", "second", "recorded", false],
+  ["elsewhere", "first", "recorded", false, "worker", 9999],
+  ["elsewhere", "first", "recorded", false, "manager"],
+] as const)
+  test(`after a renewal at ${renewedAt}, a ${role}'s key ${key} at ${source} is ${expected ? "a" : "no"} rival at ${now} ms`, async () => {
+    const { store, renew } = await joined();
+    await store.transact((transaction) => transaction.put(nodeKey(id), { role, address: "recorded" }));
+    await renew("first", "second", renewedAt);
+    assert.equal(isRival(store, { id, key }, source, now), expected);
+  });

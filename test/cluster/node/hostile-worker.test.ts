@@ -188,6 +188,33 @@ test("a node takes its identity back from a thief who has renewed its certificat
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), scene.tasks()], [false, "ready", before]);
 });
 
+test("a thief does not inherit a node that has moved since its last certificate", async () => {
+  const scene = await ServiceScene.create();
+  const thief = thiefOf(scene);
+  const { node, credentials } = scene.host(3).node.records.joined;
+  assert.ok(await thief.renews());
+  await scene.host(3).stop();
+  await scene.pass(11);
+  assert.ok(await thief.isAdmitted());
+  const moved = {
+    cluster: scene.cluster,
+    host: new MemoryHost(scene.cluster, 33),
+    life: new DaemonLife(scene.cluster.time),
+  };
+  const connection = memoryConnection({
+    ...moved,
+    address: parseAddress("192.0.2.1"),
+    credentials,
+    isRemoved: () => false,
+  });
+  await assert.rejects(
+    scene.cluster.during(connection.heartbeat(heartbeat)),
+    /two machines have keys of this node/,
+  );
+  assert.deepEqual([await thief.isAdmitted(), await thief.renews()], [false, false]);
+  assert.ok(!scene.manager.isRemoved(node));
+});
+
 test("a node corrects an address that a thief has recorded, although the host has that address too", async () => {
   const scene = await ServiceScene.create();
   const { node, address, facts: host } = scene.host(3);
