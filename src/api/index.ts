@@ -1,3 +1,4 @@
+export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { connectTls } from "./client/connect-tls.ts";
 export { type ApiRequest, Connection, type ServerAddress } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";

@@ -1,6 +1,7 @@
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
+import { CertificateFilter, filteredTls, recordHeaderBytes } from "../certificate-filter.ts";
 
 /** The most that a server may send until its handshake is done, in bytes. A manager sends its certificate and two CAs at most. */
 const handshakeBytes = 5000;
@@ -8,6 +9,7 @@ const handshakeBytes = 5000;
 /**
  * Opens a TLS 1.3 connection as tls.connect() does, to a server that may be hostile. The socket fails with the code
  * ERR_TLS_HANDSHAKE_TOO_LARGE if the server sends more than a manager would: OpenSSL checks every signature of a made-up chain.
+ * It fails with ERR_TLS_CERT_KEY if the server sends another kind of key; see {@link CertificateFilter}.
  */
 export function connectTls(options: ConnectionOptions): TLSSocket {
   const { host = "", port = 0, lookup } = options;
@@ -22,18 +24,40 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
     },
   });
   // The command line loads this file too, and should not wait for TLS.
-  const socket = process.getBuiltinModule("node:tls").connect({ ...options, socket: gate });
+  const socket = process.getBuiltinModule("node:tls").connect({ ...options, ...filteredTls, socket: gate });
   let left = handshakeBytes;
-  socket.once("secureConnect", () => {
-    left = Number.POSITIVE_INFINITY;
-  });
+  /** What the server has sent and OpenSSL has not got. */
+  let held: Buffer = Buffer.alloc(0);
+  const pass = () => {
+    while (!filter.isFinished && held.length >= recordHeaderBytes) {
+      const size = recordHeaderBytes + held.readUInt16BE(3);
+      if (size > left) return void socket.destroy(tooLarge());
+      if (size > held.length) break;
+      const record = held.subarray(0, size);
+      const verdict = filter.judge(record);
+      if (verdict === "wait") return void connection.pause();
+      if (verdict === "refuse") return void socket.destroy(unfitKey());
+      left -= size;
+      held = held.subarray(size);
+      gate.push(record);
+    }
+    let wantsMore = true;
+    if (filter.isFinished && held.length > 0) {
+      const rest = held;
+      held = Buffer.alloc(0);
+      wantsMore = gate.push(rest);
+    }
+    if (connection.readableEnded) gate.push(null);
+    else if (wantsMore) connection.resume();
+    else connection.pause();
+  };
+  const filter = new CertificateFilter(socket, "SERVER", pass);
   connection
     .on("data", (chunk: Buffer) => {
-      left -= chunk.length;
-      if (left < 0) socket.destroy(tooLarge());
-      else if (!gate.push(chunk)) connection.pause();
+      held = held.length === 0 ? chunk : Buffer.concat([held, chunk]);
+      pass();
     })
-    .on("end", () => gate.push(null))
+    .on("end", pass)
     .on("error", (error) => socket.destroy(error));
   socket.once("close", () => connection.destroy());
 
@@ -52,4 +76,9 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
 function tooLarge(): Error {
   const error = new Error(`its handshake has more than ${handshakeBytes} bytes`);
   return Object.assign(error, { code: "ERR_TLS_HANDSHAKE_TOO_LARGE" });
+}
+
+function unfitKey(): Error {
+  const error = new Error("its handshake is invalid, or has a key that is not of the curve P-256");
+  return Object.assign(error, { code: "ERR_TLS_CERT_KEY" });
 }

@@ -1,11 +1,7 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import type { SecureContext, TLSSocket } from "node:tls";
-
-/** A TLS record begins with its type, a version, and the length of its content (RFC 8446 §5.1). */
-const headerBytes = 5;
-/** The type of all encrypted records. */
-const applicationData = 23;
+import { CertificateFilter, recordHeaderBytes, recordTypes } from "../certificate-filter.ts";
 
 /** What a client may send until its handshake is done, in bytes. */
 export interface HandshakeLimits {
@@ -35,8 +31,8 @@ export function expectBody(socket: Socket, bodyBytes: number): void {
 }
 
 /**
- * Answers a client's TLS 1.3 handshake, and asks for a certificate. The caller has to check the certificate. The returned socket emits
- * `secure` when the handshake is done.
+ * Answers a client's TLS 1.3 handshake, and asks for a certificate. `secureContext` needs the options `filteredTls`. The caller has to
+ * check the certificate. The returned socket emits `secure` when the handshake is done.
  *
  * OpenSSL checks every signature of a client's chain, also if nobody trusts the chain. A made-up chain of 100 kB takes more than a
  * second, and Node has no option against it. After the handshake, a client could send key updates or empty lines without end, and no
@@ -53,13 +49,16 @@ export function answerHandshake(
   /** What the client has sent and OpenSSL has not got. */
   let held: Buffer = Buffer.alloc(0);
   const passRecords = () => {
-    while (held.length >= headerBytes) {
-      const size = headerBytes + held.readUInt16BE(3);
-      const kind = isSecure ? "records" : held[0] === applicationData ? "encryptedBytes" : "plainBytes";
+    while (held.length >= recordHeaderBytes) {
+      const size = recordHeaderBytes + held.readUInt16BE(3);
+      const kind = isSecure ? "records" : held[0] === recordTypes.encrypted ? "encryptedBytes" : "plainBytes";
       const cost = isSecure ? 1 : size;
       if (cost > left[kind] || left.bytes <= 0) return void connection.pause();
       if (size > held.length) break;
       const record = held.subarray(0, size);
+      const verdict = filter.judge(record);
+      if (verdict === "wait") return void connection.pause();
+      if (verdict === "refuse") return void socket.destroy();
       left[kind] -= cost;
       if (isSecure) left.bytes -= size;
       held = held.subarray(size);
@@ -90,6 +89,7 @@ export function answerHandshake(
     rejectUnauthorized: false,
     secureContext,
   });
+  const filter = new CertificateFilter(socket, "CLIENT", passRecords);
   deliverInPieces(socket);
   const { remoteAddress, remotePort } = connection;
   Object.defineProperties(socket, {

@@ -1,4 +1,5 @@
 import { createHash, createPrivateKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import { keyOfP256 } from "../../api/index.ts";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 
 /** What a node may do in the cluster. A manager may also do all that a worker may. */
@@ -159,12 +160,6 @@ function derOf(request: string): Uint8Array<ArrayBuffer> {
   if (bytes[0] !== sequenceTag) throw new Error("no request in DER between the two lines of PEM");
   return bytes;
 }
-
-/**
- * A public key of the curve P-256 with an uncompressed point, as DER in hexadecimal (RFC 5480 §2). Node must get no other key: it
- * aborts the process if it is asked for the curve of the point at infinity.
- */
-const keyOfP256 = /^3059301306072a8648ce3d020106082a8648ce3d03010703420004[0-9a-f]{128}$/;
 
 async function verifiedKey(request: string) {
   const { Pkcs10CertificateRequest } = await loadX509();

@@ -1,12 +1,12 @@
 import { constants } from "node:crypto";
 import { once } from "node:events";
 import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from "node:tls";
-import { connectTls } from "../../api/index.ts";
+import { connectTls, filteredTls } from "../../api/index.ts";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
 import { isSignedBy, keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
 import { digestOf, parseJoinToken } from "./join-token.ts";
 
-const minVersion = "TLSv1.3";
+const { minVersion } = filteredTls;
 
 /**
  * What a node sends in a handshake, with some room, in bytes: a hello, perhaps twice and with post-quantum keys; then its own
@@ -23,7 +23,7 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
     key,
     cert: `${certificate}\n${ca}`, // a joining node reads the CA's certificate, see fetchCa()
     ca,
-    minVersion,
+    ...filteredTls,
     sigalgs: "ecdsa_secp256r1_sha256", // a stranger could choose a key whose signatures are slow to check
     ecdhCurve: "X25519", // a stranger could choose P-521, which takes ten times as long
     requestCert: true,

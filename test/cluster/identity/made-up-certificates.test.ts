@@ -79,6 +79,25 @@ test("a node reads no field of a certificate that a server adds to its own", asy
   await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REFUSED" });
 });
 
+test("OpenSSL gets no certificate with another kind of key, at either end", (t) =>
+  withManager(async (server) => {
+    const algorithm = { name: "ECDSA", namedCurve: "P-384", hash: "SHA-256" };
+    const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+    const odd = (await X509CertificateGenerator.createSelfSigned({ name: "CN=odd", keys })).toString("pem");
+    const { client } = await serving(t, manager.key, manager.certificate, odd);
+    await assert.rejects(client.status(), { code: "CERTIFICATE_REFUSED", message: /not of the curve P-256/ });
+
+    const { credentials } = await join(server, 1);
+    const withChain = (added: string) =>
+      new ManagerClient(
+        server.address,
+        { ...credentials, certificate: `${credentials.certificate}\n${added}` },
+        isRemoved,
+      );
+    assert.equal((await withChain(ca.certificate).status()).HasQuorum, true);
+    await assert.rejects(withChain(odd).status(), { code: "ANSWER_LOST" });
+  }));
+
 test("a node takes a manager's chain with two CAs, but no long one", async (t) => {
   const withCas = (count: number) =>
     serving(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
