@@ -1,6 +1,7 @@
 // OpenSSL parses the certificates of a handshake before anybody has proved anything, and it does so on the event loop. The key of
 // one made-up certificate, with a curve of its own, takes it 400 ms. Node has no option against that. So weft decrypts the other end's
 // handshake first, and OpenSSL gets it only if all keys are of the one kind that a cluster uses.
+import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 
 /** The only TLS options with which {@link CertificateFilter} can read a handshake. */
@@ -83,6 +84,16 @@ export class CertificateFilter {
     this.#partial = rest;
     return true;
   }
+}
+
+/**
+ * Keeps the stream below a TLS socket from delivering anything once the socket is destroyed. Node would still decrypt it, and would
+ * then throw where nobody can catch the error. For the same reason, the stream has to deliver one record at a time.
+ */
+export function muteAfterEnd(below: Duplex, socket: TLSSocket): void {
+  const emit = below.emit.bind(below);
+  below.emit = (event: string | symbol, ...values: readonly unknown[]) =>
+    event === "data" && socket.destroyed ? false : emit(event, ...values);
 }
 
 /** Decrypts the record with this number (RFC 8446 §5.2, §5.3). Throws if it is not authentic. */

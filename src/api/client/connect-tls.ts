@@ -1,7 +1,7 @@
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
-import { CertificateFilter, filteredTls, recordHeaderBytes } from "../certificate-filter.ts";
+import { CertificateFilter, filteredTls, muteAfterEnd, recordHeaderBytes } from "../certificate-filter.ts";
 
 /** The most that a server may send until its handshake is done, in bytes. A manager sends its certificate and two CAs at most. */
 const handshakeBytes = 5000;
@@ -29,9 +29,10 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
   /** What the server has sent and OpenSSL has not got. */
   let held: Buffer = Buffer.alloc(0);
   const pass = () => {
-    while (!filter.isFinished && held.length >= recordHeaderBytes) {
+    let wantsMore = true;
+    while (held.length >= recordHeaderBytes) {
       const size = recordHeaderBytes + held.readUInt16BE(3);
-      if (size > left) return void socket.destroy(tooLarge());
+      if (!filter.isFinished && size > left) return void socket.destroy(tooLarge());
       if (size > held.length) break;
       const record = held.subarray(0, size);
       const verdict = filter.judge(record);
@@ -39,19 +40,14 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
       if (verdict === "refuse") return void socket.destroy(unfitKey());
       left -= size;
       held = held.subarray(size);
-      gate.push(record);
-    }
-    let wantsMore = true;
-    if (filter.isFinished && held.length > 0) {
-      const rest = held;
-      held = Buffer.alloc(0);
-      wantsMore = gate.push(rest);
+      wantsMore = gate.push(record);
     }
     if (connection.readableEnded) gate.push(null);
     else if (wantsMore) connection.resume();
     else connection.pause();
   };
   const filter = new CertificateFilter(socket, "SERVER", pass);
+  muteAfterEnd(gate, socket);
   connection
     .on("data", (chunk: Buffer) => {
       held = held.length === 0 ? chunk : Buffer.concat([held, chunk]);

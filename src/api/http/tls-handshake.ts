@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import type { SecureContext, TLSSocket } from "node:tls";
-import { CertificateFilter, recordHeaderBytes, recordTypes } from "../certificate-filter.ts";
+import { CertificateFilter, muteAfterEnd, recordHeaderBytes, recordTypes } from "../certificate-filter.ts";
 
 /** What a client may send until its handshake is done, in bytes. */
 export interface HandshakeLimits {
@@ -90,6 +90,7 @@ export function answerHandshake(
     secureContext,
   });
   const filter = new CertificateFilter(socket, "CLIENT", passRecords);
+  muteAfterEnd(gate, socket);
   deliverInPieces(socket);
   const { remoteAddress, remotePort } = connection;
   Object.defineProperties(socket, {

@@ -115,6 +115,18 @@ test("the limit counts all records together, also those that come in pieces", ()
     assert.deepEqual([paused, connection.destroyed], [[false, false, false, false, true], false]);
   }));
 
+test("records that follow the socket's end do not crash the process", () =>
+  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
+    const writer = shakeHands(client);
+    await once(socket, "secure");
+    socket.once("data", () => socket.destroy());
+    connection.pause(); // both records have to arrive at once
+    for (const record of recordsOf(2, 10)) await new Promise((resolve) => writer.write(record, resolve));
+    while (connection.readableLength < 64) await nextTurn();
+    connection.read();
+    await once(connection, "close");
+  }));
+
 test("the TCP connection and the TLS socket end together", async () => {
   const endings: readonly ((ends: Ends) => unknown)[] = [
     ({ client }) => client.resetAndDestroy(),
