@@ -86,6 +86,10 @@ clusterTest("a node gets another address, and all others reach its containers ag
     await until(`${node.name} hears from the manager`, async () =>
       (await node.client.networks()).some(({ Name }) => Name === "next"),
     );
+  // Heartbeats have a connection of their own, which may have waited at the manager's former address.
+  await until("the manager hears all nodes", async () =>
+    (await one.client.nodes()).every(({ Status }) => Status === "ready"),
+  );
 });
 
 clusterTest("a node that was removed is refused when it returns", async ({ lab, nodes }) => {
