@@ -24,7 +24,7 @@ import { OwnRecords } from "./records/own-records.ts";
 import type { NetworkRecord, RemoteRecord } from "./records/records.ts";
 import { Paths } from "./records/root-folder.ts";
 import { Tables } from "./records/tables.ts";
-import { applyChangedFacts, stageChangedFacts } from "./recovery/changed-facts.ts";
+import { stageChangedFacts } from "./recovery/changed-facts.ts";
 import { type HostDrift, hostDrifts, listUnmended, lostPortDrifts, type Unmended } from "./recovery/drift.ts";
 import { hostLock, resume } from "./recovery/interrupted-removals.ts";
 import { restore } from "./recovery/restore.ts";
@@ -211,11 +211,6 @@ export class Controller {
    */
   async planHost(part: HostPart): Promise<void> {
     await this.#run(() => this.#context.reconciler.change(driverPlans(this.#context, [part])));
-  }
-
-  /** Makes the links follow facts that have changed, such as a cluster's MTU. Throws KernelError; {@link repair} does the rest then. */
-  async followFacts(): Promise<void> {
-    await this.#run(() => applyChangedFacts(this.#context));
   }
 
   /** Tells the drivers of the cluster's hosts. Tries all drivers, and then throws their errors. */

@@ -234,7 +234,7 @@ export class Session {
   async #followRecords(): Promise<void> {
     const { records, clock, log, controller } = this.#init;
     const { signal } = this.#stop;
-    const tunnels = () => records.own && { vtep: records.own.vtep, mtu: mtuBetween(records.nodes) };
+    const tunnels = () => records.own && `${records.own.vtep} ${mtuBetween(records.nodes)}`;
     while (!signal.aborted) {
       try {
         this.#unfollowedSince ??= clock.monotonic();
@@ -246,10 +246,7 @@ export class Session {
           if (!isMoreThanAddresses) continue;
           await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
           if (this.problems.delete("manager")) log.info({}, "this node follows a manager again");
-          if (former !== undefined && former.vtep !== tunnels()?.vtep) await controller.repair();
-          // Any worker can change the MTU, and a repair takes long. If the short way fails, the repair goes on past the error.
-          else if (former !== undefined && former.mtu !== tunnels()?.mtu)
-            await controller.followFacts().catch(() => controller.repair());
+          if (former !== undefined && former !== tunnels()) await controller.repair(); // they have a new address or MTU
           void this.update(); // further changes may arrive before it begins
         }
         if (this.managers.hasTurned) continue;

@@ -49,16 +49,8 @@ export function updateNetworkFacts(context: Context, id: Id): Promise<void> | un
   return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
 }
 
-/**
- * Like {@link stageChangedFacts}, but also changes the links of the networks and their endpoints. Unlike a repair, it reads no
- * sandbox, which takes seconds on a busy host. Throws KernelError and STORE; the differences are drift then.
- */
-export async function applyChangedFacts(context: Context): Promise<void> {
-  await updateChanged(context, "all now");
-}
-
-/** What is applied to the host now: the changes of the networks' own links, all changes, or none. The rest is left to the next repair. */
-type When = "now" | "all now" | "later";
+/** Whether to apply the changes of the networks' own links to the host now, or leave them to the next repair. */
+type When = "now" | "later";
 
 async function updateChanged(context: Context, when: When): Promise<void> {
   let done = false;
@@ -96,7 +88,6 @@ async function updateLocked(context: Context, locked: ReadonlySet<Id>, when: Whe
   await context.reconciler.stageAfterPending(() => new Map([...own(), ...joined()]));
   // A failure leaves drift. The endpoint that joins then gets an error of its own.
   if (when === "now") await context.reconciler.change(new Map(own())).catch(() => {});
-  if (when === "all now") await context.reconciler.change(new Map([...own(), ...joined()]));
   return true;
 }
 
