@@ -1,4 +1,3 @@
-import { probeEveryMs } from "../../../../src/cluster/host-probes.ts";
 import { defaultTimes } from "../../../../src/cluster/manager/node-status.ts";
 import { Goodbye, Heartbeat } from "../../../../src/cluster/protocol.ts";
 import type { Exchange, MemoryHost } from "../memory-cluster.ts";
@@ -15,8 +14,6 @@ interface Signs {
   heard: number;
   /** It was in its grace: it answered all managers, and its daemon ran or had said goodbye. */
   excused: number;
-  /** It was not in its grace. */
-  inexcusable: number;
   /** The managers had the right to give it up. */
   lost: number;
   /** The run of its daemon that has said goodbye, until another run speaks. */
@@ -61,10 +58,7 @@ export class Silences {
     for (const host of hosts) {
       const signs = this.#of(host);
       const reaches = ({ address }: MemoryHost) => !cluster.isCut(host.address, address);
-      const isInGrace = deciding.every(reaches) && (host.isUp || signs.awayRun !== undefined);
-      if (!isInGrace) signs.inexcusable = now;
-      // No manager can know of a moment between two of its probes.
-      else if (now - signs.inexcusable > probeEveryMs) signs.excused = now;
+      if (deciding.every(reaches) && (host.isUp || signs.awayRun !== undefined)) signs.excused = now;
     }
     const workers = hosts.slice(1).map((host) => this.#of(host));
     if (managers.length === 1 && workers.every(({ heard }) => now - heard >= heartbeatTimeout / 2 - blurMs))
@@ -97,7 +91,7 @@ export class Silences {
 
   #of(host: MemoryHost): Signs {
     const { now } = this.#scene;
-    const signs = this.#signs.get(host) ?? { heard: now, excused: now, inexcusable: never, lost: never };
+    const signs = this.#signs.get(host) ?? { heard: now, excused: now, lost: never };
     this.#signs.set(host, signs);
     return signs;
   }
