@@ -9,6 +9,8 @@ export type ProbeResult = "accepted" | "refused" | "silent";
 export interface HostSigns {
   readonly answered: number;
   readonly accepted: number;
+  /** Since when it has refused every probe. Infinity if it does not refuse now. */
+  readonly refusedSince: number;
 }
 
 /** The time between two probes of a host, and how long each waits for the answer, in ms. */
@@ -16,6 +18,7 @@ export const probeEveryMs = 500;
 const probeTimeoutMs = 2000;
 
 const never = Number.NEGATIVE_INFINITY;
+const notYet = Number.POSITIVE_INFINITY;
 
 /**
  * Asks the kernels of silent nodes whether they answer. A probe is a TCP connection to the port of the gossip. Firewalls between
@@ -24,7 +27,7 @@ const never = Number.NEGATIVE_INFINITY;
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #send: (to: SocketAddress) => Promise<ProbeResult>;
-  readonly #hosts = new Map<string, { sent: number; answered: number; accepted: number }>();
+  readonly #hosts = new Map<string, { sent: number } & { -readonly [Sign in keyof HostSigns]: number }>();
 
   constructor(clock: Pick<Clock, "monotonic">, send: (to: SocketAddress) => Promise<ProbeResult>) {
     this.#clock = clock;
@@ -33,14 +36,21 @@ export class HostProbes {
 
   /** Sends a probe, unless the target has just got one. Does not wait: returns what earlier probes of this name have found. */
   probe(name: string, to: SocketAddress): HostSigns {
-    const host = this.#hosts.get(name) ?? { sent: never, answered: never, accepted: never };
+    const host = this.#hosts.get(name) ?? {
+      sent: never,
+      answered: never,
+      accepted: never,
+      refusedSince: notYet,
+    };
     this.#hosts.set(name, host);
     const now = this.#clock.monotonic();
     if (now - host.sent >= probeEveryMs * 0.8) {
+      if (now - host.sent > probeTimeoutMs) host.refusedSince = notYet; // nobody knows what happened meanwhile
       host.sent = now;
       void this.#send(to).then((result) => {
         if (result !== "silent") host.answered = this.#clock.monotonic();
         if (result === "accepted") host.accepted = host.answered;
+        host.refusedSince = result === "refused" ? Math.min(host.refusedSince, host.answered) : notYet;
       });
     }
     return host;

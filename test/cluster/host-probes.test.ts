@@ -16,6 +16,28 @@ test("a probe tells a daemon that listens from a kernel that answers alone", asy
   assert.equal(await probeHost({ address, port }), "refused");
 });
 
+test("refusals count only while nothing else comes between them", async () => {
+  let now = 0;
+  let result: ProbeResult = "refused";
+  const probes = new HostProbes({ monotonic: () => now }, async () => result);
+  const refusedSince = async (time: number, next: ProbeResult) => {
+    [now, result] = [time, next];
+    await probes.probe("host", { address, port: 1 });
+    return probes.probe("host", { address, port: 1 }).refusedSince;
+  };
+  const steps = [
+    [0, "refused", 0],
+    [500, "refused", 0],
+    [1000, "silent", Number.POSITIVE_INFINITY],
+    [1500, "refused", 1500],
+    [2000, "accepted", Number.POSITIVE_INFINITY],
+    [2500, "refused", 2500],
+    [60_000, "refused", 60_000],
+  ] as const;
+  for (const [time, next, expected] of steps)
+    assert.equal(await refusedSince(time, next), expected, `at ${time}`);
+});
+
 test("a host gets two probes a second, however many ask, and only answers count", async () => {
   let now = 0;
   const results: ProbeResult[] = ["accepted", "refused", "silent"];

@@ -115,13 +115,7 @@ export class NodeWatch {
       } else if (state !== "down") {
         const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
         const signs = probe(node);
-        silent.push({
-          id,
-          heard,
-          isAway: state === "away",
-          answered: signs.answered,
-          accepted: signs.accepted,
-        });
+        silent.push({ ...signs, id, heard, isAway: state === "away" });
         hearsOthers ||= now - signs.answered < times.heartbeatTimeout / 2;
       }
       if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
@@ -149,7 +143,7 @@ export class NodeWatch {
     now: number,
     doubtsItself: boolean,
   ): NodeStatus | undefined {
-    const { id, heard, isAway, answered, accepted } = node;
+    const { id, heard, isAway, answered, accepted, refusedSince } = node;
     const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
     if (!isOverdue()) return undefined;
     if (doubtsItself)
@@ -159,17 +153,15 @@ export class NodeWatch {
     if (isOverdue(answered)) return { state: "down", reason: "its host does not answer" };
     // Nobody has started a crashed daemon again, so nobody will look after its tasks.
     // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
-    if (!isAway && isOverdue(accepted) && heard > this.#deaf)
+    // The time counts from the first refusal: the daemon may have run until then, behind a cut.
+    if (!isAway && isOverdue(refusedSince) && heard > this.#deaf)
       return { state: "down", reason: "its daemon has ended without a word" };
     if (now - heard > restartGrace) return { state: "down", reason: "its daemon has not returned in time" };
-    return isAway
-      ? undefined
-      : {
-          state: "disconnected",
-          reason: isOverdue(accepted)
-            ? "its daemon has ended while no manager listened"
-            : "its daemon runs, but no manager hears it",
-        };
+    if (isAway) return undefined;
+    const reason = isOverdue(accepted)
+      ? "its daemon has ended, and no manager has heard why"
+      : "its daemon runs, but no manager hears it";
+    return { state: "disconnected", reason };
   }
 
   #lastHeard(node: Id): number {

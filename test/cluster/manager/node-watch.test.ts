@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HostProbes } from "../../../src/cluster/host-probes.ts";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
+import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
@@ -19,22 +21,27 @@ async function watched() {
   const join = async (number: number) =>
     (await manager.join(manager.joinToken("worker"), { SigningRequest, Node: facts(number) })).Node;
   const [own, one, other] = [await join(1), await join(2), await join(3)];
+  const results = { accepts: "accepted", refuses: "refused" } as const;
+  const probes = new Map<Id, HostProbes>();
+  const doing = new Map<Id, Doing>();
+  const probe = ({ id, address }: NodeRecord) => {
+    const send = async () => {
+      const what = doing.get(id);
+      return what === "accepts" || what === "refuses" ? results[what] : "silent";
+    };
+    const own = probes.get(id) ?? new HostProbes({ monotonic: () => now }, send);
+    probes.set(id, own);
+    return own.probe(id, { address, port: 1 });
+  };
   /** Lets seconds pass, and returns the first worker's state. */
   const pass = async (seconds: number, first: Doing, second: Doing = "beats", standing = {}) => {
-    const doing = new Map<Id, Doing>([
-      [one, first],
-      [other, second],
-    ]);
+    doing.set(one, first).set(other, second);
     for (const end = now + seconds * 1000; now < end; ) {
       now += 500;
       for (const [Node, what] of doing) {
         if (what === "beats") manager.watch.hear(Node);
         if (what === "beats elsewhere") manager.watch.hearOf([{ Node, Ago: 1000 }]);
       }
-      const probe = ({ id }: { readonly id: Id }) => ({
-        answered: ["accepts", "refuses"].includes(doing.get(id) ?? "") ? now : -1e9,
-        accepted: doing.get(id) === "accepts" ? now : -1e9,
-      });
       await manager.watch.look({ own, hasQuorum: true, leads: true, probe, ...standing });
     }
     const { state, isDoubtful } = manager.statusOf(one);
@@ -58,7 +65,7 @@ test("a silent node's state follows from its goodbye and from what its host answ
   const cases = [
     [undefined, "beats elsewhere", "ready ready ready ready"],
     [undefined, "accepts", "ready disconnected disconnected down"],
-    [undefined, "refuses", "ready down down down"],
+    [undefined, "refuses", "ready disconnected down down"],
     [undefined, "nothing", "ready down down down"],
     ["restart", "refuses", "away away away down"],
     ["restart", "nothing", "away down down down"],
@@ -74,6 +81,15 @@ test("a silent node's state follows from its goodbye and from what its host answ
       assert.equal(await pass(10, "accepts"), "down", "only a heartbeat brings a node back");
     await beat(false);
     assert.equal(await pass(0.5, "beats"), "ready");
+  }
+});
+
+test("a daemon that ends right after a cut gets a whole timeout", async () => {
+  for (const cutSeconds of [1, 3, 5, 7]) {
+    const { pass } = await watched();
+    await pass(cutSeconds, "nothing");
+    assert.equal(await pass(8, "refuses"), "disconnected", `after ${cutSeconds} s`);
+    assert.equal(await pass(4, "refuses"), "down");
   }
 });
 
@@ -99,7 +115,7 @@ test("a manager that hears nobody doubts itself, until the grace is over", async
   assert.equal(await pass(315, "nothing", "nothing"), "down?");
   await pass(1, "beats");
   assert.equal(
-    await pass(9, "nothing", "refuses"),
+    await pass(13, "nothing", "refuses"),
     "down",
     "a kernel that answers shows that the manager is not cut off",
   );

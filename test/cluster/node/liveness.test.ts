@@ -279,7 +279,7 @@ test("a worker that is stopped while the manager is away keeps its tasks", async
   await scene.pass(20);
   assert.deepEqual(
     [scene.statusOf(2), scene.tasks()],
-    ["disconnected: its daemon has ended while no manager listened", before],
+    ["disconnected: its daemon has ended, and no manager has heard why", before],
   );
   const operations = new HostCluster(scene.host(1).node);
   await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);

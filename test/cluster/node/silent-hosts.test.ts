@@ -21,6 +21,7 @@ function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: st
       probe: (_: string, { address }: { address: string }) => ({
         answered: since(address in answers),
         accepted: since(answers[address] === "accepts"),
+        refusedSince: Number.POSITIVE_INFINITY,
       }),
     },
   };
