@@ -12,6 +12,7 @@ export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./quantities.ts";
+export * from "./slices.ts";
 export { stackLabel } from "./stack-label.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";

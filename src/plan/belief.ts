@@ -58,9 +58,13 @@ export class Belief {
     objects: Iterable<PlannedObject>,
     isReplaced: (object: PlannedObject) => boolean = () => true,
   ): void {
-    for (const [identity, object] of [...this.#objects])
-      if (object.kind !== "held" && isReplaced(object)) this.#removeOne(identity);
-    for (const object of objects) this.add(object);
+    // Nearly all objects of a reading are known already, and a host can have 100,000.
+    const news = new Set(objects);
+    for (const [identity, object] of this.#objects) {
+      const isKnown = news.delete(object);
+      if (!isKnown && object.kind !== "held" && isReplaced(object)) this.#removeOne(identity);
+    }
+    for (const object of news) this.add(object);
   }
 
   #removeOne(identity: Identity): void {

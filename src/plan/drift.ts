@@ -1,3 +1,4 @@
+import { inSlices } from "../core/index.ts";
 import {
   containersOf,
   type Found,
@@ -39,15 +40,18 @@ interface WantedEntry {
 }
 
 /** Compares the objects that were found with the objects that are wanted. No removal may run during the reading. */
-export function driftOf(desired: WantedObjects, found: readonly Found[]): readonly Drift[] {
-  const existing = new Map(found.map((one) => [identityOfPlanned(one.object), one]));
+export async function driftOf(desired: WantedObjects, found: readonly Found[]): Promise<readonly Drift[]> {
+  const existing = new Map<Identity, Found>();
+  for await (const slice of inSlices(found))
+    for (const one of slice) existing.set(identityOfPlanned(one.object), one);
   const drifts: Drift[] = [];
-  for (const { identity, object: wanted } of kernelObjects(desired)) {
-    const match = existing.get(identity);
-    if (match === undefined) drifts.push({ drift: "missing", identity, wanted });
-    else if (comparePlanned(wanted, match.object) !== "none")
-      drifts.push({ drift: "changed", identity, wanted, found: match.object });
-  }
+  for await (const slice of inSlices([...kernelObjects(desired)]))
+    for (const { identity, object: wanted } of slice) {
+      const match = existing.get(identity);
+      if (match === undefined) drifts.push({ drift: "missing", identity, wanted });
+      else if (comparePlanned(wanted, match.object) !== "none")
+        drifts.push({ drift: "changed", identity, wanted, found: match.object });
+    }
   for (const [identity, { object, marked }] of existing) {
     if (marked && desired.get(identity) === undefined && !isElementOfForeignSet(desired, object))
       drifts.push({ drift: "left over", identity, found: object });
@@ -59,12 +63,12 @@ export function driftOf(desired: WantedObjects, found: readonly Found[]): readon
  * Selects the found objects that weft may change: those that are wanted, and leftovers that carry weft's mark. A link
  * that another program created under the name of a wanted link is left out, with everything on it.
  */
-export function manageableObjects(
+export async function manageableObjects(
   desired: Pick<WantedObjects, "get">,
   found: readonly Found[],
-): readonly KernelObject[] {
+): Promise<readonly KernelObject[]> {
   const foreign = foreignLinks(desired, found);
-  return found.flatMap(({ object, marked }) => {
+  const ifManageable = ({ object, marked }: Found): readonly KernelObject[] => {
     // An address on such a link is not weft's, even if weft wants the same address on its own link.
     if (foreign.size > 0 && !marked && containersOf(object).some((one) => foreign.has(one))) return [];
     const identity = identityOf(object);
@@ -74,7 +78,10 @@ export function manageableObjects(
     if (foreign.has(identity)) return [];
     if (comparePlanned(wanted, object) === "none") return [wanted];
     return givenUp && !marked ? [] : [object];
-  });
+  };
+  const objects: KernelObject[] = [];
+  for await (const slice of inSlices(found)) objects.push(...slice.flatMap(ifManageable));
+  return objects;
 }
 
 /**

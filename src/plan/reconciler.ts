@@ -211,14 +211,14 @@ export class Reconciler {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
       const found = await this.#kernel.read({ namespaces: [hostNetns], lookUp: [], only: "rules" });
-      this.#belief.replaceKernelObjects(manageableObjects(this.#desired, found), isHostRule);
+      this.#belief.replaceKernelObjects(await manageableObjects(this.#desired, found), isHostRule);
       const all = new Set([...this.#desired.identities(), ...this.#belief.identities()]);
       const identities = [...all].filter((one) => {
         const object = this.#desired.get(one)?.object ?? this.#belief.get(one);
         return object !== undefined && isHostRule(object);
       });
       const wantedOf = (one: Identity) => this.#desired.get(one);
-      const drifts = driftOf({ get: wantedOf, identities: () => identities }, found);
+      const drifts = await driftOf({ get: wantedOf, identities: () => identities }, found);
       const { deletions, creations } = diff(identities, wantedOf, this.#belief, this.#ranks);
       const { failures, effects } = await this.#executor.run([...deletions, ...creations], "continue");
       await this.#removals.runEffects(effects);
@@ -367,7 +367,7 @@ export class Reconciler {
     await this.#removals.allDeleted();
     const wants = withInterrupted(this.#desired, interrupted);
     const found = await this.#kernel.read({ ...this.#folders, ...queryFor(wants, this.#desired) });
-    this.#belief.replaceKernelObjects(manageableObjects(wants, found));
+    this.#belief.replaceKernelObjects(await manageableObjects(wants, found));
     await this.#formerValues.forgetGoneLinks(found);
     return wantRemainingObjects(this.#desired, this.#belief, interrupted, found);
   }

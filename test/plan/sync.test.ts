@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parseMac } from "../../src/core/index.ts";
 import { type Effect, identityOf, type KernelObject, netnsIdentityOf } from "../../src/kernel/index.ts";
+import { turnsDuring } from "../event-loop-turns.ts";
 import {
   address,
   adopted,
@@ -278,4 +279,12 @@ test("close() releases the other held objects after a failure, and keeps kernel 
   await assert.rejects(world.reconciler.close(), /cannot release dns/);
   assert.deepEqual(world.things.log, ["acquire dns {}", "acquire other {}", "release other {}"]);
   assert.deepEqual(identitiesOn(world), before);
+});
+
+test("the event loop turns while many objects are compared", async () => {
+  const { reconciler } = newWorld();
+  const elements = Array.from({ length: 5000 }, (_, i) => element(`link${i}`));
+  await reconciler.change(new Map([["owner", wanted(table(), ...elements)]]));
+  assert.ok((await turnsDuring(() => reconciler.sync())) >= 5);
+  assert.ok((await turnsDuring(() => reconciler.drift())) >= 10);
 });

@@ -107,7 +107,9 @@ export class NodeSession {
     return this.#logged(async () => {
       this.#parts.manager.roleOfToken(token);
       const tokens = heavyTokens + bodyBytes / bytesPerToken;
-      if (this.#parts.quotas.work.reserve(this.#joiner, tokens, 0) === undefined)
+      const { work, broadcasts } = this.#parts.quotas;
+      // Every node works for a join, and again when the new node leaves. Each new node also has quotas of its own.
+      if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
         throw new WeftError("QUOTA_EXCEEDED", "this machine tries to join too often: it has to wait");
       this.#token = token;
     });

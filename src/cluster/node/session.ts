@@ -37,6 +37,10 @@ const checkIntervalMs = 5000;
 const factsLifetimeMs = 1000;
 /** How long a node waits before it connects to a manager again, in ms. */
 const reconnectMs = 1000;
+/** How often a node looks for a new MTU between the nodes, in ms. */
+const mtuCheckMs = 250;
+/** After a change of the MTU, a node makes no other for so many times as long as the change took. */
+const restPerMtuChange = 20;
 /** How many nodes that do not answer are asked to gossip at a time. */
 const maxContacts = 3;
 
@@ -86,6 +90,8 @@ export class Session {
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
   /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
   #told: Pick<NodeRecord, "address" | "vtep"> | undefined;
+  /** The MTU between the nodes that this host's networks follow, in bytes. */
+  #mtu: number | undefined;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
 
@@ -131,6 +137,7 @@ export class Session {
       async () => this.#init.records.joined.listen && managers.followRestore(),
     );
     void problems.repeat("silent hosts", probeEveryMs, signal, async () => this.remotes.probe());
+    void problems.repeat("MTU of the networks", mtuCheckMs, signal, () => this.#followMtu());
     void this.#followRecords();
     void this.#heartbeats.run(signal);
   }
@@ -234,19 +241,19 @@ export class Session {
   async #followRecords(): Promise<void> {
     const { records, clock, log, controller } = this.#init;
     const { signal } = this.#stop;
-    const tunnels = () => records.own && `${records.own.vtep} ${mtuBetween(records.nodes)}`;
     while (!signal.aborted) {
       try {
         this.#unfollowedSince ??= clock.monotonic();
         for await (const changes of this.managers.records(signal)) {
           this.#unfollowedSince = undefined;
-          const former = tunnels();
+          const former = records.own?.vtep;
+          if (former !== undefined) this.#mtu ??= mtuBetween(records.nodes);
           const isMoreThanAddresses = await records.take(changes);
           this.remotes.checkDoubted();
           if (!isMoreThanAddresses) continue;
           await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
           if (this.problems.delete("manager")) log.info({}, "this node follows a manager again");
-          if (former !== undefined && former !== tunnels()) await controller.repair(); // they have a new address or MTU
+          if (former !== undefined && former !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
           void this.update(); // further changes may arrive before it begins
         }
         if (this.managers.hasTurned) continue;
@@ -256,6 +263,17 @@ export class Session {
       }
       await clock.sleep(reconnectMs, signal).catch(() => {}); // the session ends
     }
+  }
+
+  /** Gives the networks a new MTU. Any node can cause this, and it touches all sandboxes, so it gets only a share of the time. */
+  async #followMtu(): Promise<void> {
+    const { records, clock, controller } = this.#init;
+    const mtu = mtuBetween(records.nodes);
+    if (this.#mtu === undefined || this.#mtu === mtu) return;
+    const began = clock.monotonic();
+    const rest = () => clock.sleep((clock.monotonic() - began) * restPerMtuChange, this.#stop.signal);
+    await controller.repair().finally(rest);
+    this.#mtu = mtu;
   }
 
   /** Returns what this node's next heartbeat says. */

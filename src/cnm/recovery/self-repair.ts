@@ -28,6 +28,8 @@ const maxRemovalsDelayMs = 300_000;
 const maxFullDiskDelayMs = 5000;
 /** The longest delay before weft tries again to take back a port, in ms. The kernel does not tell when a port becomes free. */
 const maxPortsDelayMs = 2000;
+/** The next repair waits at least so many times as long as the last one took. On a host with many sandboxes, one takes seconds. */
+const leastDelayPerRepair = 4;
 /** The time without repairs after which the delay is reset, in ms. */
 const resetDelayAfterMs = 30_000;
 
@@ -243,7 +245,8 @@ class RepairLoop {
     try {
       await clock.sleep(this.#delayMs, this.#stopped);
       this.#scheduled = false;
-      if (await operations.run(this.#repair)) this.#increaseDelay();
+      const began = clock.monotonic();
+      if (await operations.run(this.#repair)) this.#increaseDelay(clock.monotonic() - began);
     } catch (error) {
       // The controller was closed. The next one repairs the host.
       if (this.#stopped.aborted || isWeftError(error, "CONTROLLER_CLOSED")) return;
@@ -253,8 +256,8 @@ class RepairLoop {
     }
   }
 
-  #increaseDelay(): void {
+  #increaseDelay(tookMs = 0): void {
     this.#lastRepair = this.#context.clock.monotonic();
-    this.#delayMs = Math.min(this.#delayMs * 2, this.#maxDelayMs);
+    this.#delayMs = Math.min(Math.max(this.#delayMs * 2, tookMs * leastDelayPerRepair), this.#maxDelayMs);
   }
 }

@@ -1,17 +1,25 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { familyOf, type IpAddress } from "../../core/index.ts";
+import { familyOf, type IpAddress, inSlices } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { type Context, takeDown } from "../context.ts";
 import { protocolNumbers } from "./mesh.ts";
 import {
   backendsOn,
+  byNetwork,
+  type Change,
   connectedSandbox,
   endpointsOn,
   flowSearchKey,
+  hostPlans,
+  type ServiceGroup,
   type ServingEndpoint,
+  sandboxPlans,
   servicePlans,
   targetsOf,
 } from "./service-plans.ts";
+
+/** For how many pairs of a task and a sandbox the rules change in one slice. A pair has up to 40 slots, and mostly one. */
+const pairsPerSlice = 100;
 
 /**
  * Makes the services of `changed` endpoints match the records. `changed` has each endpoint as it was before the change, as it is
@@ -20,7 +28,7 @@ import {
 export async function followBackends(context: Context, changed: readonly ServingEndpoint[]): Promise<void> {
   const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
   const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
-  await applyServices(context, services);
+  for (const group of byNetwork(services)) await applyBackends(context, group, changed.length);
   const networks = new Set(services.map(({ network }) => network));
   const backends = new Map([...networks].flatMap((network) => [...backendsOn(context, network)]));
   for (const service of services) {
@@ -48,17 +56,32 @@ function forgetFlows(context: Context, service: VirtualService, address: IpAddre
     await background.settled(key);
     const backends = backendsOn(context, service.network).get(service.id);
     if (backends?.some(({ addresses }) => addresses.includes(address)))
-      await applyServices(context, [service]);
+      await applyBackends(context, { network: service.network, ids: [service.id] }, 1);
   });
 }
 
 /**
- * Makes the host and its sandboxes match the records of services. A sandbox that has deleted weft's rules must not keep the change
- * from the other sandboxes, so failures are only reported as events.
+ * Leads services to their present backends, of which `changes` have come or gone. Each sandbox has rules for each task, and any node
+ * can change its tasks. So the sandboxes change in slices, and each slice is planned from the records as they are then.
  */
+async function applyBackends(context: Context, group: ServiceGroup, changes: number): Promise<void> {
+  await apply(context, hostPlans(context, group));
+  const backends = backendsOn(context, group.network);
+  const tasks = group.ids.reduce((sum, id) => sum + (backends.get(id)?.length ?? 0), changes);
+  for await (const slice of inSlices(endpointsOn(context, group.network), Math.ceil(pairsPerSlice / tasks))) {
+    const clients = slice.flatMap(({ id }) => context.tables.endpoints.get(id) ?? []);
+    await apply(context, sandboxPlans(context, group, clients));
+  }
+}
+
+/** Makes the host and its sandboxes match the records of services. Never rejects. */
 export async function applyServices(context: Context, services: readonly VirtualService[]): Promise<void> {
-  if (services.length === 0) return;
-  const { removed } = await takeDown(context, new Map(servicePlans(context, services)));
+  if (services.length > 0) await apply(context, servicePlans(context, services));
+}
+
+/** A sandbox that has deleted weft's rules must not keep the change from the other sandboxes, so failures are only reported as events. */
+async function apply(context: Context, changes: readonly Change[]): Promise<void> {
+  const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
 }
 

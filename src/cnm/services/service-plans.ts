@@ -22,44 +22,66 @@ export interface ServingEndpoint {
 }
 
 /** What an owner wants from now on. */
-type Change = readonly [OwnerId, readonly Wanted[]];
+export type Change = readonly [OwnerId, readonly Wanted[]];
 
 /** Returns what services need on the host and in each sandbox of their networks. A service without a record needs nothing. */
 export function servicePlans(context: Context, services: readonly VirtualService[]): Change[] {
-  return [...new Set(services.map(({ network }) => network))].flatMap((network) => {
-    const backends = backendsOn(context, network);
-    const clients = endpointsOn(context, network);
-    return services
-      .filter((service) => service.network === network)
-      .flatMap(({ id }): Change[] => {
-        const service = context.tables.services.get(id);
-        const own = backends.get(id) ?? [];
-        const targets = targetsOf(own);
-        return [
-          [
-            serviceOwner(id),
-            service ? [...namesPlan(service, own), ...meshPlan(context, service, targets)] : [],
-          ],
-          ...clients.map(
-            (client): Change => [
-              serviceOwner(id, client.id),
-              service ? clientPlan(context, client, service, targets) : [],
-            ],
-          ),
-        ];
-      });
+  return byNetwork(services).flatMap((group) => [
+    ...hostPlans(context, group),
+    ...sandboxPlans(context, group, endpointsOn(context, group.network)),
+  ]);
+}
+
+/** Some services of one network. */
+export interface ServiceGroup {
+  readonly network: Id;
+  readonly ids: readonly Id[];
+}
+
+/** Groups services, so that each network's backends are collected once. */
+export function byNetwork(services: readonly VirtualService[]): readonly ServiceGroup[] {
+  return [...new Set(services.map(({ network }) => network))].map((network) => ({
+    network,
+    ids: services.flatMap((service) => (service.network === network ? [service.id] : [])),
+  }));
+}
+
+/** Returns the services' names and their ports in the routing mesh. */
+export function hostPlans(context: Context, { network, ids }: ServiceGroup): Change[] {
+  const backends = backendsOn(context, network);
+  return ids.map((id) => {
+    const service = context.tables.services.get(id);
+    const own = backends.get(id) ?? [];
+    return [
+      serviceOwner(id),
+      service ? [...namesPlan(service, own), ...meshPlan(context, service, targetsOf(own))] : [],
+    ];
+  });
+}
+
+/** Returns what the services need in the sandboxes of some endpoints of their network. */
+export function sandboxPlans(
+  context: Context,
+  { network, ids }: ServiceGroup,
+  clients: readonly EndpointRecord[],
+): Change[] {
+  const backends = backendsOn(context, network);
+  return ids.flatMap((id) => {
+    const service = context.tables.services.get(id);
+    const targets = targetsOf(backends.get(id) ?? []);
+    return clients.map(
+      (client): Change => [
+        serviceOwner(id, client.id),
+        service ? clientPlan(context, client, service, targets) : [],
+      ],
+    );
   });
 }
 
 /** Returns what the services of a network need in the sandbox of an endpoint that has joined or left. */
 export function clientPlans(context: Context, client: EndpointRecord): Change[] {
   const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
-  if (services.length === 0) return [];
-  const backends = backendsOn(context, client.network);
-  return services.map((service) => [
-    serviceOwner(service.id, client.id),
-    clientPlan(context, client, service, targetsOf(backends.get(service.id) ?? [])),
-  ]);
+  return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
 }
 
 /** Returns this host's endpoints of a network, also the endpoints that are being removed. */

@@ -1,5 +1,6 @@
 import { type Dirent, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
+import { inSlices } from "../../core/index.ts";
 import type { Found, KernelQuery } from "../kernel.ts";
 import { isKernelError } from "../kernel-error.ts";
 import { isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
@@ -34,7 +35,7 @@ import { isTunnel, type NetnsReading, portObject, specOf } from "./link-specs.ts
 import type { Session } from "./session.ts";
 
 /** Reads the objects that the query selects. Throws KernelError. */
-export function readHost(session: Session, query: KernelQuery): Found[] {
+export async function readHost(session: Session, query: KernelQuery): Promise<Found[]> {
   if (query.only === "rules") return tablesOf(session, hostNetns);
   const found: Found[] = [];
   const readings: NetnsReading[] = [];
@@ -51,15 +52,21 @@ export function readHost(session: Session, query: KernelQuery): Found[] {
     identities.add(identity);
     readings.push(readLinks(session, netns));
   }
-  for (const reading of readings) {
-    append(found, linksOf(reading, readings));
-    append(found, addressesOf(session, reading));
-    append(found, routesOf(session, reading));
-    if (reading.netns === hostNetns) append(found, remoteEntriesOf(session, reading));
-    if (reading.netns === hostNetns) append(found, ipsecObjectsOf(session));
-    append(found, tablesOf(session, reading.netns));
-  }
+  // One sandbox can have thousands of elements for services.
+  for await (const slice of inSlices(readings, 1))
+    for (const reading of slice) append(found, objectsIn(session, reading, readings));
   return [...found, ...filesBelow(query.fileFolder), ...lookedUp(session, query, readings)];
+}
+
+function objectsIn(session: Session, reading: NetnsReading, readings: readonly NetnsReading[]): Found[] {
+  const isHost = reading.netns === hostNetns;
+  return [
+    ...linksOf(reading, readings),
+    ...addressesOf(session, reading),
+    ...routesOf(session, reading),
+    ...(isHost ? [...remoteEntriesOf(session, reading), ...ipsecObjectsOf(session)] : []),
+    ...tablesOf(session, reading.netns),
+  ];
 }
 
 /** Returns undefined if there is no namespace at the path. */

@@ -465,14 +465,14 @@ test("a join token adds only so many nodes from one address, and refused joins u
     const { request: SigningRequest } = await createSigningRequest();
     const admitted = async (source: string) => {
       const session = new NodeSession(parts, { source, peer: () => assert.fail() });
-      await session.admitJoiner({ token: manager.joinToken("worker"), bodyBytes: 20 * 4096 });
+      await session.admitJoiner({ token: manager.joinToken("worker"), bodyBytes: 80 * 4096 });
       return session;
     };
     const joinFrom = async (source: string, number: number) =>
       (await admitted(source)).join({ SigningRequest, Node: facts(number) });
     for (let number = 1; number <= 16; number++) await joinFrom("192.0.2.66", number);
     await assert.rejects(joinFrom("192.0.2.66", 17), /16 nodes have joined from 192.0.2.66/);
-    for (let count = 17; count < 50; count++) await admitted("192.0.2.66");
+    for (let count = 17; count < 20; count++) await admitted("192.0.2.66");
     await assert.rejects(admitted("192.0.2.66"), { code: "QUOTA_EXCEEDED" });
     await joinFrom("192.0.2.67", 17);
   }));

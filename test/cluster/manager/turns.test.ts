@@ -48,3 +48,22 @@ test("every request of a node that writes or signs needs the node's turn, except
       await assert.rejects(async () => ask(), /64 requests of this node are open/, name);
     await session.heartbeat(heartbeat);
   }));
+
+test("a machine with a token joins 30 times at once, and then once in five seconds", () =>
+  withManager(async ({ manager }) => {
+    let now = 0;
+    const clock = { ...systemClock, monotonic: () => now };
+    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const admitted = async (source: string) => {
+      const session = new NodeSession(parts, {
+        source,
+        peer: () => assert.fail("a joiner has no certificate"),
+      });
+      const head = { token: manager.joinToken("worker"), bodyBytes: 0 };
+      const results = await Promise.allSettled(Array.from({ length: 40 }, () => session.admitJoiner(head)));
+      return results.filter(({ status }) => status === "fulfilled").length;
+    };
+    assert.equal(await admitted("192.0.2.7"), 30);
+    now += 10_000;
+    assert.deepEqual([await admitted("192.0.2.7"), await admitted("192.0.2.8")], [2, 30]);
+  }));

@@ -140,6 +140,26 @@ test("a worker gets no task by taking another node's name, and no packets by tak
   assert.deepEqual(scene.counts(), [0, 3, 0]);
 });
 
+test("a worker that changes its MTU all the time gets only a share of the other nodes' time", async () => {
+  const scene = await ServiceScene.create();
+  const { controller } = scene.host(2);
+  const repair = controller.repair.bind(controller);
+  let repairs = 0;
+  controller.repair = async () => {
+    repairs++;
+    await new Promise<void>((resolve) => scene.cluster.time.after(1000, resolve));
+    return repair();
+  };
+  const id = scene.idOf(3);
+  await scene.host(3).stop();
+  for (let Mtu = 1420; Mtu >= 1400; Mtu--) {
+    await scene.cluster.during(scene.manager.updateFacts(id, { ...facts(3), Mtu }, "192.0.2.3"));
+    await scene.pass(1);
+  }
+  await scene.pass(30);
+  assert.equal(repairs, 2, "one for the first MTU, and one for the last");
+});
+
 /** Returns a function by which another machine calls the manager with a copy of host3's credentials. */
 function thiefOf(scene: ServiceScene) {
   const { cluster } = scene;

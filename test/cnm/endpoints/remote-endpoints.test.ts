@@ -5,7 +5,8 @@ import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns } from "../../../src/kernel/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { onBoth, type World, withLinux } from "../world.ts";
+import { turnsDuring } from "../../event-loop-turns.ts";
+import { onBoth, type World, withLinux, withTwin } from "../world.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
@@ -145,3 +146,42 @@ for (const [lie, fields] of Object.entries(lies))
       },
       { overlay: overlayFacts() },
     ));
+
+test("many tasks reach many sandboxes in slices, also while the tasks and the sandboxes change", () =>
+  withTwin(
+    async (world) => {
+      const { controller } = world;
+      const { id: network } = await controller.createNetwork("overlay", "net", {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
+      });
+      const run = (i: number) =>
+        controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
+      for (let i = 0; i < 9; i++) await run(i);
+      const last = await run(9);
+      const vips = [parseAddress("10.7.0.200")];
+      await controller.setServices([
+        { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
+      ]);
+      const tasks = (from: number, weight: number) =>
+        Array.from({ length: 25 }, (_, i) =>
+          told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
+        );
+      assert.ok((await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 4, "two sandboxes make a slice");
+
+      const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
+      await Promise.all([changed, last.delete(), run(10)]);
+      await world.settle();
+      const slots = world.twin
+        .all()
+        .flatMap(({ object }) =>
+          object.kind === "nft-element" && object.set === "slots" ? [String(object.element.data)] : [],
+        );
+      assert.deepEqual(
+        slots.map((address) => Number(address.split(".")[3]) >= 150),
+        Array(10).fill(true),
+      );
+      assert.deepEqual([await controller.drift(), world.events], [[], []]);
+    },
+    { overlay: overlayFacts() },
+  ));

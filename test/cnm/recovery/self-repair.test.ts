@@ -132,6 +132,23 @@ test("repeated conflicts over links delay their repair more and more, but not th
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
+test("after a slow repair, the next one waits four times as long as it took", () =>
+  withNetwork(async (world) => {
+    const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
+    const { kernel } = world.bare;
+    const apply = kernel.apply.bind(kernel);
+    kernel.apply = (operations) => {
+      world.clock.pass(1000);
+      return apply(operations);
+    };
+    for (let round = 0; round < 2; round++) {
+      world.hand.deleteLink(bridge);
+      factsOf(world).changeHost({ change: "links", links: [bridge] });
+      await processChanges(world);
+    }
+    assert.equal(Math.floor((world.clock.sleeps.at(-1) ?? 0) / 1000), 4);
+  }));
+
 test("changes during the opening of a controller are processed after the host was restored", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);

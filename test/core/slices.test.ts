@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inSlices } from "../../src/core/index.ts";
+import { turnsDuring } from "../event-loop-turns.ts";
+
+test("slices have all items in their order, and the event loop turns only between two of them", async () => {
+  for (const [items, expected, turns] of [
+    ["", "", 0],
+    ["ab", "ab", 0],
+    ["abcde", "ab cd e", 2],
+  ] as const) {
+    const slices: string[] = [];
+    const slice = async () => {
+      for await (const one of inSlices([...items], 2)) slices.push(one.join(""));
+    };
+    assert.deepEqual([await turnsDuring(slice), slices.join(" ")], [turns, expected]);
+  }
+});
