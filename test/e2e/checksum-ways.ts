@@ -3,13 +3,14 @@
 import { addressToBytes, parseAddress } from "../../src/core/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { frame, internetChecksum, linkOf, packet, RawLink, udp, vxlanPort } from "../packets/index.ts";
+import { uplink } from "./lan.ts";
 import { strangerAddresses, strangerBridge, underlayOf } from "./overlay-scene.ts";
 import type { TunnelScene } from "./tunnel-scene.ts";
-import { nextSourcePort, type Way } from "./tunnel-ways.ts";
+import { nextSourcePort, sendRaw, type Way } from "./tunnel-ways.ts";
 
 const ethernetBytes = 14;
-/** IANA's numbers: UDP, IPv6's destination options, and a protocol for experiments (RFC 3692). */
-const protocols = { udp: 17, options: 60, unknown: 253 } as const;
+/** IANA's numbers: UDP, IPv6's fragment header and destination options, and a protocol for experiments (RFC 3692). */
+const protocols = { udp: 17, fragment: 44, options: 60, unknown: 253 } as const;
 
 /** Makes a veth write checksums as a real card does. It leaves them out otherwise. This is `ethtool -K LINK tx off`. */
 export function computeChecksums(host: TestNetns, link: string): void {
@@ -58,6 +59,54 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
     { what: "a sandbox by a checksum in place of the next header", host: 2, send: byProtocol },
   ];
   return underlay === "ipv4" ? ways.slice(0, 1) : ways;
+}
+
+/**
+ * Returns the ways by two bytes of the IPv6 header. The kernel lets a checksum land there only after tricks that differ by version.
+ * So the test plays the card: if a packet passes all rules of the first host, the changed packet goes onto the wire in its place.
+ */
+export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): readonly Way[] {
+  const [own, node, target] = [strangerAddresses.ipv6, underlayOf(1).ipv6, underlayOf(2).ipv6];
+  const decoy = `${target}7`;
+  const { netns } = one.host;
+  netns.exec("ip", "route", "add", decoy, "via", target);
+  netns.exec(
+    "nft",
+    "add table ip6 card; add chain ip6 card out { type filter hook postrouting priority 1000; }",
+  );
+  netns.exec("nft", `add rule ip6 card out ct original ip6 saddr ${own} ip6 saddr ${node} counter drop`);
+  const passed = () => netns.exec("nft", "list chain ip6 card out");
+  const way = (what: string, sent: (bytes: Buffer) => Buffer, fragmentHeader?: Buffer): Way => ({
+    what: `a sandbox by a checksum in place of ${what}`,
+    host: 2,
+    send: async (payload) => {
+      const datagram = packet({ source: node, target }, udp(nextSourcePort(), vxlanPort, payload)).subarray(
+        40,
+      );
+      const bytes = fragmentHeader ? Buffer.concat([fragmentHeader, datagram]) : datagram;
+      const before = passed();
+      await sendRaw(stranger.key, linkOf(netns.path, strangerBridge).mac, [sent(bytes)]);
+      if (passed() === before) return;
+      const protocol = fragmentHeader ? protocols.fragment : protocols.udp;
+      const wire = RawLink.open(netns.path, uplink);
+      const hop = { from: wire.mac, to: linkOf(two.host.netns.path, uplink).mac };
+      wire.send(frame(hop, packet({ source: node, target }, { kind: "other", protocol, bytes })));
+      await wire.close();
+    },
+  });
+  const asUnknown = (bytes: Buffer) =>
+    packet({ source: own, target }, { kind: "other", protocol: protocols.unknown, bytes });
+  const toDecoy = (highBits: number) => (bytes: Buffer) =>
+    packet(
+      { source: own, target: decoy },
+      udp(bytes.readUInt16BE(0) | highBits, vxlanPort, bytes.subarray(8)),
+    );
+  return [
+    way("the next header", asUnknown),
+    way("the next header, for a fragment", asUnknown, Buffer.of(protocols.udp, 0, 0, 0, 0, 0, 0, 1)),
+    way("the destination", toDecoy(0)),
+    way("the destination and the source port", toDecoy(0x8000)),
+  ];
 }
 
 /** Chooses the two bytes at `offset` so that all bytes have this checksum. */

@@ -18,7 +18,7 @@ import {
 } from "../packets/index.ts";
 import { families, labelled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
-import { computeChecksums, waysByChecksum } from "./checksum-ways.ts";
+import { computeChecksums, waysByChecksum, waysByIpv6Header } from "./checksum-ways.ts";
 import { withEars } from "./ears.ts";
 import { uplink } from "./lan.ts";
 import {
@@ -156,6 +156,16 @@ function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene):
 function withWord(checksum: number, former: number, word: number): number {
   return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
 }
+
+test("no sandbox makes a tunnel's packet by two other bytes in its IPv6 header", () =>
+  withTunnelScene("ipv6", async (scene) => {
+    const ways = waysByIpv6Header(scene);
+    assert.deepEqual(await openAmong(scene, ways), []);
+    const { netns } = scene.hosts[0].host;
+    netns.exec("nft", "flush chain inet weft-overlay nearly-tunnel");
+    await untilOpen(scene, ways);
+    netns.exec("nft", "delete table ip6 card");
+  }));
 
 for (const underlay of families) {
   test(`no container adds a fragment to a packet between nodes over ${underlay}`, () =>

@@ -160,6 +160,29 @@ const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   },
 };
 
+/**
+ * Drops the IPv6 packets that become a tunnel's if two neighbouring bytes of the IPv6 header change. It reads bytes, not protocols,
+ * because the next header can change. The offsets are in bits: RFC 8200 §3 and §4.5, and RFC 7348 §5.
+ */
+function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
+  const afterHeader = (offset: number, length: number) => payloadBits("network", 320 + offset, length);
+  const ports = { from: clear, to: encrypted };
+  return {
+    rules: rules("inet", [
+      // A datagram for a tunnel, with any next header and any destination.
+      [match(afterHeader(16, 16), "==", ports), match(afterHeader(64, 32), "==", 0x0800_0000), drop],
+      // Its first fragment. The receiver would remove the fragment's header before its rules see the packet.
+      [
+        match(afterHeader(80, 16), "==", ports),
+        match(afterHeader(0, 8), "==", 17),
+        match(afterHeader(16, 16), "<", 8),
+        match(payload("ip6 daddr"), "in", set("nodes6")),
+        drop,
+      ],
+    ]),
+  };
+}
+
 function filterChain(
   hook: nftables.ChainHook["hook"],
   priority: number,
@@ -219,7 +242,9 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         drop,
       ],
       // With NET_RAW, a container chooses where the network card writes its packet's checksum (PACKET_VNET_HDR of packet(7)).
-      // So two bytes can change after all rules. They can be the port or a part of the VXLAN header, but not both.
+      // So two bytes can change after all rules. IPv4 protects its own header by a checksum, but IPv6 does not.
+      [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
+      // The two bytes can be the port or a part of the VXLAN header, but not both.
       [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
@@ -230,6 +255,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
       [...isFromProgram, toTunnel, goTo("no-tunnel")],
       [...toEtcd, goTo("to-other-etcd")],
     ]),
+    "nearly-tunnel": nearlyTunnelChain({ clear, encrypted }),
     ...judgingChains,
     ...etcdChains,
   };
