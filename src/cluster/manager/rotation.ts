@@ -93,9 +93,10 @@ export class Rotation {
   /** Whether the next step of a replacement of the CA has to wait for a node. */
   #waits(reader: StoreReader): boolean {
     if (this.nodesWithOldCa(reader).length > 0) return true;
-    // If a thief has renewed a node's certificate first, the node needs the old CA to take its identity back.
+    // If a thief has renewed a node's certificate first, the node gets no records, and does not hear of the new CA. To take its
+    // identity back, it needs managers that show the old CA's certificates, and accept them.
     return (
-      dropsNext(clusterIn(reader).cas) &&
+      !isSettled(clusterIn(reader).cas) &&
       nodesIn(reader).some(({ id }) => hasMovedLately(reader, id, this.#clock.now()))
     );
   }

@@ -176,7 +176,11 @@ function thiefOf(scene: ServiceScene) {
       () => true,
       (error: unknown) => (isWeftError(error) ? false : Promise.reject(error)),
     );
-  return { renews: () => succeeds(renew()), isAdmitted: () => succeeds(connection().status()) };
+  return {
+    renews: () => succeeds(renew()),
+    isAdmitted: () => succeeds(connection().status()),
+    confirms: (CasRevision: number) => succeeds(connection().heartbeat({ ...heartbeat, CasRevision })),
+  };
 }
 
 test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
@@ -196,6 +200,24 @@ test("a thief who renews a node's certificate all the time is out after the CA's
   );
   assert.ok(!scene.manager.rotation.keys().ring.members.includes(stolenKey));
   assert.deepEqual(scene.manager.rotation.keys().lagging, []);
+});
+
+test("a new CA signs nothing while a thief may keep a node from hearing of it", async () => {
+  const scene = await ServiceScene.create();
+  const thief = thiefOf(scene);
+  const cas = () => fabricIn(scene.manager.records).cas;
+  const [former] = cas().members;
+  await scene.host(3).stop();
+  assert.ok((await thief.renews()) && (await thief.renews()));
+  await scene.cluster.during(scene.manager.rotation.turnCa(true));
+  for (let seconds = 0; seconds < 30; seconds++) {
+    assert.ok(await thief.confirms(cas().revision));
+    await scene.pass(1);
+  }
+  assert.equal(cas().members[0], former);
+  await scene.cluster.during(scene.host(3).start());
+  await scene.pass(90);
+  assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), cas().members.length], [false, "ready", 1]);
 });
 
 test("a node takes its identity back from a thief who has renewed its certificate", async () => {
