@@ -1,6 +1,7 @@
 import { connect } from "node:net";
-import type { Clock } from "../core/index.ts";
+import { type Clock, systemClock, systemRandom } from "../core/index.ts";
 import type { SocketAddress } from "../gossip/index.ts";
+import { answersEcho } from "../kernel/index.ts";
 
 /** What a host does with a new TCP connection. `refused`: its kernel answers, but no daemon listens. */
 export type ProbeResult = "accepted" | "refused" | "silent";
@@ -57,8 +58,20 @@ export class HostProbes {
   }
 }
 
-/** Opens a TCP connection and closes it without a byte. Never rejects. */
-export function probeHost({ address, port }: SocketAddress): Promise<ProbeResult> {
+/**
+ * Opens a TCP connection and closes it without a byte. If nothing answers, an ICMP echo decides: the kernel ignores new connections
+ * while a stalled daemon's queue of them is full, and any machine can fill it. Never rejects.
+ */
+export async function probeHost(to: SocketAddress): Promise<ProbeResult> {
+  const result = await probePort(to);
+  if (result !== "silent") return result;
+  const isThere = await answersEcho(to.address, { clock: systemClock, random: systemRandom }).catch(
+    () => false,
+  ); // no route
+  return isThere ? "accepted" : "silent";
+}
+
+function probePort({ address, port }: SocketAddress): Promise<ProbeResult> {
   return new Promise((resolve) => {
     const socket = connect({ host: address, port, timeout: probeTimeoutMs }).unref();
     const end = (result: ProbeResult) => {

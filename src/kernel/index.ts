@@ -12,7 +12,7 @@ export { type AddressGuard, type HeldAddress, noGuard } from "./neighbours/addre
 export { type AddressProbe, AddressProber } from "./neighbours/address-prober.ts";
 export * from "./netns.ts";
 export * from "./objects.ts";
-export { findPathMtu, type Path } from "./path-mtu.ts";
+export { answersEcho, findPathMtu, type Path } from "./path-mtu.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";
 export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns } from "./user-namespace.ts";

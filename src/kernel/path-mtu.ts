@@ -49,6 +49,24 @@ export async function findPathMtu(
   }
 }
 
+/** The size of an echo that only asks whether a host is there, in bytes, and how long its answer may take, in ms. */
+const ping = { bytes: 84, patienceMs: 1000 };
+
+/** Whether a host answers one ICMP echo request. Throws KernelError if this host cannot ask. */
+export async function answersEcho(
+  to: IpAddress,
+  { clock, random }: { readonly clock: Pick<Clock, "sleep">; readonly random: Random },
+): Promise<boolean> {
+  const echoes = new EchoSocket({ to, linkMtu: ping.bytes }, random);
+  try {
+    echoes.request(ping.bytes);
+    await clock.sleep(ping.patienceMs);
+    return echoes.answered().includes(ping.bytes);
+  } finally {
+    echoes.close();
+  }
+}
+
 /**
  * Returns the largest size of at most `most` bytes that is answered. Undefined if there is none of at least 1280 bytes, which
  * pass everywhere (RFC 8200 §5): firewalls that let only small echoes through say nothing about the path.
@@ -122,7 +140,7 @@ class EchoSocket implements Echoes {
   readonly #content: Buffer;
   readonly #received: Buffer;
 
-  constructor({ from, to, linkMtu }: Path, random: Random) {
+  constructor({ from, to, linkMtu }: Omit<Path, "from"> & Partial<Path>, random: Random) {
     this.#family = families[isIpv4(to) ? 4 : 6];
     const { domain, protocol, level, mtuDiscover, ipBytes } = this.#family;
     this.#content = Buffer.from(random.bytes(linkMtu - ipBytes - headerBytes));
@@ -130,7 +148,7 @@ class EchoSocket implements Echoes {
     this.#fd = sys.socket(domain, sys.SOCK_RAW | sys.SOCK_NONBLOCK, protocol);
     try {
       sys.setsockopt(this.#fd, level, mtuDiscover, neverFragment);
-      sys.bind(this.#fd, socketAddress(from, 0), from);
+      if (from !== undefined) sys.bind(this.#fd, socketAddress(from, 0), from);
       sys.connect(this.#fd, socketAddress(to, 0), to);
     } catch (error) {
       this.close();

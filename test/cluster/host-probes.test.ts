@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { HostProbes, type ProbeResult, probeHost } from "../../src/cluster/host-probes.ts";
 import { newId, parseAddress, systemRandom } from "../../src/core/index.ts";
+import { answersEcho } from "../../src/kernel/index.ts";
+import { withNetns } from "../netns-fixture.ts";
 
 const address = parseAddress("127.0.0.1");
 
@@ -14,6 +17,33 @@ test("a probe tells a daemon that listens from a kernel that answers alone", asy
   assert.equal(await probeHost({ address, port }), "accepted");
   await once(server.close(), "close");
   assert.equal(await probeHost({ address, port }), "refused");
+});
+
+test("a host whose queue of connections is full counts as alive, and one that answers nothing does not", async () => {
+  // The daemon never accepts, and its own connections fill the queue.
+  const program = `use IO::Socket::INET; $| = 1; $server = IO::Socket::INET->new(LocalAddr => "${address}", Listen => 1);
+    push @held, IO::Socket::INET->new(PeerAddr => "${address}", PeerPort => $server->sockport) for 1..2;
+    print $server->sockport; <STDIN>`;
+  const daemon = spawn("perl", ["-e", program]);
+  try {
+    const [port] = await once(daemon.stdout, "data");
+    assert.equal(await probeHost({ address, port: Number(port) }), "accepted");
+  } finally {
+    daemon.stdin.end();
+  }
+  await withNetns(["cut"], async ({ cut }) => {
+    cut.exec("ip", "link", "set", "lo", "up");
+    cut.exec(
+      "nft",
+      "add table inet t; add chain inet t in { type filter hook input priority 0; policy drop; }",
+    );
+    const parts = { clock: { sleep: async () => {} }, random: systemRandom };
+    for (const own of ["127.0.0.1", "::1"].map(parseAddress))
+      assert.deepEqual(
+        [await answersEcho(own, parts), await cut.run(() => answersEcho(own, parts))],
+        [true, false],
+      );
+  });
 });
 
 test("refusals count only while nothing else comes between them", async () => {
