@@ -6,6 +6,7 @@ export * from "./errors.ts";
 export * from "./events.ts";
 export * from "./folders.ts";
 export * from "./ids.ts";
+export * from "./json.ts";
 export * from "./lock.ts";
 export * from "./mac.ts";
 export * from "./plain-data.ts";

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
-import { isWeftError, KeyedLock, WeftError } from "../../core/index.ts";
+import { isWeftError, KeyedLock, parseForeignJson, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
 /** A request that arrived on a connection. */
@@ -89,7 +89,7 @@ function parseBody(bytes: Uint8Array): unknown {
     throw new WeftError("INVALID_REQUEST", "invalid request: body: missing; expected a JSON object");
   try {
     const text = utf8.decode(bytes);
-    return text.includes("__proto__") ? JSON.parse(text, refuseProto) : JSON.parse(text);
+    return parseForeignJson(text, text.includes("__proto__") ? refuseProto : undefined);
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
     throw new WeftError("INVALID_REQUEST", `invalid request: body: expected JSON, ${why}`, { cause });

@@ -6,6 +6,7 @@ import {
   type IpAddress,
   isId,
   parseAddress,
+  parseForeignJson,
   parseMac,
   unprintable,
   WeftError,
@@ -16,6 +17,8 @@ import { IdText, listOf, longestEntry } from "../protocol.ts";
 /** The most names of an endpoint, and the longest name (RFC 1035 §2.3.4). */
 const mostNames = 256;
 const longestName = 255;
+/** The most values that a driver can tell the other hosts about an endpoint. */
+const mostAnnounced = 16;
 
 /** A text that `parse` accepts, as what `parse` returns. */
 function parsed<T>(parse: (text: string) => T) {
@@ -47,7 +50,11 @@ const Entry = z.object({
   vtep: parsed(parseAddress),
   /** See IpsecPeers. */
   epoch: z.string().regex(/^[0-9a-f]{28}$/),
-  announced: z.record(z.string().max(longestName), z.string().max(2048)).optional(),
+  // The count comes first, because a record describes each of its wrong members.
+  announced: z
+    .custom((members) => typeof members === "object" && Object.keys(members ?? {}).length <= mostAnnounced)
+    .pipe(z.record(z.string().max(longestName), z.string().max(2048)))
+    .optional(),
   backend: z.object({ service: IdText, weight: z.int().min(0).max(100) }).optional(),
 });
 
@@ -70,7 +77,7 @@ export function readEntry(network: Id, node: Id, key: string, value: string): Re
   if (!isId(key)) return "its key is no id";
   if (Buffer.byteLength(value) > longestEntry) return `it has more than ${longestEntry} bytes`;
   try {
-    const { data, error } = Entry.safeParse(JSON.parse(value));
+    const { data, error } = Entry.safeParse(parseForeignJson(value));
     if (data !== undefined) return { ...data, id: key, network, node };
     const [field] = error.issues[0]?.path ?? [];
     return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;

@@ -78,6 +78,9 @@ export class EndpointGossip {
     this.#database = new NetworkDb(environment, {
       ...databaseOptions,
       hasRoomFor: (_node, owned) => owned < mostOfNode,
+      // A node has to pay for an entry when it sends it. Otherwise it could store thousands while it counts as failed, and have all
+      // of them read at once when it returns.
+      onStore: (entry) => this.#read(entry),
     });
     this.#membership = new Membership({
       name,
@@ -176,7 +179,7 @@ export class EndpointGossip {
     if (!this.isOn(network)) return [];
     return this.#database
       .list(network, table)
-      .map(({ key, owner, value }) => this.#read(key, network, owner as Id, value)) // the caller looks it up in the records
+      .map((entry) => this.#read({ ...entry, network }))
       .filter((read) => typeof read !== "string");
   }
 
@@ -200,21 +203,25 @@ export class EndpointGossip {
     await this.close();
   }
 
-  #hear({ change, network, key, owner, value }: TableChange): void {
+  #hear({ change, network, key, owner }: TableChange): void {
     const [at, node] = [network as Id, owner as Id]; // the listener looks both up in the records
-    if (change !== "deleted") {
-      const read = this.#read(key, at, node, value);
-      if (typeof read === "string") this.#init.onInvalid(node, read);
-    }
     const hasEnded = change === "deleted" && !this.hasFailed(node);
     this.#init.onChange(at, node, hasEnded ? key : undefined);
   }
 
-  #read(key: string, network: Id, node: Id, value: Uint8Array): RemoteRecord | string {
+  /** Returns an entry's endpoint, or why it is none. An entry is read and reported only once. */
+  #read({
+    network,
+    key,
+    owner,
+    value,
+  }: Pick<TableChange, "network" | "key" | "owner" | "value">): RemoteRecord | string {
+    const [at, node] = [network as Id, owner as Id]; // the callers look both up in the records
     const known = this.#known.get(value);
     if (typeof known === "string" || known?.node === node) return known;
-    const read = readEntry(network, node, key, Buffer.from(value).toString());
+    const read = readEntry(at, node, key, Buffer.from(value).toString());
     this.#known.set(value, read);
+    if (typeof read === "string") this.#init.onInvalid(node, read);
     return read;
   }
 }

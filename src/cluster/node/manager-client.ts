@@ -1,6 +1,13 @@
 import { z } from "zod";
 import { type ApiRequest, Connection, linesOf } from "../../api/index.ts";
-import { type Clock, type Id, isWeftError, systemClock, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  type Id,
+  isWeftError,
+  parseForeignJson,
+  systemClock,
+  WeftError,
+} from "../../core/index.ts";
 import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
 import {
   Addresses,
@@ -194,7 +201,7 @@ async function answerOf<T>(
 /** Throws BAD_ANSWER. The error has no cause, because the cause would quote the answer, which may have secrets. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
-    return schema.parse(text === "" ? undefined : JSON.parse(text));
+    return schema.parse(text === "" ? undefined : parseForeignJson(text));
   } catch {
     throw new WeftError(
       "BAD_ANSWER",

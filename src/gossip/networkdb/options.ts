@@ -49,6 +49,8 @@ export interface NetworkDbOptions {
   readonly keepsDeletedValues: boolean;
   /** Whether this node accepts other nodes' entries for a table. */
   readonly acceptsTable: (table: string) => boolean;
+  /** Is called for each entry of another node as it is stored, also while the node has failed and watchers hear nothing of it. */
+  readonly onStore: (entry: { network: string; key: string; owner: string; value: Uint8Array }) => void;
   /**
    * Whether another node may add an entry to a network. It has `owned` of the network's `all` entries, without tombstones.
    * Without such a quota, one node can take the room of all others.
@@ -90,6 +92,7 @@ export const defaultOptions: NetworkDbOptions = {
   maxTombstones: 100_000,
   keepsDeletedValues: true,
   acceptsTable: () => true,
+  onStore: () => {},
   hasRoomFor: () => true,
   maxNetworks: 16_384,
   maxForeignNetworks: 16_384,

@@ -117,7 +117,7 @@ export class TableEvents {
 
   /** Stores the entry of an event if it is newer than the known version. Returns whether it was stored. */
   #apply(network: LocalNetwork, event: TableEvent, known: Entry | undefined): boolean {
-    const { counters, tableClock } = this.#state;
+    const { counters, tableClock, options } = this.#state;
     const entry = this.#entryOf(event);
     if (known !== undefined) {
       const isTie = known.time === entry.time && known.owner !== entry.owner;
@@ -136,7 +136,10 @@ export class TableEvents {
       return false;
     }
     tableClock.witness(entry.time);
-    this.#replace(network, event, known, { ...entry, value: entry.value.slice() });
+    const value = entry.value.slice();
+    if (!isTombstone(entry))
+      options.onStore({ network: network.id, key: event.key, owner: entry.owner, value });
+    this.#replace(network, event, known, { ...entry, value });
     counters.applied++;
     return true;
   }

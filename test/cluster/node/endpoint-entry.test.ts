@@ -28,7 +28,7 @@ test("everything else is refused with a reason", () => {
     macAddress: ["00:00:00:00:00:00", "ff:ff:ff:ff:ff:ff", 1],
     vtep: ["", undefined],
     epoch: ["zzzz", "f".repeat(29), undefined],
-    announced: [{ key: 1 }, { key: "x".repeat(2049) }],
+    announced: [{ key: 1 }, { key: "x".repeat(2049) }, { ...Array(17).fill("x") }, null],
     backend: [
       { service: "web", weight: 1 },
       { service: id, weight: 101 },
@@ -59,4 +59,9 @@ test("no value of a field makes the reader throw", () => {
   for (const field of [...Object.keys(JSON.parse(honest)), "announced", "backend"])
     for (const value of [odd, [odd], { key: odd }])
       assert.equal(typeof readEntry(id, id, id, changed({ [field]: value })), "string");
+});
+
+test("no schema sees a deeply nested list", () => {
+  const nested = `{"names":{"length":${"[".repeat(4000)}${"]".repeat(4000)}}}`;
+  assert.equal(readEntry(id, id, id, nested), "it is no JSON");
 });

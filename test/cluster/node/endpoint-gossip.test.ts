@@ -29,6 +29,8 @@ class Nodes {
   readonly unrecorded = new Set<string>();
   /** The reasons for which a node has refused a message. */
   readonly warnings: string[] = [];
+  /** Whether the nodes ask for the endpoints after each change. */
+  listens = true;
 
   async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
     const heard: string[] = [];
@@ -48,12 +50,13 @@ class Nodes {
       isNode: (name) => name === id(node) || !this.unrecorded.has(name),
       nodeAt: (address) => address,
       onChange: (_network, owner, ended) => {
+        if (!this.listens) return;
         const shown = gossip.endpoints(network).filter((one) => one.node === owner);
         if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);
         else if (shown.length === 0) heard.push(`silence of ${owner === id(1) ? "web" : "db"}`);
         else heard.push(...shown.map(({ names, addresses, vtep }) => `${names} at ${addresses} on ${vtep}`));
       },
-      onInvalid: (_owner, why) => assert.fail(why),
+      onInvalid: (_owner, why) => heard.push(why),
     });
     gossip.start();
     const joined = node === 1 ? undefined : gossip.join([socket(1)]);
@@ -95,6 +98,17 @@ test("nodes hear of endpoints on their networks, of their end, and of a node tha
   one.leaveNetwork(network);
   await nodes.time.run(2000);
   assert.deepEqual(nodes.news(2), ["end of web"]);
+});
+
+test("an entry is read as it arrives, and a bad one is reported once", async () => {
+  const nodes = new Nodes();
+  const [one, two] = [await nodes.start(1), await nodes.start(2)];
+  nodes.listens = false;
+  one.tell(endpoint(1, web, "web"));
+  two.tell(endpoint(2, db, ""));
+  await nodes.time.run(2000);
+  assert.deepEqual(nodes.news(1), ["its field names is invalid or too long"]);
+  assert.deepEqual([one.endpoints(network).length, nodes.news(1)], [1, []]);
 });
 
 test("a member counts only when the records have it, and its endpoints arrive then", async () => {

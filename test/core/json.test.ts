@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { parseForeignJson } from "../../src/core/index.ts";
+
+function depthOf(value: unknown): number {
+  if (typeof value !== "object" || value === null) return 0;
+  return 1 + Math.max(0, ...Object.values(value).map(depthOf));
+}
+
+test("JSON is refused exactly if it has more than 32 levels, whatever its strings contain", () => {
+  const text = fc.string({ unit: fc.constantFrom(...'"\\[]{}a') });
+  const level = fc.constantFrom(
+    (inner: unknown, word: string): unknown => [word, [], inner, {}],
+    (inner: unknown, word: string): unknown => ({ [word]: inner }),
+  );
+  fc.assert(
+    fc.property(fc.array(fc.tuple(level, text), { minLength: 29, maxLength: 35 }), (levels) => {
+      const value = levels.reduce<unknown>((inner, [wrap, word]) => wrap(inner, word), 1);
+      const parse = () => parseForeignJson(JSON.stringify(value));
+      if (depthOf(value) > 32) assert.throws(parse, SyntaxError);
+      else assert.deepEqual(parse(), value);
+    }),
+  );
+});
