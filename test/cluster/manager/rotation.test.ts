@@ -155,7 +155,24 @@ test("a step of the CA does not forget that a removed node knows the keys", asyn
   assert.equal(clusterIn(cluster.store).areKeysKnown, true);
 });
 
-test("a renewal at another address delays only the step that drops the old CA", async () => {
+test("a renewal at another address delays the step that drops the old CA", async () => {
+  const cluster = await newCluster();
+  const { time, store, manager, rotation, one } = cluster;
+  await rotation.turnCa(true);
+  await allFollow(cluster);
+  await rotation.turnCa();
+  await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
+  const revisions: number[] = [];
+  for (const ms of [0, 59_999, 1]) {
+    time.now += ms;
+    await allFollow(cluster);
+    await rotation.turnCa();
+    revisions.push(clusterIn(store).cas.revision);
+  }
+  assert.deepEqual(revisions, [2, 2, 3]);
+});
+
+test("a renewal at another address delays the step that lets the new CA sign", async () => {
   const cluster = await newCluster();
   const { time, store, manager, rotation, one } = cluster;
   await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
@@ -167,7 +184,7 @@ test("a renewal at another address delays only the step that drops the old CA", 
     await rotation.turnCa();
     revisions.push(clusterIn(store).cas.revision);
   }
-  assert.deepEqual(revisions, [2, 2, 3]);
+  assert.deepEqual(revisions, [1, 1, 2]);
 });
 
 test("no heartbeat drops the old CA before the node has a certificate of the new one", async () => {
