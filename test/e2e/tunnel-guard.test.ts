@@ -157,6 +157,23 @@ function withWord(checksum: number, former: number, word: number): number {
   return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
 }
 
+test("the guard takes every source port that a tunnel chooses", () =>
+  withTunnelScene("ipv4", ({ hosts: [one, two] }) =>
+    withEars([two.sandbox.key], async (hear) => {
+      // The flows choose among 256 ports. So many miss a certain one in 1 of 100,000 runs.
+      for (let round = 0; round < 30; round++) {
+        const ports = Array.from({ length: 100 }, (_, i) => 10_000 + round * 100 + i);
+        for (const port of ports)
+          sendFrom(
+            one.sandbox.key,
+            { address: sandboxOf(2).ipv4, port },
+            Buffer.from(labelled(String(port))),
+          );
+        await hear(...ports.map(String));
+      }
+    }),
+  ));
+
 test("no sandbox makes a tunnel's packet by two other bytes in its IPv6 header", () =>
   withTunnelScene("ipv6", async (scene) => {
     const ways = waysByIpv6Header(scene);

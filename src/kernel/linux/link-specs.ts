@@ -31,7 +31,8 @@ export const ipvlanFlags: Readonly<Record<IpvlanSpec["flag"], number>> = {
 export const vxlanSettings = {
   learning: false,
   df: VXLAN_DF_INHERIT,
-  sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to + 1 },
+  // Some kernels use the port `high` and others do not, so the guard has to take it.
+  sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to },
 } as const;
 
 /** Settings of a port that is a tunnel, see {@link PortObject}. */
