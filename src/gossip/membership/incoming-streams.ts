@@ -2,6 +2,7 @@ import type { IpAddress } from "../../core/index.ts";
 import { RateLimit } from "../rate-limit.ts";
 import { type Stream, socketAddressText } from "../transport/index.ts";
 import { type Envelope, type StreamMessage, StreamReader, wireLimits } from "../wire/index.ts";
+import { Breaks } from "./breaks.ts";
 import type { Refusal } from "./counters.ts";
 import type { NodeContext } from "./node-context.ts";
 import { type PoolLimits, StreamPool, type UnprovenStream } from "./stream-pool.ts";
@@ -28,6 +29,7 @@ export class IncomingStreams {
   readonly #members = new StreamPool(memberLimits);
   readonly #strangers = new StreamPool(strangerLimits);
   readonly #largeStreams: RateLimit;
+  readonly #breaks: Breaks;
   /** A member's connections may come from another address than the one that it advertises. */
   readonly #proven = new Set<IpAddress>();
 
@@ -35,6 +37,7 @@ export class IncomingStreams {
     this.#context = context;
     this.#envelope = envelope;
     this.#largeStreams = new RateLimit(context.timers, largeStreamsPerSecond);
+    this.#breaks = new Breaks(context.timers);
   }
 
   /** Calls `answer` with the stream's request, or closes the stream. */
@@ -69,11 +72,13 @@ export class IncomingStreams {
       received += chunk.length;
       if (becomesLarge && pool === this.#strangers && !this.#largeStreams.take())
         return evict(`${largeStreamsPerSecond} large streams of strangers in a second`);
-      if (hooks.hasTimeFor?.(address) === false) return evict("its address's share of this node's time");
       pool.grow(unproven, chunk.length);
-      if (!isOver) take(chunk);
+      const copy = Buffer.from(chunk); // the chunk is valid only during this call
+      this.#breaks.run(() => take(copy));
     };
     const take = (chunk: Uint8Array) => {
+      if (isOver) return;
+      if (hooks.hasTimeFor?.(address) === false) return evict("its address's share of this node's time");
       const began = timers.monotonic();
       const progress = reader.push(chunk);
       if (progress.kind === "refused") refuse(progress.why, progress.detail);
@@ -87,7 +92,7 @@ export class IncomingStreams {
     };
     const unproven: UnprovenStream = { address, evict };
     const cancelTimeout = timers.after(profile.tcpTimeout, close);
-    stream.listen({ data, closed: close });
+    stream.listen({ data, closed: () => this.#breaks.run(close) });
     pool.add(unproven);
   }
 

@@ -113,3 +113,16 @@ test("incomplete messages from a member's address hold limited memory, and do no
     cluster.timers.advance(10);
     assert.equal(target.received.length, 1);
   }));
+
+test("the event loop turns between costly requests that arrive together, and none is lost", () =>
+  withScene(({ cluster: { timers }, target, connect }) => {
+    const monotonic = timers.monotonic.bind(timers);
+    timers.monotonic = () => monotonic() + 60 * target.received.length; // each request takes 60 ms
+    for (let i = 0; i < 5; i++) connect(memberAddress, honest(10));
+    const counts = new Set<number>();
+    for (let ms = 0; ms < 30; ms++) {
+      timers.advance(1);
+      counts.add(target.received.length);
+    }
+    assert.deepEqual([...counts], [0, 2, 4, 5]);
+  }));

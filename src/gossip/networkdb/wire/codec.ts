@@ -157,6 +157,7 @@ function* entriesOf<T extends ProtobufMessage, Entry>(
   entryOf: (message: T) => Entry,
 ): Generator<Entry> {
   try {
+    limitFields(data, []);
     const input = new BinaryReader(data);
     while (input.pos < input.len) {
       const [number, type] = input.tag();
@@ -219,7 +220,26 @@ function envelope(type: MessageType, data: Uint8Array): Uint8Array {
 
 /** Decodes a protobuf message. Drops unknown fields, which later versions of the protocol may add. */
 function read<T extends ProtobufMessage>(schema: GenMessage<T>, bytes: Uint8Array): T {
+  limitFields(bytes, schema.fields);
   return fromBinary(schema, bytes, { readUnknownFields: false });
+}
+
+/** The most fields of a message that are decoded at once, and the most that are skipped. */
+const mostFields = { decoded: 65_536, skipped: 1 << 20 };
+
+/** Throws GOSSIP_MALFORMED if a message has too many fields. It has room for ten million, and each can take a microsecond. */
+function limitFields(bytes: Uint8Array, decoded: readonly { readonly number: number }[]): void {
+  if (bytes.length <= mostFields.decoded) return;
+  const left = { ...mostFields };
+  const input = new BinaryReader(bytes);
+  while (input.pos < input.len) {
+    const [field, type] = input.tag();
+    // A group has any number of fields in it. The protocol has no groups.
+    if (type === WireType.StartGroup) throw new MalformedMessage("a message with a group of fields");
+    const kind = decoded.some(({ number }) => number === field) ? "decoded" : "skipped";
+    if (--left[kind] < 0) throw new MalformedMessage(`a message with more than ${mostFields[kind]} fields`);
+    input.skip(type);
+  }
 }
 
 /** Satisfies the types of the protobuf library, which exclude shared memory. weft does not use shared memory here. */

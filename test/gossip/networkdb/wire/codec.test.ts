@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import fc from "fast-check";
 import { isWeftError } from "../../../../src/core/index.ts";
 import type { Message } from "../../../../src/gossip/networkdb/messages.ts";
@@ -209,3 +210,22 @@ function split(bytes: Uint8Array): { data: Uint8Array } {
   while ((bytes[at] ?? 0) > 127) at++;
   return { data: bytes.subarray(at + 1) };
 }
+
+test("a large message is refused before it is decoded, if it has too many fields", () => {
+  const decode = (type: number, fields: string, count: number) => {
+    const data = Buffer.from(fields.repeat(count), "hex");
+    const read = decodeMessage(new BinaryWriter().uint32(8).uint32(type).uint32(18).bytes(data).finish());
+    return read.kind === "compound" ? [...read.parts] : read;
+  };
+  const [bulkSync, compound] = [4, 5];
+  for (const [type, fields, most] of [
+    [bulkSync, field("22", text("n")), 65_536],
+    [bulkSync, "0801", 65_536],
+    [bulkSync, "7801", 2 ** 20],
+    [compound, "7801", 2 ** 20],
+  ] as const) {
+    decode(type, fields, most);
+    assert.throws(() => decode(type, fields, most + 1), new RegExp(`more than ${most} fields`));
+  }
+  assert.throws(() => decode(bulkSync, `7b${"0801".repeat(40_000)}7c`, 1), /group/);
+});
