@@ -180,6 +180,12 @@ test("no sandbox makes a tunnel's packet by two other bytes in its IPv6 header",
     assert.deepEqual(await openAmong(scene, ways), []);
     const { netns } = scene.hosts[0].host;
     netns.exec("nft", "flush chain inet weft-overlay nearly-tunnel");
+    assert.deepEqual(
+      await openAmong(scene, ways.slice(0, 1)),
+      [],
+      "the rule for both families reads any protocol",
+    );
+    netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
     await untilOpen(scene, ways);
     netns.exec("nft", "delete table ip6 card");
   }));

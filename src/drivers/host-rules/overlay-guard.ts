@@ -81,9 +81,11 @@ const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
   match(payload("udp sport"), "==", tunnelSourcePorts),
 ];
 
-/** Matches a datagram that a tunnel would take if it came to its port: a VXLAN header with a VNI other than 0 (RFC 7348 §5). */
+/**
+ * Matches a packet that a tunnel would take if it were UDP and came to its port: a VXLAN header with a VNI other than 0
+ * (RFC 7348 §5).
+ */
 const hasVxlanHeader = [
-  match(meta("l4proto"), "==", "udp"),
   match(payloadBits("transport", 64, 32), "==", 0x0800_0000),
   match(payloadBits("transport", 96, 24), "!=", 0),
   match(payloadBits("transport", 120, 8), "==", 0),
@@ -176,7 +178,6 @@ function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDef
         match(afterHeader(80, 16), "==", ports),
         match(afterHeader(0, 8), "==", 17),
         match(afterHeader(16, 16), "<", 8),
-        match(payload("ip6 daddr"), "in", set("nodes6")),
         drop,
       ],
     ]),
@@ -242,9 +243,9 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         drop,
       ],
       // With NET_RAW, a container chooses where the network card writes its packet's checksum (PACKET_VNET_HDR of packet(7)).
-      // So two bytes can change after all rules. IPv4 protects its own header by a checksum, but IPv6 does not.
+      // So two bytes can change after all rules. IPv6 has no checksum that protects its own header.
       [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
-      // The two bytes can be the port or a part of the VXLAN header, but not both.
+      // The two bytes can be the protocol, the port or a part of the VXLAN header, but only one of them.
       [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
