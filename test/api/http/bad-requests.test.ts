@@ -29,6 +29,10 @@ const badRequests: readonly BadRequest[] = [
     ["POST", "/v1/networks", '{"Name":"web","Labels":{"__proto__":"x"}}'],
     'body: expected JSON, without the key "__proto__"',
   ),
+  invalid(
+    ["POST", "/v1/networks", "[".repeat(33) + "]".repeat(33)],
+    "body: expected JSON, with at most 32 levels of lists and objects",
+  ),
   invalid(["POST", "/v1/networks", "null"], "body: expected an object, not null"),
   invalid(["POST", "/v1/networks", "[]"], "body: expected an object, not a list"),
   invalid(["POST", "/v1/networks", '"web"'], 'body: expected an object, not "web"'),

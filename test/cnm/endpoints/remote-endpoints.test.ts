@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
@@ -157,8 +158,8 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
       });
       const run = (i: number) =>
         controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
-      for (let i = 0; i < 9; i++) await run(i);
-      const last = await run(9);
+      for (let i = 0; i < 29; i++) await run(i);
+      const last = await run(29);
       const vips = [parseAddress("10.7.0.200")];
       await controller.setServices([
         { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
@@ -167,10 +168,18 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
         Array.from({ length: 25 }, (_, i) =>
           told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
         );
-      assert.ok((await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 4, "two sandboxes make a slice");
+      assert.ok(
+        (await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14,
+        "two sandboxes make a slice",
+      );
 
       const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
-      await Promise.all([changed, last.delete(), run(10)]);
+      for (let turn = 0; turn < 3; turn++) await setImmediate(); // the slices have begun
+      await Promise.all([
+        changed,
+        ...last.endpoints().map((endpoint) => endpoint.delete({ force: true })),
+        run(30),
+      ]);
       await world.settle();
       const slots = world.twin
         .all()
@@ -179,7 +188,7 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
         );
       assert.deepEqual(
         slots.map((address) => Number(address.split(".")[3]) >= 150),
-        Array(10).fill(true),
+        Array(30).fill(true),
       );
       assert.deepEqual([await controller.drift(), world.events], [[], []]);
     },

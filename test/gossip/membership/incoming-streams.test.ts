@@ -115,14 +115,16 @@ test("incomplete messages from a member's address hold limited memory, and do no
   }));
 
 test("the event loop turns between costly requests that arrive together, and none is lost", () =>
-  withScene(({ cluster: { timers }, target, connect }) => {
+  withScene(({ cluster: { timers }, target, open, connect }) => {
     const monotonic = timers.monotonic.bind(timers);
     timers.monotonic = () => monotonic() + 60 * target.received.length; // each request takes 60 ms
     for (let i = 0; i < 5; i++) connect(memberAddress, honest(10));
+    timers.advance(2);
+    for (const stream of open) stream.end(); // the end of a stream must not overtake its data
     const counts = new Set<number>();
     for (let ms = 0; ms < 30; ms++) {
       timers.advance(1);
       counts.add(target.received.length);
     }
-    assert.deepEqual([...counts], [0, 2, 4, 5]);
+    assert.deepEqual([...counts], [2, 4, 5]);
   }));

@@ -1,0 +1,11 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { turnsDuring } from "../../event-loop-turns.ts";
+import { onLinux } from "./on-linux.ts";
+
+test("the event loop turns between the namespaces of a reading", () =>
+  onLinux(async ({ kernel, netnsFolder }) => {
+    const namespaces = ["one", "two", "three"].map((name) => `${netnsFolder}/${name}`);
+    await kernel.apply(namespaces.map((netns) => ({ op: "create", object: { kind: "netns", netns } })));
+    assert.equal(await turnsDuring(() => kernel.read({ namespaces, lookUp: [] })), 2);
+  }));
