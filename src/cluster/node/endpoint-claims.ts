@@ -1,4 +1,5 @@
 // Gossip is fast and needs no manager, but its shared key proves nothing. So the managers' records limit what a node may claim.
+import type { Backend } from "../../balancer/index.ts";
 import type { RemoteRecord } from "../../cnm/index.ts";
 import { contains, type Id, type IpAddress, isIpv4, macToBytes, parseAddress } from "../../core/index.ts";
 import { nodeMac } from "../../drivers/index.ts";
@@ -32,7 +33,7 @@ export function believed(
 ): readonly RemoteRecord[] {
   const kept: RemoteRecord[] = [];
   const used = new Set<string>();
-  const backends = new Map<Id, number>();
+  const backends = new BackendCount(claimant);
   let names = 0;
   for (const endpoint of endpoints) {
     const keys = [...endpoint.addresses, endpoint.macAddress];
@@ -44,24 +45,40 @@ export function believed(
     names += endpoint.names.length;
 
     const { backend, ...plain } = endpoint;
-    if (backend === undefined) {
-      kept.push(endpoint);
-      continue;
-    }
-    const tasks = claimant.tasksOf(backend.service);
-    if (tasks === undefined) {
+    const weight = backend && backends.weightOf(backend);
+    if (backend !== undefined && weight === undefined)
       refuse(endpoint, "its node has no such task of the service");
-      kept.push(plain);
-      continue;
-    }
-    // Further backends count as stopping: they keep their connections, and get no new ones while others serve.
-    const count = (backends.get(backend.service) ?? 0) + Math.sign(backend.weight);
-    backends.set(backend.service, count);
-    const serves = backend.weight > 0 && count <= tasks.serving && !claimant.isShuttingDown;
-    const weight = serves ? weightOf(claimant.node) : 0;
-    kept.push({ ...plain, backend: { ...backend, weight } });
+    kept.push(
+      backend === undefined || weight === undefined ? plain : { ...plain, backend: { ...backend, weight } },
+    );
   }
   return kept;
+}
+
+/** Counts a node's backends against its tasks. */
+class BackendCount {
+  readonly #claimant: Claimant;
+  readonly #counted = new Map<Id, TaskCounts>();
+
+  constructor(claimant: Claimant) {
+    this.#claimant = claimant;
+  }
+
+  /** Returns the weight that one more backend gets, or undefined if the node cannot have it. */
+  weightOf({ service, weight }: Backend): number | undefined {
+    const { tasksOf, node, isShuttingDown } = this.#claimant;
+    const tasks = tasksOf(service);
+    if (tasks === undefined) return undefined;
+    const { serving, stopping } = this.#counted.get(service) ?? { serving: 0, stopping: 0 };
+    if (weight > 0 && serving < tasks.serving && !isShuttingDown) {
+      this.#counted.set(service, { serving: serving + 1, stopping });
+      return weightOf(node);
+    }
+    // Further backends keep their connections, and get no new ones while others serve. Each task may have one, because the records
+    // can be late. More would cost rules in every sandbox when no backend is ready.
+    this.#counted.set(service, { serving, stopping: stopping + 1 });
+    return stopping < tasks.serving + tasks.stopping ? 0 : undefined;
+  }
 }
 
 function overLimit(endpoints: number, names: number): string | undefined {

@@ -40,23 +40,26 @@ export async function followBackends(context: Context, changed: readonly Serving
     const dead = [...changed, ...now]
       .filter(({ backend }) => backend?.service === service.id)
       .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
-    for (const address of new Set(dead)) forgetFlows(context, service, address);
+    if (dead.length > 0) forgetFlows(context, service, new Set(dead));
   }
 }
 
 /**
- * Forgets the flows to a dead task in the background, because the kernel searches the flows of each sandbox for some ms. A successor
- * with the same address gets its connections afterwards.
+ * Forgets the flows to dead tasks in the background, because the kernel searches the flows of each sandbox for some ms. Successors
+ * with the same addresses get their connections afterwards, by one change for all of them.
  */
-function forgetFlows(context: Context, service: VirtualService, address: IpAddress): void {
+function forgetFlows(context: Context, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
   const { background, reconciler } = context;
-  const key = flowSearchKey(service.id, address);
-  background.start(key, () => reconciler.runEffects(flowsTo(context, service, address)));
-  background.start(`after ${key}`, async () => {
-    await background.settled(key);
-    const backends = backendsOn(context, service.network).get(service.id);
-    if (backends?.some(({ addresses }) => addresses.includes(address)))
-      await applyBackends(context, { network: service.network, ids: [service.id] }, 1);
+  const { id, network } = service;
+  for (const address of dead)
+    background.start(flowSearchKey(id, address), () =>
+      reconciler.runEffects(flowsTo(context, service, address)),
+    );
+  background.start(`after the flows of ${id}`, async () => {
+    for (const address of dead) await background.settled(flowSearchKey(id, address));
+    const backends = backendsOn(context, network).get(id);
+    if (backends?.some(({ addresses }) => addresses.some((address) => dead.has(address))))
+      await applyBackends(context, { network, ids: [id] }, 1);
   });
 }
 

@@ -98,3 +98,18 @@ test("a node has 16,384 names on a network", () => {
   const { kept, reasons } = judge([...full, named(64, 1), named(65, 0)]);
   assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
 });
+
+test("however many backends a node announces, each task has at most one that serves and one that does not", () => {
+  for (const [weights, expected] of [
+    ["11111111", "11000---"],
+    ["00000000", "000-----"],
+    ["00001011", "000-1-1-"],
+  ] as const) {
+    const announced = [...weights].map((weight, i) =>
+      endpoint(100 + i, { backend: { service: web, weight: Number(weight) } }),
+    );
+    const { kept, reasons } = judge(announced);
+    assert.equal(kept.map(({ backend }) => (backend ? Math.sign(backend.weight) : "-")).join(""), expected);
+    assert.equal(reasons.length, expected.replace(/\d/g, "").length);
+  }
+});

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns } from "../../../src/kernel/index.ts";
+import { Reconciler } from "../../../src/plan/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { turnsDuring } from "../../event-loop-turns.ts";
 import { onBoth, type World, withLinux, withTwin } from "../world.ts";
@@ -191,6 +192,36 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
         Array(30).fill(true),
       );
       assert.deepEqual([await controller.drift(), world.events], [[], []]);
+    },
+    { overlay: overlayFacts() },
+  ));
+
+test("the death of many tasks at once plans their service twice, not once for each task", () =>
+  withTwin(
+    async (world) => {
+      const { controller } = world;
+      const { id: network } = await controller.createNetwork("overlay", "net", {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
+      });
+      await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
+      const vips = [parseAddress("10.7.0.200")];
+      await controller.setServices([
+        { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
+      ]);
+      const backend = { service: id(1), weight: 1 };
+      const tasks = (more: Partial<RemoteRecord>) =>
+        Array.from({ length: 20 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend, ...more }));
+      await controller.hear([told(network, 50, 3, "healthy", { backend }), ...tasks({})]);
+      const changes = mock.method(Reconciler.prototype, "takeDown");
+      await controller.hear(tasks({ silent: true }));
+      await world.settle();
+      changes.mock.restore();
+      assert.equal(
+        changes.mock.callCount(),
+        4,
+        "the host and the sandbox, before and after the search for flows",
+      );
     },
     { overlay: overlayFacts() },
   ));
