@@ -130,7 +130,8 @@ export class Exchanges {
 
   /**
    * Connects to `to`, sends the result of `encodeRequest`, and passes the answer to `handleAnswer`, which throws to
-   * refuse it. Without `handleAnswer`, does not wait for an answer.
+   * refuse it. Without `handleAnswer`, waits until the peer closes the stream. Otherwise a peer that never reads could make this node
+   * keep any number of messages.
    */
   #request(
     to: SocketAddress,
@@ -145,7 +146,7 @@ export class Exchanges {
       if (isOver) return;
       isOver = true;
       cancelTimeout();
-      if (failure !== undefined || handleAnswer !== undefined) close();
+      close();
       done(failure);
     };
     const opened = (stream: Stream) => {
@@ -161,12 +162,9 @@ export class Exchanges {
           this.#readAnswer(reader, chunk, to, handleAnswer, finish);
           if (isOver) context.hooks.spent?.(to.address, context.timers.monotonic() - began);
         },
-        closed: () => finish(unreachable(to, "the connection was closed")),
+        closed: () => finish(handleAnswer && unreachable(to, "the connection was closed")),
       });
       this.#write(stream, wrapStreamMessage(envelope, encodeRequest(), true));
-      if (handleAnswer !== undefined) return;
-      stream.end();
-      finish();
     };
     const cancelTimeout = context.timers.after(timeout, () =>
       finish(unreachable(to, `no answer within ${timeout} ms`)),

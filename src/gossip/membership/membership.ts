@@ -161,7 +161,7 @@ export class Membership implements Cluster {
     this.#packetSender.sendUserMessage(to, message, this.member(to.name));
   }
 
-  /** Rejects with GOSSIP_UNREACHABLE. */
+  /** Resolves when the member has closed the stream. Rejects with GOSSIP_UNREACHABLE. */
   sendReliable(to: Member, message: Uint8Array): Promise<void> {
     return this.#exchange((done) => this.#exchanges.sendUserMessage(to, message, done));
   }

@@ -118,7 +118,9 @@ class SocketTransport implements Transport {
     });
     return () => {
       isAbandoned = true;
-      socket.destroy();
+      // After an orderly close, the kernel would keep what the peer has not read. Node cannot reset in the other states.
+      if (socket.connecting || socket.destroyed || socket.writableEnded) socket.destroy();
+      else socket.resetAndDestroy();
     };
   }
 
@@ -161,6 +163,9 @@ class SocketTransport implements Transport {
 
 function ignore(): void {}
 
+/** How long a peer may take to read the rest of an ended stream, in ms. */
+const lingerMs = 10_000;
+
 class SocketStream implements Stream {
   readonly remote: SocketAddress;
   readonly #socket: Socket;
@@ -185,6 +190,8 @@ class SocketStream implements Stream {
 
   end(): void {
     this.#socket.destroySoon(); // closes when all data is sent, even if the peer keeps the connection open
+    const deadline = setTimeout(() => this.#socket.destroy(), lingerMs).unref();
+    this.#socket.once("close", () => clearTimeout(deadline));
   }
 
   destroy(): void {

@@ -114,6 +114,26 @@ test("incomplete messages from a member's address hold limited memory, and do no
     assert.equal(target.received.length, 1);
   }));
 
+test("a message on a stream counts as sent when the peer closes, and a peer that never does loses the stream", async () => {
+  const cluster = new TestCluster(1, { delay: [1, 1] });
+  const [sender = assert.fail(), reader = assert.fail()] = await cluster.startMany(2, { keyring });
+  const member = sender.membership.member(reader.membership.self) ?? assert.fail();
+  await cluster.settle(sender.membership.sendReliable(member, Buffer.from("hello")));
+  assert.deepEqual(reader.received, ["hello"]);
+
+  const idle = { address: parseAddress("10.9.9.9"), port: 1 };
+  let closed = 0;
+  cluster.network.transport(idle).start({
+    packet: () => {},
+    stream: (stream) => stream.listen({ data: () => {}, closed: () => closed++ }),
+  });
+  const sent = sender.membership.sendReliable({ ...member, ...idle }, Buffer.from("hello"));
+  await assert.rejects(cluster.settle(sent), /no answer within/);
+  cluster.timers.advance(10);
+  assert.equal(closed, 1);
+  cluster.close();
+});
+
 test("the event loop turns between costly requests that arrive together, and none is lost", () =>
   withScene(({ cluster: { timers }, target, open, connect }) => {
     const monotonic = timers.monotonic.bind(timers);
