@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { joinCluster, type ManagerAddress, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import {
+  joinCluster,
+  type ManagerAddress,
+  ManagerClient,
+  type Membership,
+} from "../../../src/cluster/node/manager-client.ts";
 import { isWeftError, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { LmdbStore } from "../../../src/store/index.ts";
 import { Program } from "../../store/child-process.ts";
@@ -44,11 +49,11 @@ test("a manager that is killed three times among 100 allocations gives no addres
   });
 
   let answers = 0;
-  const allocate = async (number: number): Promise<readonly string[]> => {
-    const { credentials } = await joinCluster(await address, token, facts(number));
+  const allocate = async ({ credentials }: Membership): Promise<readonly string[]> => {
     let held: readonly string[] = [];
     let revision = 0;
     while (held.length < addressesOfNode) {
+      t.signal.throwIfAborted(); // after a failure, no manager ever answers again
       const client = new ManagerClient(await address, credentials, isRemoved);
       const needed = { Chosen: [], Count: 1, Recall: false };
       const request = { Subnet: String(subnet), Kept: [...held], ...needed, Revision: revision };
@@ -65,7 +70,10 @@ test("a manager that is killed three times among 100 allocations gives no addres
     }
     return held;
   };
-  const held = (await Promise.all(Array.from({ length: nodes }, (_, i) => allocate(i + 1)))).flat();
+  // All nodes join first, because a kill would end a join that is under way.
+  const join = async (number: number) => joinCluster(await address, token, facts(number));
+  const members = await Promise.all(Array.from({ length: nodes }, (_, i) => join(i + 1)));
+  const held = (await Promise.all(members.map(allocate))).flat();
   assert.ok(answers >= Math.max(...kills));
   assert.equal(new Set(held).size, nodes * addressesOfNode);
   await program.kill();
