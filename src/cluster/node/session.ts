@@ -90,8 +90,8 @@ export class Session {
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
   /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
   #told: Pick<NodeRecord, "address" | "vtep"> | undefined;
-  /** The MTU between the nodes that this host's networks follow, in bytes. */
-  #mtu: number | undefined;
+  /** Whether the MTU between the nodes has changed since the last repair. If it has changed back, a new endpoint may still have met it. */
+  #hasMtuChanged = false;
   /** How many nodes that did not answer this session has asked to gossip. */
   #contacts = 0;
 
@@ -247,8 +247,9 @@ export class Session {
         for await (const changes of this.managers.records(signal)) {
           this.#unfollowedSince = undefined;
           const former = records.own?.vtep;
-          if (former !== undefined) this.#mtu ??= mtuBetween(records.nodes);
+          const formerMtu = mtuBetween(records.nodes);
           const isMoreThanAddresses = await records.take(changes);
+          if (former !== undefined && formerMtu !== mtuBetween(records.nodes)) this.#hasMtuChanged = true;
           this.remotes.checkDoubted();
           if (!isMoreThanAddresses) continue;
           await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
@@ -267,13 +268,18 @@ export class Session {
 
   /** Gives the networks a new MTU. Any node can cause this, and it touches all sandboxes, so it gets only a share of the time. */
   async #followMtu(): Promise<void> {
-    const { records, clock, controller } = this.#init;
-    const mtu = mtuBetween(records.nodes);
-    if (this.#mtu === undefined || this.#mtu === mtu) return;
+    const { clock, controller } = this.#init;
+    if (!this.#hasMtuChanged) return;
+    this.#hasMtuChanged = false;
     const began = clock.monotonic();
-    const rest = () => clock.sleep((clock.monotonic() - began) * restPerMtuChange, this.#stop.signal);
-    await controller.repair().finally(rest);
-    this.#mtu = mtu;
+    try {
+      await controller.repair();
+    } catch (error) {
+      this.#hasMtuChanged = true;
+      throw error;
+    } finally {
+      await clock.sleep((clock.monotonic() - began) * restPerMtuChange, this.#stop.signal);
+    }
   }
 
   /** Returns what this node's next heartbeat says. */
