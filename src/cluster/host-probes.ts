@@ -65,9 +65,8 @@ export class HostProbes {
 export async function probeHost(to: SocketAddress): Promise<ProbeResult> {
   const result = await probePort(to);
   if (result !== "silent") return result;
-  const isThere = await answersEcho(to.address, { clock: systemClock, random: systemRandom }).catch(
-    () => false,
-  ); // no route
+  const echo = answersEcho(to.address, { clock: systemClock, random: systemRandom });
+  const isThere = await echo.catch(() => false); // a host to which no route leads does not answer
   return isThere ? "accepted" : "silent";
 }
 
