@@ -155,37 +155,28 @@ test("a step of the CA does not forget that a removed node knows the keys", asyn
   assert.equal(clusterIn(cluster.store).areKeysKnown, true);
 });
 
-test("a renewal at another address delays the step that drops the old CA", async () => {
-  const cluster = await newCluster();
-  const { time, store, manager, rotation, one } = cluster;
-  await rotation.turnCa(true);
-  await allFollow(cluster);
-  await rotation.turnCa();
-  await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
-  const revisions: number[] = [];
-  for (const ms of [0, 59_999, 1]) {
-    time.now += ms;
-    await allFollow(cluster);
-    await rotation.turnCa();
-    revisions.push(clusterIn(store).cas.revision);
-  }
-  assert.deepEqual(revisions, [2, 2, 3]);
-});
-
-test("a renewal at another address delays the step that lets the new CA sign", async () => {
-  const cluster = await newCluster();
-  const { time, store, manager, rotation, one } = cluster;
-  await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
-  await rotation.turnCa(true);
-  const revisions: number[] = [];
-  for (const ms of [0, 59_999, 1]) {
-    time.now += ms;
-    await allFollow(cluster);
-    await rotation.turnCa();
-    revisions.push(clusterIn(store).cas.revision);
-  }
-  assert.deepEqual(revisions, [1, 1, 2]);
-});
+for (const [step, revision] of [
+  ["lets the new CA sign", 1],
+  ["drops the old CA", 2],
+] as const)
+  test(`a renewal at another address delays the step that ${step}`, async () => {
+    const cluster = await newCluster();
+    const { time, store, manager, rotation, one } = cluster;
+    const turn = async () => {
+      await allFollow(cluster);
+      await rotation.turnCa();
+      return clusterIn(store).cas.revision;
+    };
+    await rotation.turnCa(true);
+    if (revision === 2) await turn();
+    await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
+    const revisions: number[] = [];
+    for (const ms of [0, 59_999, 1]) {
+      time.now += ms;
+      revisions.push(await turn());
+    }
+    assert.deepEqual(revisions, [revision, revision, revision + 1]);
+  });
 
 test("no heartbeat drops the old CA before the node has a certificate of the new one", async () => {
   const { store, rotation, one, two, renew, report } = await newCluster();

@@ -149,79 +149,70 @@ for (const [lie, fields] of Object.entries(lies))
       { overlay: overlayFacts() },
     ));
 
-test("many tasks reach many sandboxes in slices, also while the tasks and the sandboxes change", () =>
-  withTwin(
-    async (world) => {
-      const { controller } = world;
-      const { id: network } = await controller.createNetwork("overlay", "net", {
-        options: { [overlayOption.vni]: "70000" },
-        ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
-      });
-      const run = (i: number) =>
-        controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
-      for (let i = 0; i < 29; i++) await run(i);
-      const last = await run(29);
-      const vips = [parseAddress("10.7.0.200")];
-      await controller.setServices([
-        { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
-      ]);
-      const tasks = (from: number, weight: number) =>
-        Array.from({ length: 25 }, (_, i) =>
-          told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
-        );
-      assert.ok(
-        (await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14,
-        "two sandboxes make a slice",
-      );
+/** Runs `work` on a host with an overlay network, which has the service `id(1)`. */
+function withService(work: (world: World, network: Id) => Promise<void>): Promise<void> {
+  const prepared = async (world: World) => {
+    const { id: network } = await world.controller.createNetwork("overlay", "net", {
+      options: { [overlayOption.vni]: "70000" },
+      ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
+    });
+    const vips = [parseAddress("10.7.0.200")];
+    await world.controller.setServices([
+      { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
+    ]);
+    await work(world, network);
+  };
+  return withTwin(prepared, { overlay: overlayFacts() });
+}
 
-      const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
-      for (let turn = 0; turn < 3; turn++) await setImmediate(); // the slices have begun
-      await Promise.all([
-        changed,
-        ...last.endpoints().map((endpoint) => endpoint.delete({ force: true })),
-        run(30),
-      ]);
-      await world.settle();
-      const slots = world.twin
-        .all()
-        .flatMap(({ object }) =>
-          object.kind === "nft-element" && object.set === "slots" ? [String(object.element.data)] : [],
-        );
-      assert.deepEqual(
-        slots.map((address) => Number(address.split(".")[3]) >= 150),
-        Array(30).fill(true),
+test("many tasks reach many sandboxes in slices, also while the tasks and the sandboxes change", () =>
+  withService(async (world, network) => {
+    const { controller } = world;
+    const run = (i: number) =>
+      controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
+    for (let i = 0; i < 29; i++) await run(i);
+    const last = await run(29);
+    const tasks = (from: number, weight: number) =>
+      Array.from({ length: 25 }, (_, i) =>
+        told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
       );
-      assert.deepEqual([await controller.drift(), world.events], [[], []]);
-    },
-    { overlay: overlayFacts() },
-  ));
+    assert.ok((await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14, "two sandboxes make a slice");
+
+    const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
+    for (let turn = 0; turn < 3; turn++) await setImmediate(); // the slices have begun
+    await Promise.all([
+      changed,
+      ...last.endpoints().map((endpoint) => endpoint.delete({ force: true })),
+      run(30),
+    ]);
+    await world.settle();
+    const slots = world.twin
+      .all()
+      .flatMap(({ object }) =>
+        object.kind === "nft-element" && object.set === "slots" ? [String(object.element.data)] : [],
+      );
+    assert.deepEqual(
+      slots.map((address) => Number(address.split(".")[3]) >= 150),
+      Array(30).fill(true),
+    );
+    assert.deepEqual([await controller.drift(), world.events], [[], []]);
+  }));
 
 test("the death of many tasks at once plans their service twice, not once for each task", () =>
-  withTwin(
-    async (world) => {
-      const { controller } = world;
-      const { id: network } = await controller.createNetwork("overlay", "net", {
-        options: { [overlayOption.vni]: "70000" },
-        ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
-      });
-      await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
-      const vips = [parseAddress("10.7.0.200")];
-      await controller.setServices([
-        { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
-      ]);
-      const backend = { service: id(1), weight: 1 };
-      const tasks = (more: Partial<RemoteRecord>) =>
-        Array.from({ length: 20 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend, ...more }));
-      await controller.hear([told(network, 50, 3, "healthy", { backend }), ...tasks({})]);
-      const changes = mock.method(Reconciler.prototype, "takeDown");
-      await controller.hear(tasks({ silent: true }));
-      await world.settle();
-      changes.mock.restore();
-      assert.equal(
-        changes.mock.callCount(),
-        4,
-        "the host and the sandbox, before and after the search for flows",
-      );
-    },
-    { overlay: overlayFacts() },
-  ));
+  withService(async (world, network) => {
+    const { controller } = world;
+    await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
+    const backend = { service: id(1), weight: 1 };
+    const tasks = (more: Partial<RemoteRecord>) =>
+      Array.from({ length: 20 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend, ...more }));
+    await controller.hear([told(network, 50, 3, "healthy", { backend }), ...tasks({})]);
+    const changes = mock.method(Reconciler.prototype, "takeDown");
+    await controller.hear(tasks({ silent: true }));
+    await world.settle();
+    changes.mock.restore();
+    assert.equal(
+      changes.mock.callCount(),
+      4,
+      "the host and the sandbox, before and after the search for flows",
+    );
+  }));
