@@ -13,7 +13,7 @@ import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
 import { endpointPlan } from "../plans.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { followBackends } from "../services/follow-backends.ts";
+import { followBackends, prepareBackend } from "../services/follow-backends.ts";
 import { asServing, connectedSandbox } from "../services/service-plans.ts";
 import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
@@ -129,7 +129,7 @@ export class Endpoint {
         await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
         tables.setEndpoint(endpoint);
         if (connectedSandbox(endpoint) === undefined) return;
-        // A task can answer through the mesh before the other hosts hear of it.
+        await prepareBackend(context, endpoint);
         await followBackends(context, [former, endpoint].map(asServing));
         await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
       }),

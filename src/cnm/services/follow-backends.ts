@@ -2,6 +2,7 @@ import type { VirtualService } from "../../balancer/index.ts";
 import { familyOf, type IpAddress, inSlices } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { type Context, takeDown } from "../context.ts";
+import type { EndpointRecord } from "../records/records.ts";
 import { protocolNumbers } from "./mesh.ts";
 import {
   backendsOn,
@@ -20,6 +21,16 @@ import {
 
 /** For how many pairs of a task and a sandbox the rules change in one slice. A pair has up to 40 slots, and mostly one. */
 const pairsPerSlice = 100;
+
+/**
+ * Gives a backend's own sandbox its rules. Call it in the same tick in which the endpoint's record changes, so that it comes before
+ * every rule that leads to the backend. A task resets a connection of the mesh that is older than its rules for answers. Never rejects.
+ */
+export async function prepareBackend(context: Context, endpoint: EndpointRecord): Promise<void> {
+  const service = endpoint.join?.backend?.service;
+  if (service === undefined) return;
+  await apply(context, sandboxPlans(context, { network: endpoint.network, ids: [service] }, [endpoint]));
+}
 
 /**
  * Makes the services of `changed` endpoints match the records. `changed` has each endpoint as it was before the change, as it is

@@ -1,0 +1,34 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import { overlayOption } from "../../../src/drivers/index.ts";
+import { LinuxKernel, meshTableName, serviceTableName } from "../../../src/kernel/index.ts";
+import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { withHost } from "../test-host.ts";
+import { vips, webOn, weigh } from "./vip-scene.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+test("a task has its rules for answers before the host leads a connection of the mesh to it", (t) =>
+  withHost(
+    async (host) => {
+      const { controller } = host;
+      const network = await controller.createNetwork("overlay", "net", {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
+      });
+      const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
+      await controller.setServices([{ ...webOn(network), vips: [parseAddress(vips.ipv4)], ports }]);
+      await controller.createSandbox("task", { endpoints: [{ network }] });
+      const apply = t.mock.method(LinuxKernel.prototype, "apply");
+      await weigh(host, "task", 1);
+      const changes = apply.mock.calls.map(({ arguments: [operations] }) => JSON.stringify(operations));
+      const answers = changes.findIndex((change) => change.includes(meshTableName));
+      const port = changes.findIndex(
+        (change) => change.includes(serviceTableName) && change.includes("8080"),
+      );
+      assert.ok(answers >= 0 && answers < port, `answers in change ${answers}, port in change ${port}`);
+    },
+    { overlay: overlayFacts() },
+  ));
