@@ -14,6 +14,8 @@ const mostNames = 16_384;
 export interface Claimant {
   readonly node: NodeRecord;
   readonly overlay: OverlayRecord;
+  /** The node's endpoints that have counted so far. */
+  readonly former: readonly RemoteRecord[];
   /** Returns the node or service that has an address of the network. Undefined if the records know of none. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
   /** Returns how many tasks of a service the node has, or undefined if it has none. */
@@ -33,7 +35,6 @@ export function believed(
 ): readonly RemoteRecord[] {
   const kept: RemoteRecord[] = [];
   const used = new Set<string>();
-  const backends = new BackendCount(claimant);
   let names = 0;
   for (const endpoint of endpoints) {
     const keys = [...endpoint.addresses, endpoint.macAddress];
@@ -43,16 +44,36 @@ export function believed(
     if (why !== undefined || keys.some((key) => used.has(key))) continue;
     for (const key of keys) used.add(key);
     names += endpoint.names.length;
-
-    const { backend, ...plain } = endpoint;
-    const weight = backend && backends.weightOf(backend);
-    if (backend !== undefined && weight === undefined)
-      refuse(endpoint, "its node has no such task of the service");
-    kept.push(
-      backend === undefined || weight === undefined ? plain : { ...plain, backend: { ...backend, weight } },
-    );
+    kept.push(endpoint);
   }
-  return kept;
+
+  const count = new BackendCount(claimant);
+  const weights = new Map(
+    latestFirst(kept, claimant).map(({ id, backend }) => [id, backend && count.weightOf(backend)]),
+  );
+  return kept.map((endpoint) => {
+    const { backend, ...plain } = endpoint;
+    const weight = weights.get(endpoint.id);
+    if (backend === undefined) return plain;
+    if (weight !== undefined) return { ...plain, backend: { ...backend, weight } };
+    refuse(endpoint, "its node has no such task of the service");
+    return plain;
+  });
+}
+
+/**
+ * Sorts endpoints by how lately they have served. Gossip is slower than the records, so an honest node has more backends than tasks for
+ * a moment after some have ended. Those must give way, because a backend that does not count loses its open connections.
+ */
+function latestFirst(endpoints: readonly RemoteRecord[], { former }: Claimant): readonly RemoteRecord[] {
+  const formerWeights = new Map(former.map(({ id, backend }) => [id, backend?.weight]));
+  const age = ({ id, backend }: RemoteRecord) => {
+    if (backend?.weight !== 0) return 0;
+    const weight = formerWeights.get(id);
+    if (weight === undefined) return 3;
+    return weight > 0 ? 1 : 2;
+  };
+  return endpoints.toSorted((one, other) => age(one) - age(other));
 }
 
 /** Counts a node's backends against its tasks. */

@@ -31,13 +31,15 @@ const missingMs = 2000;
 const pauseFactor = 4;
 /** The longest such wait, in ms. The whole process may have stood still during the comparison. */
 const longestPauseMs = 2000;
-/** A comparison takes no further network after so many ms, or with so many changes. The controller applies those in one piece. */
+/** A comparison takes no further network after so many ms, and no further node with so many changes. The controller applies those in one piece. */
 const slice = { ms: 50, changes: 1024 };
 
 /** What has happened on a network since its last comparison. */
 interface Due {
-  /** The nodes whose entries have changed. Undefined stands for all. */
-  nodes: Set<Id> | undefined;
+  /** The nodes whose entries have changed, the oldest first. */
+  readonly nodes: Set<Id>;
+  /** Whether all other nodes have to be compared too. */
+  isWhole: boolean;
   /** The endpoints that have ended. */
   readonly ended: Set<Id>;
 }
@@ -71,7 +73,7 @@ export class RemoteEndpoints {
   /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
   hear(network: Id, node: Id, ended?: string): void {
     const due = this.#dueOf(network);
-    due.nodes?.add(node);
+    due.nodes.add(node);
     if (ended !== undefined) due.ended.add(localIdOf(network, node, ended));
     this.#compareSoon();
   }
@@ -82,8 +84,9 @@ export class RemoteEndpoints {
    */
   check(network?: Id): void {
     const ids = network === undefined ? this.#init.records.overlays.map(({ id }) => id) : [network];
-    for (const id of ids) this.#dueOf(id).nodes = undefined;
-    this.#compareDue(network === undefined ? [...this.#due.keys()] : ids);
+    for (const id of ids) this.#dueOf(id).isWhole = true;
+    if (network === undefined) this.#compareDue([...this.#due.keys()], slice);
+    else this.#compareDue(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
   }
 
   /** Compares what did not count, because the managers have given out addresses. */
@@ -162,7 +165,7 @@ export class RemoteEndpoints {
   }
 
   #dueOf(network: Id): Due {
-    const due = this.#due.get(network) ?? { nodes: new Set(), ended: new Set() };
+    const due = this.#due.get(network) ?? { nodes: new Set(), isWhole: false, ended: new Set() };
     this.#due.set(network, due);
     return due;
   }
@@ -175,7 +178,9 @@ export class RemoteEndpoints {
     const compare = () => {
       this.#isComparisonPlanned = false;
       const began = clock.monotonic();
-      void problems.attempt("news of other nodes", async () => this.#compareDue([...this.#due.keys()])); // it runs at once
+      void problems.attempt("news of other nodes", async () =>
+        this.#compareDue([...this.#due.keys()], slice),
+      ); // it runs at once
       const now = clock.monotonic();
       this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
     };
@@ -187,18 +192,13 @@ export class RemoteEndpoints {
         .then(compare);
   }
 
-  /** Compares some of the networks that are due, at least the first one. One short message can change all of them. */
-  #compareDue(networks: readonly Id[]): void {
-    const { clock, records } = this.#init;
-    const overlays = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
-    const end = clock.monotonic() + slice.ms;
+  /** Compares what is due, up to `most`, and at least one node. One short message can change all nodes on all networks. */
+  #compareDue(networks: readonly Id[], most: typeof slice): void {
     let news: readonly RemoteNews[] = [];
     try {
-      for (const id of networks) {
-        const [overlay, due] = [overlays.get(id), this.#due.get(id)];
-        this.#due.delete(id);
-        if (overlay !== undefined) news = news.concat(this.#compare(overlay, due?.nodes, due?.ended));
-        if (news.length >= slice.changes || clock.monotonic() > end) break;
+      for (const ofNode of this.#compare(networks, most.ms)) {
+        news = news.concat(ofNode);
+        if (news.length >= most.changes) break;
       }
     } finally {
       const applied = this.#apply(news);
@@ -206,32 +206,48 @@ export class RemoteEndpoints {
     }
   }
 
-  /** Returns what the controller has to hear about a network, by default about all nodes there. */
-  #compare(
-    overlay: OverlayRecord,
-    only?: ReadonlySet<Id>,
-    ended: ReadonlySet<Id> = new Set(),
-  ): readonly RemoteNews[] {
-    const { records, controller } = this.#init;
+  /** Yields what the controller has to hear about each node that is due on these networks. What the caller does not take stays due. */
+  *#compare(networks: readonly Id[], mostMs: number): Iterable<readonly RemoteNews[]> {
+    const { records, controller, clock } = this.#init;
+    const end = clock.monotonic() + mostMs;
     const gossip = this.#init.gossip();
-    if (gossip === undefined) return [];
-    const known = byNode(controller.remotes(overlay.id));
-    const heard = byNode(gossip.endpoints(overlay.id));
-    const nodes = only ?? new Set([...known.keys(), ...heard.keys(), ...records.goodbyes.keys()]);
-    return [...nodes].flatMap((id): RemoteNews[] => {
-      const former = new Map(known.get(id)?.map((one) => [one.id, one]));
-      const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
-      const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(overlay.id);
-      const remembered = [...former.values()].filter((one) => !ended.has(one.id));
-      const wanted = isHeard ? this.#wanted(gossip, overlay, node, heard.get(id) ?? [], remembered) : [];
-      const news = wanted.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
-      for (const endpoint of wanted) former.delete(endpoint.id);
-      for (const gone of former.keys()) this.#missing.delete(gone);
-      return [
-        ...Array.from(former.keys(), (gone) => ({ news: "end", id: gone }) as const),
-        ...news.map((endpoint) => ({ news: "endpoint", endpoint }) as const),
-      ];
-    });
+    const overlays = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
+    for (const network of networks) {
+      const [overlay, due] = [overlays.get(network), this.#due.get(network)];
+      this.#due.delete(network);
+      if (gossip === undefined || overlay === undefined || due === undefined) continue;
+      const known = byNode(controller.remotes(network));
+      const heard = byNode(gossip.endpoints(network));
+      const { nodes } = due;
+      if (due.isWhole)
+        for (const id of [...known.keys(), ...heard.keys(), ...records.goodbyes.keys()]) nodes.add(id);
+      try {
+        for (const id of nodes) {
+          nodes.delete(id);
+          const former = known.get(id) ?? [];
+          const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
+          const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(network);
+          const remembered = former.filter((one) => !due.ended.has(one.id));
+          const wanted = isHeard ? this.#wanted(gossip, overlay, node, heard.get(id) ?? [], remembered) : [];
+          yield this.#newsOf(former, wanted);
+        }
+      } finally {
+        if (nodes.size > 0) this.#due.set(network, { ...due, isWhole: false }); // after the other networks
+      }
+      if (clock.monotonic() > end) return;
+    }
+  }
+
+  /** Returns what turns a node's former endpoints into the wanted ones. */
+  #newsOf(before: readonly RemoteRecord[], wanted: readonly RemoteRecord[]): readonly RemoteNews[] {
+    const former = new Map(before.map((one) => [one.id, one]));
+    const news = wanted.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
+    for (const endpoint of wanted) former.delete(endpoint.id);
+    for (const gone of former.keys()) this.#missing.delete(gone);
+    return [
+      ...Array.from(former.keys(), (gone) => ({ news: "end", id: gone }) as const),
+      ...news.map((endpoint) => ({ news: "endpoint", endpoint }) as const),
+    ];
   }
 
   /** Returns the endpoints of one node that the controller should have. */
@@ -248,7 +264,8 @@ export class RemoteEndpoints {
     // After a restart, gossip first has to hear of all endpoints again.
     const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(overlay.id);
     const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
-    const counted = believed([...told.values(), ...kept], this.#claimant(node, overlay), (endpoint, why) => {
+    const claimant = this.#claimant(node, overlay, remembered);
+    const counted = believed([...told.values(), ...kept], claimant, (endpoint, why) => {
       if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
       this.#init.dropped.addContradicted(node.id, why, endpoint);
       this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
@@ -283,11 +300,12 @@ export class RemoteEndpoints {
       .filter((read) => typeof read !== "string");
   }
 
-  #claimant(node: NodeRecord, overlay: OverlayRecord): Claimant {
+  #claimant(node: NodeRecord, overlay: OverlayRecord, former: readonly RemoteRecord[] = []): Claimant {
     const { records } = this.#init;
     return {
       node,
       overlay,
+      former,
       holderOf: (address) => records.addresses.holderOf(overlay.id, address),
       tasksOf: (service) =>
         service.endsWith(overlay.id.slice(0, 32)) ? records.taskCounts(service, node.id) : undefined, // see virtualIdOf()

@@ -24,6 +24,7 @@ const claimant: Claimant = {
   holderOf: (address) => holders.get(address),
   tasksOf: (service) => (service === web ? { serving: 2, stopping: 1 } : undefined),
   isShuttingDown: false,
+  former: [],
 };
 
 function endpoint(number: number, more: Partial<RemoteRecord> = {}): RemoteRecord {
@@ -103,7 +104,7 @@ test("however many backends a node announces, each task has at most one that ser
   for (const [weights, expected] of [
     ["11111111", "11000---"],
     ["00000000", "000-----"],
-    ["00001011", "000-1-1-"],
+    ["00001011", "00--1-10"],
   ] as const) {
     const announced = [...weights].map((weight, i) =>
       endpoint(100 + i, { backend: { service: web, weight: Number(weight) } }),
@@ -112,4 +113,27 @@ test("however many backends a node announces, each task has at most one that ser
     assert.equal(kept.map(({ backend }) => (backend ? Math.sign(backend.weight) : "-")).join(""), expected);
     assert.equal(reasons.length, expected.replace(/\d/g, "").length);
   }
+});
+
+test("backends that have ended give way to one that has served more lately, in any order", () => {
+  const backend = (number: number, weight?: number) =>
+    endpoint(number, weight === undefined ? {} : { backend: { service: web, weight } });
+  // Each pair has the weight that the node announces, and the weight that counted before.
+  const latestFirst = [
+    [1, 3],
+    [0, 3],
+    [0, 0],
+    [0, undefined],
+  ] as const;
+  for (const [rank, late] of latestFirst.entries())
+    for (const early of latestFirst.slice(rank + 1)) {
+      const announced = [backend(10, early[0]), backend(11, late[0])];
+      const former = [backend(10, early[1]), backend(11, late[1])];
+      const { kept } = judge(announced, {
+        ...claimant,
+        former,
+        tasksOf: () => ({ serving: 0, stopping: 1 }),
+      });
+      assert.deepEqual(kept, [backend(10), backend(11, 0)]);
+    }
 });

@@ -108,3 +108,30 @@ test("a comparison ends after 50 ms or 1024 changes, and the next one waits for 
     assert.deepEqual(applied, expected);
   }
 });
+
+test("the nodes of one network take turns, also if all of them change all the time", async () => {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const applied: string[] = [];
+  const controller = {
+    // No record has the nodes, so each of their endpoints ends.
+    remotes: () =>
+      ["a", "b", "c"].flatMap((node) => Array.from({ length: 1024 }, (_, i) => ({ id: node + i, node }))),
+    hear: async (news: readonly { id: string }[]) =>
+      void applied.push([...new Set(news.map(({ id }) => id[0]))].join("")),
+  };
+  const fake: unknown = {
+    clock,
+    controller,
+    records: { overlays: [{ id: network }], goodbyes: new Map(), node: () => undefined },
+    gossip: () => ({ endpoints: () => [] }),
+    problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
+  };
+  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // it needs no more for endpoints that end
+  remotes.check();
+  remotes.check();
+  await time.run(5000);
+  assert.deepEqual(applied.splice(0), ["a", "b", "c", "a"]);
+  remotes.check(network); // a container waits for it
+  assert.deepEqual(applied, ["abc"]);
+});
