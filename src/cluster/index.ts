@@ -1,7 +1,9 @@
 export { backupOf } from "./manager/backup.ts";
+export type { Move } from "./manager/node-keys.ts";
 export { answers } from "./manager/node-status.ts";
 export { type NodeRecord, weightOf } from "./manager/records.ts";
 export { refuseUsedByServices } from "./manager/remove-overlay.ts";
+export type { AwaitedNode } from "./manager/rotation.ts";
 export { namingPart } from "./manager/services/put-stack.ts";
 export {
   hasEnded,

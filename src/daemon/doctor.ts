@@ -6,6 +6,7 @@ import type { Feature, HostFacts } from "../facts/index.ts";
 import { cgroupProblem, findPrograms, type Programs } from "../runtime/index.ts";
 import { freeBytes } from "../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
+import { caFindings } from "./ca-findings.ts";
 import { pathFindings } from "./path-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
@@ -61,6 +62,7 @@ function clusterFindings({
   problems,
   quorum,
   unready,
+  awaitedByCa,
   droppedEntries,
 }: NodeHealth): readonly Finding[] {
   const Check = "cluster";
@@ -74,6 +76,7 @@ function clusterFindings({
         Advice: nodeAdvice[state],
       }),
     ),
+    ...caFindings(awaitedByCa),
     ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
     ...pathFindings(paths),
     ...problems.map(({ what, message }): Finding => {

@@ -21,7 +21,8 @@ import {
   managerPort,
   type NodeRecord,
 } from "../cluster/index.ts";
-import { compact, KeyedLock, WeftError } from "../core/index.ts";
+import { compact, KeyedLock, parseAddress, WeftError } from "../core/index.ts";
+import { moveFinding } from "./ca-findings.ts";
 import { findNode } from "./find-node.ts";
 import { filterBy, hasLabel, identityKeys } from "./listing-filters.ts";
 import { quorumFinding } from "./quorum-finding.ts";
@@ -160,13 +161,14 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    { Role, Hostname, Availability, Labels, RemovedLabels }: NodeUpdate,
+    { Role, Hostname, Availability, Labels, RemovedLabels, MovedTo }: NodeUpdate,
   ): Promise<void> {
     const change = {
       hostname: Hostname,
       availability: Availability,
       labels: Labels,
       removedLabels: RemovedLabels,
+      movedTo: MovedTo === undefined ? undefined : parseAddress(MovedTo),
     };
     const { id } = this.#find(reference);
     await this.#node.manager.updateNode(id, compact(change));
@@ -199,18 +201,22 @@ export class HostCluster implements ClusterOperations {
     );
   }
 
-  #view({
-    id,
-    hostname,
-    version,
-    role,
-    availability,
-    labels,
-    address,
-    joined,
-    isNamesake,
-  }: NodeRecord): Node {
-    const { state, reason } = this.#node.manager.statusOf(id);
+  /** Returns the most urgent thing that a user has to know about a node, or an empty text. */
+  #messageAbout({ id, isNamesake }: NodeRecord): string {
+    const { manager } = this.#node;
+    // It comes first, because a thief can choose the node's status.
+    const move = manager.rotation.awaitedMove(id);
+    if (move !== undefined) {
+      const { Found, Advice } = moveFinding(id, move);
+      return `${Found}: ${Advice}`;
+    }
+    const { reason } = manager.statusOf(id);
+    if (reason !== "" || !isNamesake) return reason;
+    return "another node had its name first, so node.hostname== skips it: see weft node update --hostname";
+  }
+
+  #view(node: NodeRecord): Node {
+    const { id, hostname, version, role, availability, labels, address, joined } = node;
     return {
       Id: id,
       Hostname: hostname,
@@ -218,12 +224,8 @@ export class HostCluster implements ClusterOperations {
       Role: role,
       Availability: availability,
       Labels: { ...labels },
-      Status: state,
-      Message:
-        reason ||
-        (isNamesake
-          ? "another node had its name first, so node.hostname== skips it: see weft node update --hostname"
-          : ""),
+      Status: this.#node.manager.statusOf(id).state,
+      Message: this.#messageAbout(node),
       Address: address,
       Joined: timeText(joined),
       Self: id === this.#node.member?.node,

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createSigningRequest, keyOf } from "../../src/cluster/identity/index.ts";
 import { Manager } from "../../src/cluster/manager/manager.ts";
 import { systemClock } from "../../src/core/index.ts";
+import { caFindings } from "../../src/daemon/ca-findings.ts";
 import { HostCluster } from "../../src/daemon/host-cluster.ts";
 import { MemoryCluster, MemoryHost } from "../cluster/node/memory-cluster.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
 
 test("of two clients that create a cluster, one succeeds, also after a crash while there was half a cluster", async () => {
   const cluster = new MemoryCluster("two clients");
@@ -21,4 +24,32 @@ test("of two clients that create a cluster, one succeeds, also after a crash whi
   assert.equal(other.status === "rejected" && other.reason.code, "IN_CLUSTER");
   assert.equal((await cluster.during(operations.inspect())).Nodes, 1);
   await host.kill();
+});
+
+test("node ls and doctor name a node whose move holds up a new CA, and say how to confirm it", async () => {
+  const scene = await ServiceScene.create(2);
+  const { cluster, manager } = scene;
+  const { node } = scene.host(1);
+  const operations = new HostCluster(node);
+  const findings = async () => caFindings((await cluster.during(node.health()))?.awaitedByCa);
+  const message = async () => (await operations.node("host2")).Message;
+  const { node: id, credentials } = scene.host(2).node.records.joined;
+  await scene.host(2).stop();
+  const { request } = await createSigningRequest();
+  await cluster.during(manager.renew({ id, key: keyOf(credentials.certificate) }, request, "192.0.2.66"));
+  assert.deepEqual(await findings(), []);
+  assert.doesNotMatch(await message(), /CA/);
+
+  await cluster.during(operations.rotateCa());
+  await scene.pass(5);
+  assert.match(
+    await message(),
+    /at 192.0.2.66 has renewed .* went to 192.0.2.2: .* --moved-to 192.0.2.66 \w{12};/,
+  );
+  const [waits, move] = await findings();
+  assert.deepEqual([waits?.Found, move?.Level], ["it is being replaced, and waits for host2", "problem"]);
+
+  await cluster.during(operations.updateNode("host2", { MovedTo: "192.0.2.66" }));
+  assert.doesNotMatch(await message(), /CA/);
+  assert.deepEqual(await findings(), [waits]);
 });

@@ -176,7 +176,10 @@ export const Node = z
     Availability,
     Labels: StringMap,
     Status: NodeState,
-    Message: z.string().meta({ description: "Why the node is not ready, or is skipped by constraints." }),
+    Message: z.string().meta({
+      description:
+        "Why the node is not ready, is skipped by constraints, or holds up a replacement of the CA.",
+    }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
     Joined: Time,
     Self: z.boolean().meta({ description: "True for the node that answers." }),
@@ -192,6 +195,9 @@ export const NodeUpdate = z
     Availability: Availability.optional(),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
+    MovedTo: z.string().optional().meta({
+      description: "Confirms that the node, and no thief, has renewed its certificate at this address.",
+    }),
   })
   .meta({ id: "NodeUpdate" });
 export type NodeUpdate = z.infer<typeof NodeUpdate>;

@@ -49,7 +49,7 @@ export function clusterCommand(command: Command, context: Context): void {
     .action(async () => {
       await context.client.rotateClusterCa();
       await context.printWarnings([
-        "the replacement goes on in the background: after a theft, wait some minutes before you change secrets",
+        "the replacement goes on in the background: after a theft, change secrets only when weft doctor no longer names it",
       ]);
     });
 }

@@ -86,6 +86,11 @@ const updateOptions = {
   },
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
+  MovedTo: {
+    flags: "--moved-to <address>",
+    help: "Confirm that the node itself has renewed its certificate at a new address",
+    parse: (text) => text,
+  },
 } satisfies OptionsFor<Omit<NodeUpdate, "Role">>;
 
 function updateCommand(command: Command, context: Context): void {

@@ -2,8 +2,8 @@ import type { Socket } from "node:net";
 import type { Clock } from "../../core/index.ts";
 import { Quota } from "./quota.ts";
 
-/** The most connections on which no node was admitted yet. A joining node needs two, for some ms each. */
-const mostStrangers = 256;
+/** The most connections of a pool on which no node was admitted yet. A joining node needs two, for some ms each. */
+const mostWaiting = 256;
 /** The most connections of a node. It has one for the records, one for heartbeats, and one for each request that runs. */
 const mostOfNode = 64;
 /** How long the list of the nodes' addresses counts, in ms. */
@@ -23,7 +23,8 @@ export interface NodeSource {
 export class ConnectionLimits {
   readonly #clock: Clock;
   readonly #sourcesOfNodes: () => readonly NodeSource[];
-  readonly #strangers = new Connections();
+  /** The connections that are not admitted yet. Those from the nodes' addresses have their own pool, which strangers cannot fill. */
+  readonly #waiting = { fromNodes: new Connections(), fromStrangers: new Connections() };
   readonly #ofNodes = new Connections();
   readonly #handshakes: Readonly<Record<"node" | "stranger" | "allStrangers", Quota>>;
   /** The holders at each address. Behind a NAT there are several. */
@@ -40,24 +41,23 @@ export class ConnectionLimits {
     };
   }
 
-  /** Whether a new TCP connection gets a handshake. It counts as a stranger's until {@link admit}. */
+  /** Whether a new TCP connection gets a handshake. It waits until {@link admit}. */
   accepts(socket: Socket): boolean {
     const { node, stranger, allStrangers } = this.#handshakes;
     const address = sourceOf(socket);
     // An address stays a stranger's too: a worker that claims another machine's address must not lock that machine out.
-    const isPaid =
-      this.#holdersAt(address).some((holder) => node.take(holder)) ||
-      (stranger.take(address) && allStrangers.take(""));
-    if (!isPaid) return false;
-    this.#strangers.add(address, socket);
-    if (this.#strangers.size > mostStrangers) this.#strangers.closeOldest(this.#strangers.largest());
+    const isFromNode = this.#holdersAt(address).some((holder) => node.take(holder));
+    if (!isFromNode && !(stranger.take(address) && allStrangers.take(""))) return false;
+    const pool = isFromNode ? this.#waiting.fromNodes : this.#waiting.fromStrangers;
+    pool.add(address, socket);
+    if (pool.size > mostWaiting) pool.closeOldest(pool.largest());
     return true;
   }
 
   /** Notes that a request of a node was admitted on a connection. `holder` names whose quota the request uses. */
   admit(socket: Socket, holder: string): void {
     const address = sourceOf(socket);
-    if (!this.#strangers.delete(address, socket.remotePort)) return; // it was admitted before
+    if (!Object.values(this.#waiting).some((pool) => pool.delete(address, socket.remotePort))) return; // it was admitted before
     this.#note({ address, holder });
     // A thief at another address has another holder, so it cannot close the node's own connections. More keys give no more room.
     if (this.#ofNodes.add(holder, socket) > mostOfNode) this.#ofNodes.closeOldest(holder);

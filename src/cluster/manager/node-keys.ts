@@ -22,8 +22,6 @@ export interface CertifiedKey {
 
 /** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
 const overlapMs = 10_000;
-/** How long a node may need to notice that a thief has renewed its certificate, and to take its identity back, in ms. */
-const takeBackMs = 60_000;
 /** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
 const mostKeys = 100;
 /** The most addresses at which a node has got them. */
@@ -38,7 +36,7 @@ export function nodeKeysKey(node: Id): StoreKey {
 }
 
 function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
-  return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only recordKey() writes it
+  return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only this file writes it
 }
 
 /** Returns the address at which a node got its key. Undefined if the key is not recorded. */
@@ -66,11 +64,37 @@ export function holderAt(node: Id, address: string, homes: readonly string[]): s
   return homes.includes(address) ? `${node} at home ${homes.indexOf(address)}` : `${node} elsewhere`;
 }
 
-/** Whether a node's key has lately been renewed at another address than the one before. It may be a thief's then. */
-export function hasMovedLately(reader: StoreReader, node: Id, now: number): boolean {
-  const keys = keysOf(reader, node).filter(({ source }) => source !== "");
-  return keys.some(
-    ({ source, signed }, i) => i > 0 && source !== keys[i - 1]?.source && Math.abs(now - signed) < takeBackMs,
+/** A node has got its latest key at the address `to`, and an earlier one at `from`. */
+export interface Move {
+  readonly from: string;
+  readonly to: string;
+}
+
+/**
+ * Returns a move that nobody has confirmed. The managers cannot tell it from a theft, and time proves nothing: a thief may keep the
+ * node silent. So it stays until the node takes its identity back, or until {@link confirmMove}.
+ */
+export function unconfirmedMove(reader: StoreReader, node: Id): Move | undefined {
+  const keys = keysOf(reader, node);
+  const to = keys.at(-1)?.source ?? "";
+  const from = sourcesOf(keys).find((source) => source !== to);
+  return to === "" || from === undefined ? undefined : { from, to };
+}
+
+/**
+ * Records a user's word that a node is at `address` now. The keys from other addresses can no longer take the identity back. Throws
+ * INVALID_REQUEST if the latest key went elsewhere, because a thief may have renewed it since the user looked.
+ */
+export function confirmMove(transaction: Transaction, node: Id, address: string): void {
+  const keys = keysOf(transaction, node);
+  if (keys.at(-1)?.source !== address)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `the node has not got its latest certificate at ${address}: see weft node ls`,
+    );
+  transaction.put(
+    nodeKeysKey(node),
+    keys.filter(({ source }) => source === address),
   );
 }
 

@@ -16,7 +16,7 @@ import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
-import { homesOf, nodeKeysKey } from "./node-keys.ts";
+import { confirmMove, homesOf, nodeKeysKey } from "./node-keys.ts";
 import { statusKeys, statusOf } from "./node-status.ts";
 import {
   type Availability,
@@ -41,6 +41,8 @@ export interface NodeChange {
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of labels to remove. */
   readonly removedLabels?: readonly string[];
+  /** The address to which the node has moved; see confirmMove(). */
+  readonly movedTo?: IpAddress;
 }
 
 const maxNodes = 65_535;
@@ -116,12 +118,12 @@ function refuseTaken(
 
 /** Returns a node's name. If another node has it already, the node stays marked even after that node's removal: it may be an impostor. */
 function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord, "hostname" | "isNamesake"> {
-  const isNamesake = others.some((other) => other.hostname === hostname && !other.isNamesake) || undefined;
+  const isNamesake = others.some((other) => other.hostname === hostname) || undefined;
   return { hostname: checkedName(hostname), isNamesake };
 }
 
 /**
- * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label that it does not have.
+ * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label or an address that it does not have.
  * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager.
  */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
@@ -131,12 +133,13 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   for (const key of removedLabels)
     if (!labels.delete(key))
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
+  if (change.movedTo !== undefined) confirmMove(transaction, id, change.movedTo);
   const changed = {
     ...withRole(transaction, node, change.role),
     ...(change.hostname !== undefined &&
       named(
         change.hostname,
-        nodesIn(transaction).filter((other) => other.id !== id),
+        nodesIn(transaction).filter((other) => other.id !== id && !other.isNamesake), // the user chooses among namesakes
       )),
     availability,
     labels: Object.fromEntries(labels),

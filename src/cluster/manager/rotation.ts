@@ -9,7 +9,7 @@ import {
   fabricKey,
   newSecret,
 } from "./cluster-records.ts";
-import { hasMovedLately, hasOtherIssuer } from "./node-keys.ts";
+import { hasOtherIssuer, type Move, unconfirmedMove } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
 import { type NodeRecord, nodesIn } from "./records.ts";
 import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
@@ -22,6 +22,12 @@ const keyPause = 3000;
 const keyPatience = 3_600_000;
 /** How long a manager waits for such a node while somebody outside the cluster may know the keys, in ms. */
 const urgentKeyPatience = 20_000;
+
+/** A node that holds up a replacement of the CA. Without `move`, it has not followed the last step yet. */
+export interface AwaitedNode {
+  readonly node: NodeRecord;
+  readonly move: Move | undefined;
+}
 
 /** Replaces the cluster's keys and its CA. It takes one step at a time, so that any two nodes still understand each other. */
 export class Rotation {
@@ -90,15 +96,21 @@ export class Rotation {
     );
   }
 
-  /** Whether the next step of a replacement of the CA has to wait for a node. */
-  #waits(reader: StoreReader): boolean {
-    if (this.nodesWithOldCa(reader).length > 0) return true;
-    // If a thief has renewed a node's certificate first, the node gets no records, and does not hear of the new CA. To take its
-    // identity back, it needs managers that show the old CA's certificates, and accept them.
-    return (
-      !isSettled(clusterIn(reader).cas) &&
-      nodesIn(reader).some(({ id }) => hasMovedLately(reader, id, this.#clock.now()))
-    );
+  /**
+   * Returns a node's move if a replacement of the CA waits for its confirmation. If a thief has renewed the certificate, the node gets
+   * no records, and does not hear of the new CA. To take its identity back, it needs managers that still use the old CA.
+   */
+  awaitedMove(node: Id, reader: StoreReader = this.#store): Move | undefined {
+    return isSettled(clusterIn(reader).cas) ? undefined : unconfirmedMove(reader, node);
+  }
+
+  /** Returns the nodes for which the next step of a replacement of the CA waits. Undefined if no CA is being replaced. */
+  awaitedNodes(reader: StoreReader = this.#store): readonly AwaitedNode[] | undefined {
+    if (isSettled(clusterIn(reader).cas)) return undefined;
+    const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
+    return nodesIn(reader)
+      .map((node) => ({ node, move: this.awaitedMove(node.id, reader) }))
+      .filter(({ node, move }) => behind.has(node.id) || move !== undefined);
   }
 
   /**
@@ -109,20 +121,20 @@ export class Rotation {
     const { id, cas } = clusterIn(this.#store);
     const settled = isSettled(cas);
     if (isWanted && !settled) {
-      const names = this.nodesWithOldCa()
-        .map(({ hostname }) => hostname)
+      const names = this.awaitedNodes()
+        ?.map(({ node }) => node.hostname)
         .join(", ");
       throw new WeftError(
         "KEYS_CHANGING",
-        `the CA is being replaced already, and waits for ${names || "its next step"}`,
+        `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
       );
     }
-    if (settled ? !isWanted : this.#waits(this.#store)) return;
+    if (settled ? !isWanted : this.awaitedNodes()?.length) return;
     const created = settled ? await createCa(id, this.#clock) : undefined;
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       if (cluster.cas.revision !== cas.revision) return; // another manager was faster
-      if (this.#waits(transaction)) return; // a renewal has come in between
+      if (this.awaitedNodes(transaction)?.length) return; // a renewal has come in between
       const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
       const isNew = next.members[0] !== cas.members[0];
       const fabric = fabricIn(transaction);

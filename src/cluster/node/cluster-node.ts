@@ -9,6 +9,7 @@ import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import { overlayKey, votersAmong } from "../manager/records.ts";
+import type { AwaitedNode } from "../manager/rotation.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
 import type { Goodbye } from "../protocol.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
@@ -61,6 +62,8 @@ export interface NodeHealth {
   readonly silent: readonly string[];
   /** The nodes that take no tasks. A worker knows only of itself. */
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
+  /** What a replacement of the CA waits for. Undefined if none is under way, and on a worker. */
+  readonly awaitedByCa: readonly AwaitedNode[] | undefined;
   /** How many entries of gossip did not count since the daemon's start. */
   readonly droppedEntries: number;
   readonly quorum: Quorum;
@@ -277,6 +280,7 @@ export class ClusterNode {
       nodes: nodes.length,
       silent: nodes.filter(({ id }) => !this.isAlive(id)).map(({ hostname }) => hostname),
       unready: session.unready(),
+      awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
       droppedEntries: this.droppedEntries,
       paths: session.paths.all().filter(({ node }) => this.isAlive(node.id)),
       problems: [...session.problems]

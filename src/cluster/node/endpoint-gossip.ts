@@ -91,8 +91,12 @@ export class EndpointGossip {
       profile: membershipProfile,
       hooks: {
         ...gossipShares(environment.timers, init.nodeAt),
-        // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
-        refuseAlive: (member) => (init.isNode(member.name) ? undefined : "no record has this node"),
+        refuseAlive: (member) => {
+          // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
+          if (!init.isNode(member.name)) return "no record has this node";
+          // Otherwise a worker could make this node connect to any server, such as a manager, which counts the connections.
+          return member.port === this.#membership.socketAddress.port ? undefined : "it has another port";
+        },
       },
     });
   }

@@ -17,7 +17,7 @@ import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { parseConstraint } from "../../../src/cluster/manager/services/constraints.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
 import { LogBatch } from "../../../src/cluster/protocol.ts";
-import { systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
+import { parseAddress, systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
@@ -278,6 +278,8 @@ test("of two nodes with one name, a constraint means the older one, and only a u
     assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
     await manager.updateNode(first.node, { hostname: "other" });
     assert.deepEqual(fitting("node.hostname==host1"), [], "it may be an impostor that has waited for this");
+    await joinCluster(address, manager.joinToken("worker"), { ...facts(3), Hostname: "host1" });
+    assert.deepEqual(fitting("node.hostname==host1"), [], "nor does a later node get the name by itself");
     await manager.updateNode(second.node, { hostname: "host1" });
     assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
     await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
@@ -307,7 +309,7 @@ test("OpenSSL never sees a certificate chain that is longer than a node's", () =
     assert.equal(await long.said, "end");
   }));
 
-test("a thief cannot use up the node's quota, and the old CA stays for a minute after a renewal at another address", () =>
+test("a thief cannot use up the node's quota, and the old CA stays until a user confirms a renewal at another address", () =>
   withManager(async (server) => {
     const { manager, store } = server;
     const { node, credentials } = await join(server, 1);
@@ -328,8 +330,15 @@ test("a thief cannot use up the node's quota, and the old CA stays for a minute 
     await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
     await from("127.0.0.1").admitNode(head, { anyKey: true });
-    now += 60_000;
+    now += 86_400_000;
     await from("127.0.0.1").admitNode(head, { anyKey: true }); // a node that was off has its quota too
+    await later.rotation.turnCa();
+    assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
+    await assert.rejects(
+      later.updateNode(node, { movedTo: parseAddress("192.0.2.67") }),
+      /not got its latest/,
+    );
+    await later.updateNode(node, { movedTo: parseAddress("192.0.2.66") });
     await later.rotation.turnCa();
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));

@@ -80,8 +80,17 @@ test("a node gets no more handshakes by using more addresses, and takes none fro
 
 test("among too many strangers, the address with the most connections loses its oldest ones", () => {
   const { connect, admit } = manager();
-  const [admitted, modest, greedy] = [admit(recorded, 1), connect("198.51.100.1", 6), connect(recorded, 252)];
+  const admitted = admit("198.51.100.9", 1);
+  const modest = [1, 2, 3, 4, 5, 6].flatMap((last) => connect(`198.51.100.${last}`, 35));
+  const greedy = connect("198.51.100.7", 48);
   assert.deepEqual([admitted, modest, greedy].map(closedOf), [[], [], [0, 1]]);
+});
+
+test("strangers with many addresses close no connection of a node that waits for its admission", () => {
+  const { connect } = manager();
+  const waiting = connect(recorded, 257);
+  const strangers = Array.from({ length: 258 }, (_, i) => connect(`2001:db8::${i}`, 1)).flat();
+  assert.deepEqual([waiting, strangers].map(closedOf), [[0], [0, 1]]);
 });
 
 test("a closed connection makes room", () => {

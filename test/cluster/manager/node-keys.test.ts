@@ -2,10 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   checkKey,
+  confirmMove,
   hasOtherIssuer,
   homesOf,
   isRival,
   recordKey,
+  unconfirmedMove,
 } from "../../../src/cluster/manager/node-keys.ts";
 import { nodeKey } from "../../../src/cluster/manager/records.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
@@ -122,3 +124,24 @@ for (const [renewedAt, key, source, expected, role = "worker", now = 10_000] of 
     await renew("first", "second", renewedAt);
     assert.equal(isRival(store, { id, key }, source, now), expected);
   });
+
+test("a move is unconfirmed until the former address takes the identity back, or a user names the new one", async () => {
+  const { store, renew } = await joined();
+  const move = () => unconfirmedMove(store, id);
+  await renew("first", "second", "home");
+  assert.equal(move(), undefined);
+  await renew("second", "third", "away");
+  await renew("third", "fourth", "away", 500_000);
+  assert.deepEqual(move(), { from: "home", to: "away" });
+  await renew("second", "fifth", "home");
+  assert.equal(move(), undefined);
+
+  await renew("fifth", "sixth", "new home");
+  const confirm = (address: string) => store.transact((transaction) => confirmMove(transaction, id, address));
+  await assert.rejects(confirm("home"), { code: "INVALID_REQUEST" });
+  await confirm("new home");
+  assert.equal(move(), undefined);
+  await assert.rejects(renew("fifth", "seventh", "home"), { code: "CERTIFICATE_REPLACED" });
+  await renew(undefined, "a manager's own", "");
+  assert.equal(move(), undefined);
+});

@@ -6,7 +6,7 @@ import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { recordKey } from "../../../src/cluster/manager/node-keys.ts";
 import { recordHeartbeat } from "../../../src/cluster/manager/node-status.ts";
 import { dropsNext } from "../../../src/cluster/manager/rings.ts";
-import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { type Id, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
 
@@ -159,23 +159,20 @@ for (const [step, revision] of [
   ["lets the new CA sign", 1],
   ["drops the old CA", 2],
 ] as const)
-  test(`a renewal at another address delays the step that ${step}`, async () => {
-    const cluster = await newCluster();
-    const { time, store, manager, rotation, one } = cluster;
+  test(`only a user lets a node that has moved pass the step that ${step}`, async () => {
+    const { time, store, manager, rotation, one, two, renew, report, follow } = await newCluster();
     const turn = async () => {
-      await allFollow(cluster);
+      await Promise.all([report(one), follow(two)]);
       await rotation.turnCa();
       return clusterIn(store).cas.revision;
     };
     await rotation.turnCa(true);
     if (revision === 2) await turn();
-    await manager.renew({ id: one }, (await createSigningRequest()).request, "198.51.100.1");
-    const revisions: number[] = [];
-    for (const ms of [0, 59_999, 1]) {
-      time.now += ms;
-      revisions.push(await turn());
-    }
-    assert.deepEqual(revisions, [revision, revision, revision + 1]);
+    await renew(one, "198.51.100.1");
+    time.now += 24 * hour;
+    assert.equal(await turn(), revision);
+    await manager.updateNode(one, { movedTo: parseAddress("198.51.100.1") });
+    assert.equal(await turn(), revision + 1);
   });
 
 test("no heartbeat drops the old CA before the node has a certificate of the new one", async () => {

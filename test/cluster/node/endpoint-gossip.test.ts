@@ -32,7 +32,7 @@ class Nodes {
   /** Whether the nodes ask for the endpoints after each change. */
   listens = true;
 
-  async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
+  async start(node: number, { isRecorded = true, port = 7946 } = {}): Promise<EndpointGossip> {
     const heard: string[] = [];
     this.heard.set(node, heard);
     if (!isRecorded) this.unrecorded.add(id(node));
@@ -40,7 +40,7 @@ class Nodes {
       node: id(node),
       vtep: socket(node).address,
       epoch: () => "e".repeat(28),
-      transport: this.network.transport(socket(node)),
+      transport: this.network.transport({ ...socket(node), port }),
       environment: {
         timers: this.time,
         random: this.#random,
@@ -124,6 +124,14 @@ test("a member counts only when the records have it, and its endpoints arrive th
   await nodes.time.run(2000);
   await joined;
   assert.deepEqual(nodes.news(1), ["db at 10.0.0.3 on 192.0.2.3"]);
+});
+
+test("a member at another port does not count, so nobody can make a node connect to another server", async () => {
+  const nodes = new Nodes();
+  const one = await nodes.start(1);
+  await nodes.start(2);
+  await nodes.start(3, { port: 2377 });
+  assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3))], ["192.0.2.2", undefined]);
 });
 
 test("a node remembers only some networks of another that it is not on, and all that it is on", async () => {

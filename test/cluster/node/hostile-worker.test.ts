@@ -202,7 +202,7 @@ test("a thief who renews a node's certificate all the time is out after the CA's
   assert.deepEqual(scene.manager.rotation.keys().lagging, []);
 });
 
-test("a new CA signs nothing while a thief may keep a node from hearing of it", async () => {
+test("a new CA signs nothing however long a thief keeps a node silent", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
   const cas = () => fabricIn(scene.manager.records).cas;
@@ -210,10 +210,11 @@ test("a new CA signs nothing while a thief may keep a node from hearing of it", 
   await scene.host(3).stop();
   assert.ok((await thief.renews()) && (await thief.renews()));
   await scene.cluster.during(scene.manager.rotation.turnCa(true));
-  for (let seconds = 0; seconds < 30; seconds++) {
+  for (let seconds = 0; seconds < 180; seconds += 3) {
     assert.ok(await thief.confirms(cas().revision));
-    await scene.pass(1);
+    await scene.pass(3);
   }
+  assert.equal(scene.manager.rotation.awaitedMove(scene.idOf(3))?.from, scene.host(3).address);
   assert.equal(cas().members[0], former);
   await scene.cluster.during(scene.host(3).start());
   await scene.pass(90);
