@@ -26,6 +26,6 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
 export function moveFinding(node: Id, { from, to }: Move): Pick<Finding, "Found" | "Advice"> {
   return {
     Found: `the replacement of the CA waits, because a machine at ${to} has renewed the certificate that went to ${from}`,
-    Advice: `if that machine is the node, run weft node update --moved-to ${to} ${shortId(node)}; otherwise remove the node`,
+    Advice: `remove the node, unless you know that it has moved there: then run weft node update --moved-to ${to} ${shortId(node)}`,
   };
 }

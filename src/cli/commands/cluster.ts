@@ -49,7 +49,7 @@ export function clusterCommand(command: Command, context: Context): void {
     .action(async () => {
       await context.client.rotateClusterCa();
       await context.printWarnings([
-        "the replacement goes on in the background: after a theft, change secrets only when weft doctor no longer names it",
+        "the replacement goes on in the background: weft doctor on a manager shows it. After a theft, follow the steps in SECURITY.md before you change secrets",
       ]);
     });
 }

@@ -34,7 +34,7 @@ import {
   newSecret,
 } from "./cluster-records.ts";
 import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
-import { contestKey, isRival, recordKey } from "./node-keys.ts";
+import { checkLatestKey, contestKey, isRival, recordKey } from "./node-keys.ts";
 import {
   defaultTimes,
   goodbyeFolder,
@@ -60,7 +60,7 @@ import {
 } from "./records.ts";
 import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
 import { newRing } from "./rings.ts";
-import { certificatesOf, newTokens, Rotation } from "./rotation.ts";
+import { believedHeartbeat, certificatesOf, newTokens, Rotation } from "./rotation.ts";
 import { backendFolder, logRequestFolder, tasksOfNode, virtualFolder } from "./services/service-records.ts";
 import { Services } from "./services/services.ts";
 import { createOverlay, type OverlayRequest } from "./subnets.ts";
@@ -281,21 +281,27 @@ export class Manager {
     };
   }
 
-  /** Records what a node says about itself, such as a new address; see updateFacts() for `source` and for what it throws. */
-  updateFacts(id: Id, facts: NodeFacts, source = ""): Promise<void> {
-    return this.#store.transact((transaction) => updateFacts(transaction, id, facts, source));
+  /**
+   * Records what a node says about itself, such as a new address; see updateFacts() for `source` and for what it throws. `key` is the
+   * key that the node has proved. Throws CERTIFICATE_REPLACED for a former key, because a thief must not have the last word.
+   */
+  updateFacts(id: Id, facts: NodeFacts, source = "", key?: string): Promise<void> {
+    return this.#store.transact((transaction) => {
+      if (key !== undefined) checkLatestKey(transaction, id, key);
+      updateFacts(transaction, id, facts, source);
+    });
   }
 
-  /** Records what a node's heartbeat says. Throws NODE_REMOVED. */
-  async heartbeat(id: Id, heartbeat: Heartbeat): Promise<void> {
+  /** Records what a node's heartbeat says. `key` is the key that the node has proved. Throws NODE_REMOVED. */
+  async heartbeat(id: Id, heartbeat: Heartbeat, key?: string): Promise<void> {
     if (
-      !isNews(this.#store, id, heartbeat) &&
+      !isNews(this.#store, id, believedHeartbeat(this.#store, id, heartbeat, key)) &&
       !heartbeat.Released.some((network) => holdsAddresses(this.#store, network, id))
     )
       return;
     await this.#store.transact((transaction) => {
       nodeOf(transaction, id);
-      recordHeartbeat(transaction, id, heartbeat);
+      recordHeartbeat(transaction, id, believedHeartbeat(transaction, id, heartbeat, key));
       releaseRetired(transaction, id, heartbeat.Released);
     });
     await this.rotation.turnCa(); // perhaps this node was the last one to follow

@@ -103,6 +103,16 @@ export function hasOtherIssuer(reader: StoreReader, node: Id, issuer: string): b
   return (keysOf(reader, node).at(-1)?.issuer ?? issuer) !== issuer;
 }
 
+/** Throws CERTIFICATE_REPLACED if a node has got a later key than this one, however short a time ago. */
+export function checkLatestKey(reader: StoreReader, node: Id, key: string): void {
+  if ((keysOf(reader, node).at(-1)?.key ?? key) !== key) throw replaced();
+}
+
+/** Returns the key of the CA that has signed a key of a node. Undefined if the key is not recorded. */
+export function issuerOfKey(reader: StoreReader, node: Id, key: string): string | undefined {
+  return keysOf(reader, node).find((one) => one.key === key)?.issuer;
+}
+
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
 export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): void {
   const keys = keysOf(reader, id);

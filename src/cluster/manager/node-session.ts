@@ -60,7 +60,7 @@ export function sessionParts(
     work: new Quota(clock, { perSecond: 200, burst: 2000 }),
     /** Heartbeats never wait behind a node's other requests. */
     heartbeats: new Quota(clock, { perSecond: 5, burst: 50 }),
-    /** Requests that make every other node work. */
+    /** Requests that make every other node work, or that store much. */
     broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
   };
   return {
@@ -181,9 +181,10 @@ export class NodeSession {
   /** Throws NO_QUORUM, because this manager's records may be old. The node then turns to another manager. */
   async heartbeat(heartbeat: Heartbeat): Promise<void> {
     const { manager, quorum } = this.#parts;
-    manager.watch.hear(this.#node);
+    const { id, key } = this.#peer;
+    manager.watch.hear(id);
     if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    await manager.heartbeat(this.#node, heartbeat);
+    await manager.heartbeat(id, heartbeat, key);
   }
 
   heard(): HeardNodes {
@@ -199,7 +200,10 @@ export class NodeSession {
 
   async update(facts: NodeFacts): Promise<void> {
     this.#takeBroadcast("changes its addresses or its MTU");
-    await this.#inTurn(() => this.#parts.manager.updateFacts(this.#node, facts, this.#connection.source));
+    await this.#inTurn(() => {
+      const { id, key } = this.#peer;
+      return this.#parts.manager.updateFacts(id, facts, this.#connection.source, key);
+    });
   }
 
   leave(): Promise<void> {
@@ -230,8 +234,10 @@ export class NodeSession {
     return answer;
   }
 
-  reportTasks(reports: TaskReports): Promise<void> {
-    return this.#inTurn(() => this.#parts.manager.services.report(this.#node, reports));
+  async reportTasks(reports: TaskReports): Promise<void> {
+    // The list can be long, and etcd keeps each version for minutes.
+    if (reports.ClosedPorts !== undefined) this.#takeBroadcast("reports closed ports");
+    await this.#inTurn(() => this.#parts.manager.services.report(this.#node, reports));
   }
 
   sendLogs(batch: LogBatch): Promise<LogReceipt> {

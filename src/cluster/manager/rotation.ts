@@ -1,6 +1,7 @@
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
 import type { Store, StoreReader } from "../../store/index.ts";
 import { type CertificateAuthority, createCa, createJoinToken, keyOf } from "../identity/index.ts";
+import type { Heartbeat } from "../protocol.ts";
 import {
   type ClusterRecord,
   clusterIn,
@@ -9,7 +10,7 @@ import {
   fabricKey,
   newSecret,
 } from "./cluster-records.ts";
-import { hasOtherIssuer, type Move, unconfirmedMove } from "./node-keys.ts";
+import { hasOtherIssuer, issuerOfKey, type Move, unconfirmedMove } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
 import { type NodeRecord, nodesIn } from "./records.ts";
 import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
@@ -147,6 +148,22 @@ export class Rotation {
       transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
     });
   }
+}
+
+/**
+ * Returns what counts of a heartbeat that came with this key of a node. Only a certificate of the new CA can let the old CA go. A node
+ * says so after it has restated its addresses, so nothing that a thief has written in its name outlives the old CA.
+ */
+export function believedHeartbeat(
+  reader: StoreReader,
+  node: Id,
+  heartbeat: Heartbeat,
+  key?: string,
+): Heartbeat {
+  const { cas } = clusterIn(reader);
+  if (key === undefined || !dropsNext(cas)) return heartbeat;
+  if (issuerOfKey(reader, node, key) === keyOf(cas.members[0].certificate)) return heartbeat;
+  return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 
 /** Returns a new join token for each role. A token pins the CA that signs, and names the data path port. */

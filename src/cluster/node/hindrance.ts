@@ -22,6 +22,9 @@ export function hindranceOf({ freeBytes, problems, unfollowedMs, patienceMs }: N
     return "its disk is full: make room there";
   if (problems.has("records"))
     return `it cannot write its records: ${messageOf(problems.get("records"))}`.slice(0, longestMessage);
+  const refusal = problems.get("facts about this node");
+  if (isWeftError(refusal, "INVALID_REQUEST"))
+    return `the managers have a wrong record of it: ${refusal.message}`.slice(0, longestMessage);
   if (unfollowedMs <= patienceMs) return "";
   return `it does not get the managers' records: ${messageOf(problems.get("manager") ?? "they do not arrive")}`.slice(
     0,

@@ -15,6 +15,7 @@ import { freeBytes } from "../../store/index.ts";
 import { HostProbes, probeEveryMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
 import { mtuBetween, type NodeRecord } from "../manager/records.ts";
+import { dropsNext } from "../manager/rings.ts";
 import type { Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
 import { writeEntry } from "./endpoint-entry.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
@@ -82,6 +83,8 @@ export class Session {
   #gossip: EndpointGossip | undefined;
   /** The last revision of the cluster's keys that this node follows. */
   #keysRevision = 0;
+  /** The last revision of the CAs for which this node has a certificate, and has seen to it that its record is true. */
+  #casRevision = 0;
   /** What the host's encryption was last made from. */
   #encryption = "";
   #isTellingPlugins = false;
@@ -288,7 +291,7 @@ export class Session {
     const now = clock.monotonic();
     return {
       KeysRevision: this.#keysRevision,
-      CasRevision: this.#certificate.casRevision,
+      CasRevision: this.#casRevision,
       Released: this.#overlays.released(),
       Hindrance: hindranceOf({
         freeBytes: freeBytes(root),
@@ -299,10 +302,15 @@ export class Session {
     };
   }
 
-  /** Tells the managers when this host has another address or other subnets than before. */
+  /**
+   * Tells the managers when this host has another address or other subnets than before. It also tells them before the old CA goes,
+   * because a thief may have changed the record a moment ago.
+   */
   async #tellFacts(): Promise<void> {
-    const { own } = this.#init.records;
-    if (own === undefined) return;
+    const { own, fabric } = this.#init.records;
+    if (own === undefined || fabric === undefined) return;
+    const { casRevision } = this.#certificate;
+    const hasToRestate = casRevision !== this.#casRevision && dropsNext(fabric.cas);
     const found = await this.#factsNow(own);
     const now = { ...found, Hostname: own.hostname, Mtu: this.paths.mtu(found.Mtu, own.mtu) };
     const known = {
@@ -314,9 +322,11 @@ export class Session {
       Mtu: own.mtu,
       HasEtcd: own.hasEtcd,
     };
-    if (deepEqual(now, known)) return;
-    await this.managers.ask((manager) => manager.update(now));
-    this.#told = { address: parseAddress(now.Address), vtep: parseAddress(now.DataAddress) };
+    if (hasToRestate || !deepEqual(now, known)) {
+      await this.managers.ask((manager) => manager.update(now));
+      this.#told = { address: parseAddress(now.Address), vtep: parseAddress(now.DataAddress) };
+    }
+    this.#casRevision = casRevision;
     // No answer arrives at the former address.
     if (now.Address !== own.address) this.managers.reconnect();
   }

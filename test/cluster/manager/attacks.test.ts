@@ -343,6 +343,41 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));
 
+test("after a renewal, the former key neither changes the node's addresses nor lets the old CA go", () =>
+  withManager(async (server) => {
+    const { manager, address } = server;
+    const { node, client: thief } = await join(server, 1);
+    await manager.rotation.turnCa(true);
+    await thief.heartbeat({ ...heartbeat, CasRevision: 1 });
+    const { key, request } = await createSigningRequest();
+    const { Certificate: certificate } = await thief.renew(request);
+    await assert.rejects(thief.update({ ...facts(1), DataAddress: "192.0.2.66" }), {
+      code: "CERTIFICATE_REPLACED",
+    });
+    await thief.heartbeat({ ...heartbeat, CasRevision: 2 });
+    assert.deepEqual(
+      manager.rotation.awaitedNodes()?.map((one) => one.node.id),
+      [node],
+    );
+
+    const owner = new ManagerClient(address, { ca: manager.cluster.ca, certificate, key }, isRemoved);
+    await owner.update(facts(1));
+    await owner.heartbeat({ ...heartbeat, CasRevision: 2 });
+    assert.equal(manager.rotation.awaitedNodes(), undefined);
+  }));
+
+test("a node reports its closed ports only seldom, and its tasks all the same", () =>
+  withManager(
+    async (server) => {
+      const { client } = await join(server, 1);
+      const report = () => client.reportTasks({ Tasks: [], ClosedPorts: [] });
+      for (let i = 0; i < 30; i++) await report();
+      await assert.rejects(report(), /reports closed ports too often/);
+      await client.reportTasks({ Tasks: [] });
+    },
+    { clock: { ...systemClock, monotonic: () => 0 } },
+  ));
+
 test("a manager's stolen certificate gets no certificate of the new CA, for a node or for etcd", () =>
   withManager(async ({ manager, address }) => {
     const { node, credentials } = await joinCluster(address, manager.joinToken("manager"), facts(1));

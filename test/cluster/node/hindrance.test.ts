@@ -14,6 +14,11 @@ test("a node is hindered by its own disk, and by records that do not arrive for 
   const cases = [
     [{}, /^$/],
     [{ problems: new Map([["manager", full]]) }, /^$/],
+    [{ problems: new Map([["facts about this node", full]]) }, /^$/],
+    [
+      { problems: new Map([["facts about this node", new WeftError("INVALID_REQUEST", "taken")]]) },
+      /wrong record of it: taken$/,
+    ],
     [{ freeBytes: 2 ** 20 - 1 }, /^its disk is full/],
     [{ problems: new Map([["records", full]]) }, /^its disk is full/],
     [

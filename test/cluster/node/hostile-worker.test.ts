@@ -287,3 +287,44 @@ test("a node whose first step a thief has reported trusts the new CA before it a
   await scene.pass(6);
   assert.equal(records.joined.credentials.ca, manager.cluster.ca);
 });
+
+test("the old CA stays while a thief's addresses stay, and the nodes say why they cannot correct them", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster, manager } = scene;
+  const record = (node: number, address: number, vtep: number) =>
+    manager.updateFacts(scene.idOf(node), {
+      ...facts(node),
+      Address: `192.0.2.${address}`,
+      DataAddress: `192.0.2.${vtep}`,
+    });
+  // Each of the two records gets the other node's real address.
+  await cluster.during(Promise.all([record(3, 99, 99), record(2, 98, 3), record(3, 99, 2)]));
+  await cluster.during(manager.rotation.turnCa(true));
+  await scene.pass(20);
+  assert.deepEqual(
+    manager.rotation
+      .awaitedNodes()
+      ?.map(({ node }) => node.hostname)
+      .sort(),
+    ["host2", "host3"],
+  );
+  assert.match(scene.statusOf(3), /^unready: .*wrong record.* node host2 has its address 192.0.2.3/);
+  await cluster.during(manager.removeNode(scene.idOf(2)));
+  await scene.pass(20);
+  assert.deepEqual([manager.rotation.awaitedNodes(), scene.statusOf(3)], [undefined, "ready"]);
+});
+
+test("a node restates its addresses before the old CA goes, also if it knows of no change", async (t) => {
+  const scene = await ServiceScene.create(2);
+  const { cluster, manager } = scene;
+  await scene.pass(5);
+  const steps: number[] = [];
+  const updateFacts = manager.updateFacts.bind(manager);
+  t.mock.method(manager, "updateFacts", (...update: Parameters<typeof updateFacts>) => {
+    steps.push(fabricIn(manager.records).cas.revision);
+    return updateFacts(...update);
+  });
+  await cluster.during(manager.rotation.turnCa(true));
+  await scene.pass(20);
+  assert.deepEqual(steps, [2, 2]);
+});
