@@ -4,7 +4,7 @@ import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts
 import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterKey, type FabricRecord, fabricIn, fabricKey, newSecret } from "./cluster-records.ts";
-import { nodeKeysKey } from "./node-keys.ts";
+import { openKeys } from "./node-keys.ts";
 import { statusKeys } from "./node-status.ts";
 import { nodeKey, nodesIn, overlayKey, overlaysIn, removedManagerKey } from "./records.ts";
 import { restarted } from "./rings.ts";
@@ -48,7 +48,8 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       transaction.put(nodeKey(node.id), { ...node, role: node.id === manager ? "manager" : "worker" });
       if (node.role === "manager") transaction.put(removedManagerKey(node.id), true);
       // The node may have a newer certificate than the backup knows, and says again how it is.
-      for (const key of [nodeKeysKey(node.id), ...statusKeys(node.id)]) transaction.delete(key);
+      openKeys(transaction, node);
+      for (const key of statusKeys(node.id)) transaction.delete(key);
     }
     transaction.delete(removedManagerKey(manager));
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.

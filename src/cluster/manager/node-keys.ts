@@ -7,7 +7,7 @@ import { type NodeRecord, nodeKey } from "./records.ts";
 
 /** A public key for which a node has got a certificate. */
 export interface CertifiedKey {
-  /** See keyOf(). */
+  /** See keyOf(), or {@link anyKey}. */
   readonly key: string;
   /** The address from which the request came. Empty for a manager's own. */
   readonly source: string;
@@ -20,6 +20,8 @@ export interface CertifiedKey {
   readonly isContested?: true;
 }
 
+/** Stands for every key that the managers have not recorded; see {@link openKeys}. */
+const anyKey = "*";
 /** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
 const overlapMs = 10_000;
 /** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
@@ -39,9 +41,28 @@ function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
   return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only this file writes it
 }
 
+/** Returns the record of a key. */
+function recordOf(keys: readonly CertifiedKey[], key: string): CertifiedKey | undefined {
+  return keys.find((one) => one.key === key) ?? keys.findLast((one) => one.key === anyKey);
+}
+
+/**
+ * Lets any key of a node count as its latest one, because a backup may not know that key. The node's address stays in the record, so a
+ * thief who renews first is still told from the node.
+ */
+export function openKeys(transaction: Transaction, { id, address }: NodeRecord): void {
+  const keys = keysOf(transaction, id);
+  const latest = keys.at(-1);
+  if (latest === undefined) return;
+  transaction.put(nodeKeysKey(id), [
+    ...keys.slice(0, -1),
+    { ...latest, key: anyKey, source: latest.source || address },
+  ]);
+}
+
 /** Returns the address at which a node got its key. Undefined if the key is not recorded. */
 export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | undefined {
-  return keysOf(reader, id).find((one) => one.key === key)?.source;
+  return recordOf(keysOf(reader, id), key)?.source;
 }
 
 /**
@@ -105,12 +126,13 @@ export function hasOtherIssuer(reader: StoreReader, node: Id, issuer: string): b
 
 /** Throws CERTIFICATE_REPLACED if a node has got a later key than this one, however short a time ago. */
 export function checkLatestKey(reader: StoreReader, node: Id, key: string): void {
-  if ((keysOf(reader, node).at(-1)?.key ?? key) !== key) throw replaced();
+  const keys = keysOf(reader, node);
+  if (recordOf(keys, key) !== keys.at(-1)) throw replaced();
 }
 
 /** Returns the key of the CA that has signed a key of a node. Undefined if the key is not recorded. */
 export function issuerOfKey(reader: StoreReader, node: Id, key: string): string | undefined {
-  return keysOf(reader, node).find((one) => one.key === key)?.issuer;
+  return recordOf(keysOf(reader, node), key)?.issuer;
 }
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
@@ -122,8 +144,9 @@ export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): v
 
 function counts(keys: readonly CertifiedKey[], key: string, now: number): boolean {
   const [latest, former] = keys.toReversed();
-  if (latest === undefined || latest.key === key) return true;
-  return former?.key === key && Math.abs(now - latest.signed) < overlapMs;
+  const record = recordOf(keys, key);
+  if (latest === undefined || record === latest) return true;
+  return record !== undefined && record === former && Math.abs(now - latest.signed) < overlapMs;
 }
 
 /**
@@ -134,7 +157,7 @@ export function isRival(reader: StoreReader, { id, key }: Peer, source: string, 
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
   if (latest === undefined || latest.isContested || counts(keys, key, now)) return false;
-  const home = keys.find((one) => one.key === key)?.source;
+  const home = recordOf(keys, key)?.source;
   if (source === latest.source || source === home) return false; // the node itself, or the owner that takes its identity back
   const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only managers write it
   if (node?.role !== "worker") return false;
@@ -166,11 +189,11 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   }
   // With a former key as its new one, a thief would become the machine that got that key.
   if (proved !== undefined && keys.some(({ key }) => key === next.key)) throw replaced();
-  const at = keys.findIndex(({ key }) => key === proved);
-  const isLatest = proved === undefined || latest === undefined || latest.key === proved;
-  const isOwner = keys[at]?.source === next.source && latest?.source !== next.source;
-  if (!isLatest && !isOwner) throw replaced();
-  const kept = stillValid([...(isLatest ? keys : keys.slice(0, at + 1)), next], next.signed);
+  const record = proved === undefined ? latest : recordOf(keys, proved);
+  const isOwner = record?.source === next.source && latest?.source !== next.source;
+  if (record !== latest && !isOwner) throw replaced();
+  const earlier = record === undefined ? [] : keys.slice(0, keys.indexOf(record) + 1);
+  const kept = stillNeeded([...earlier, next], next);
   if (proved !== undefined && (kept.length > mostKeys || sourcesOf(kept).length > mostHomes))
     throw new WeftError(
       "QUOTA_EXCEEDED",
@@ -179,10 +202,18 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   transaction.put(nodeKeysKey(node), kept.slice(-mostKeys));
 }
 
-/** Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. */
-function stillValid(keys: readonly CertifiedKey[], now: number): readonly CertifiedKey[] {
+/**
+ * Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. The last key from the
+ * node's first address stays while the node is elsewhere, so that a thief cannot wait until its move is forgotten.
+ */
+function stillNeeded(keys: readonly CertifiedKey[], latest: CertifiedKey): readonly CertifiedKey[] {
   const issuers = [...new Set(keys.map(({ issuer }) => issuer))].slice(-2);
-  return keys.filter(({ issuer, expires }) => expires > now && issuers.includes(issuer));
+  const [home] = sourcesOf(keys);
+  const hasMoved = latest.source !== "" && latest.source !== home;
+  const beforeMove = hasMoved ? keys.findLast(({ source }) => source === home) : undefined;
+  return keys.filter(
+    (one) => one === beforeMove || (one.expires > latest.signed && issuers.includes(one.issuer)),
+  );
 }
 
 function replaced(): WeftError {

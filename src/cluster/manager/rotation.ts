@@ -12,7 +12,7 @@ import {
 } from "./cluster-records.ts";
 import { hasOtherIssuer, issuerOfKey, type Move, unconfirmedMove } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
-import { type NodeRecord, nodesIn } from "./records.ts";
+import { type NodeRecord, nodesIn, overlayKey, overlaysIn } from "./records.ts";
 import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
 
 /** How long the nodes use a key, in ms. */
@@ -146,6 +146,10 @@ export class Rotation {
         ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
       });
       transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
+      // A thief may have given a node's addresses back. A recall makes each node name all addresses that it uses.
+      if (isSettled(next))
+        for (const overlay of overlaysIn(transaction))
+          transaction.put(overlayKey(overlay.id), { ...overlay, recalls: overlay.recalls + 1 });
     });
   }
 }

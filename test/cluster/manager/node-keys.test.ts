@@ -6,10 +6,11 @@ import {
   hasOtherIssuer,
   homesOf,
   isRival,
+  openKeys,
   recordKey,
   unconfirmedMove,
 } from "../../../src/cluster/manager/node-keys.ts";
-import { nodeKey } from "../../../src/cluster/manager/records.ts";
+import { type NodeRecord, nodeKey } from "../../../src/cluster/manager/records.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 
@@ -30,7 +31,7 @@ async function joined() {
       return false;
     }
   };
-  assert.ok(counts("any"), "after a restore, no key is recorded");
+  assert.ok(counts("any"), "no key is recorded yet");
   await renew(undefined, "first", "home");
   return { store, renew, counts };
 }
@@ -94,7 +95,7 @@ test("a node has a quota at each of four addresses, as long as its certificate f
   await renew("key5", "key6", "three", 0, "new CA");
   assert.deepEqual(homesOf(store, id), ["home", "one", "two", "three"]);
   await renew("key6", "key7", "four", 0, "third CA");
-  assert.deepEqual(homesOf(store, id), ["three", "four"]);
+  assert.deepEqual(homesOf(store, id), ["home", "three", "four"]);
 });
 
 test("the record names the CA of the last answer, also if an answer was lost", async () => {
@@ -144,4 +145,29 @@ test("a move is unconfirmed until the former address takes the identity back, or
   await assert.rejects(renew("fifth", "seventh", "home"), { code: "CERTIFICATE_REPLACED" });
   await renew(undefined, "a manager's own", "");
   assert.equal(move(), undefined);
+});
+
+test("after a restore any key counts, but a thief who renews first is still told from the node", async () => {
+  for (const source of ["home", ""]) {
+    const { store, renew, counts } = await joined();
+    await renew(undefined, "in the backup", source);
+    const node: unknown = { id, address: "home" };
+    await store.transact((transaction) => openKeys(transaction, node as NodeRecord)); // it reads no other field
+    assert.deepEqual([counts("first"), counts("in the backup"), counts("newer")], [false, true, true]);
+    await renew("made up", "thief's", "away");
+    assert.deepEqual([counts("newer"), unconfirmedMove(store, id)], [false, { from: "home", to: "away" }]);
+    await renew("newer", "taken back", "home");
+    assert.deepEqual(
+      [counts("taken back"), counts("thief's"), unconfirmedMove(store, id)],
+      [true, false, undefined],
+    );
+    await assert.rejects(renew("made up", "another", "away"), { code: "CERTIFICATE_REPLACED" });
+  }
+});
+
+test("a move is not forgotten when the certificate from before it expires", async () => {
+  const { store, renew } = await joined();
+  await renew("first", "second", "away", 900_000);
+  await renew("second", "third", "away", 1_800_000);
+  assert.deepEqual(unconfirmedMove(store, id), { from: "home", to: "away" });
 });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
 import { fabricIn, fabricKey } from "../../../src/cluster/manager/cluster-records.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
@@ -327,4 +328,23 @@ test("a node restates its addresses before the old CA goes, also if it knows of 
   await cluster.during(manager.rotation.turnCa(true));
   await scene.pass(20);
   assert.deepEqual(steps, [2, 2]);
+});
+
+test("a node gets back the addresses that a thief has released when the old CA goes", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster, manager } = scene;
+  await scene.serve("web", { Replicas: 3 });
+  const [overlay] = scene.host(3).node.records.overlays;
+  const [subnet] = overlay?.subnets ?? [];
+  assert.ok(overlay !== undefined && subnet !== undefined);
+  const robbed = scene.idOf(3);
+  const held = () => assignedTo(manager.records, overlay.id, robbed, subnet.subnet).addresses.length;
+  await cluster.during(
+    scene.host(1).managerStore.transact((transaction) => freeAll(transaction, overlay.id, robbed)),
+  );
+  await scene.pass(10);
+  assert.equal(held(), 0);
+  await cluster.during(manager.rotation.turnCa(true));
+  await scene.pass(20);
+  assert.ok(held() > 0);
 });
