@@ -1,5 +1,5 @@
 export { backupOf } from "./manager/backup.ts";
-export type { Move } from "./manager/node-keys.ts";
+export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers } from "./manager/node-status.ts";
 export { type NodeRecord, weightOf } from "./manager/records.ts";
 export { refuseUsedByServices } from "./manager/remove-overlay.ts";

@@ -1,5 +1,5 @@
 import type { Finding } from "../api/index.ts";
-import type { AwaitedNode, Move } from "../cluster/index.ts";
+import type { AwaitedNode, TwoAddresses } from "../cluster/index.ts";
 import { type Id, shortId } from "../core/index.ts";
 
 /** Returns what a replacement of the CA waits for. A stolen certificate counts until the replacement has ended. */
@@ -14,18 +14,27 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
       Found: `it is being replaced, and waits for ${names || "its next step"}`,
       Advice: "the old certificates still count: start the nodes that it waits for, or remove them",
     },
-    ...awaited.flatMap(({ node, move }): Finding[] =>
-      move === undefined
+    ...awaited.flatMap(({ node, addresses }): Finding[] =>
+      addresses === undefined
         ? []
-        : [{ Check: `${Check}: node ${node.hostname}`, Level: "problem", ...moveFinding(node.id, move) }],
+        : [
+            {
+              Check: `${Check}: node ${node.hostname}`,
+              Level: "problem",
+              ...twoAddressesFinding(node.id, addresses),
+            },
+          ],
     ),
   ];
 }
 
-/** Says why a node's move holds up a replacement of the CA, and what a user can do. */
-export function moveFinding(node: Id, { from, to }: Move): Pick<Finding, "Found" | "Advice"> {
+/** Says why a node with two addresses holds up a replacement of the CA, and what a user can do. */
+export function twoAddressesFinding(
+  node: Id,
+  { latest, other }: TwoAddresses,
+): Pick<Finding, "Found" | "Advice"> {
   return {
-    Found: `the replacement of the CA waits, because a machine at ${to} has renewed the certificate that went to ${from}`,
-    Advice: `remove the node, unless you know that it has moved there: then run weft node update --moved-to ${to} ${shortId(node)}`,
+    Found: `the replacement of the CA waits, because the node's latest certificate went to ${latest}, and a machine at ${other} has had one too`,
+    Advice: `remove the node, unless weft doctor on its host finds no problem with the cluster: then run weft node update --confirm-address ${latest} ${shortId(node)}`,
   };
 }

@@ -17,12 +17,13 @@ import type {
 import {
   backupOf,
   type ClusterNode,
+  isContested,
   type ManagerAddress,
   managerPort,
   type NodeRecord,
 } from "../cluster/index.ts";
 import { compact, KeyedLock, parseAddress, WeftError } from "../core/index.ts";
-import { moveFinding } from "./ca-findings.ts";
+import { twoAddressesFinding } from "./ca-findings.ts";
 import { findNode } from "./find-node.ts";
 import { filterBy, hasLabel, identityKeys } from "./listing-filters.ts";
 import { quorumFinding } from "./quorum-finding.ts";
@@ -161,14 +162,14 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    { Role, Hostname, Availability, Labels, RemovedLabels, MovedTo }: NodeUpdate,
+    { Role, Hostname, Availability, Labels, RemovedLabels, ConfirmedAddress }: NodeUpdate,
   ): Promise<void> {
     const change = {
       hostname: Hostname,
       availability: Availability,
       labels: Labels,
       removedLabels: RemovedLabels,
-      movedTo: MovedTo === undefined ? undefined : parseAddress(MovedTo),
+      confirmedAddress: ConfirmedAddress === undefined ? undefined : parseAddress(ConfirmedAddress),
     };
     const { id } = this.#find(reference);
     await this.#node.manager.updateNode(id, compact(change));
@@ -204,10 +205,12 @@ export class HostCluster implements ClusterOperations {
   /** Returns the most urgent thing that a user has to know about a node, or an empty text. */
   #messageAbout({ id, isNamesake }: NodeRecord): string {
     const { manager } = this.#node;
-    // It comes first, because a thief can choose the node's status.
-    const move = manager.rotation.awaitedMove(id);
-    if (move !== undefined) {
-      const { Found, Advice } = moveFinding(id, move);
+    // These come first, because a thief can choose the node's status.
+    if (isContested(manager.records, id))
+      return "two machines have its keys, and one may be a thief: remove the node, and let it join again";
+    const addresses = manager.rotation.addressesToConfirm(id);
+    if (addresses !== undefined) {
+      const { Found, Advice } = twoAddressesFinding(id, addresses);
       return `${Found}: ${Advice}`;
     }
     const { reason } = manager.statusOf(id);

@@ -320,7 +320,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     "node update --availability pause --label-add a=b --label-add c --label-rm d --label-rm e east",
     ["updateNode", "east", { Availability: "pause", Labels: { a: "b", c: "" }, RemovedLabels: ["d", "e"] }],
   ],
-  ["node update --moved-to 192.0.2.9 east", ["updateNode", "east", { MovedTo: "192.0.2.9" }]],
+  ["node update --confirm-address 192.0.2.9 east", ["updateNode", "east", { ConfirmedAddress: "192.0.2.9" }]],
   ["node rm -f east west", ["removeNode", "east", { force: true }], ["removeNode", "west", { force: true }]],
   ["drift --repair", ["repair"]],
   ["doctor", ["doctor"]],

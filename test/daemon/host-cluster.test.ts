@@ -44,12 +44,12 @@ test("node ls and doctor name a node whose move holds up a new CA, and say how t
   await scene.pass(5);
   assert.match(
     await message(),
-    /at 192.0.2.66 has renewed .* went to 192.0.2.2: .* --moved-to 192.0.2.66 \w{12}$/,
+    /went to 192.0.2.66, .* at 192.0.2.2 .* --confirm-address 192.0.2.66 \w{12}$/,
   );
   const [waits, move] = await findings();
   assert.deepEqual([waits?.Found, move?.Level], ["it is being replaced, and waits for host2", "problem"]);
 
-  await cluster.during(operations.updateNode("host2", { MovedTo: "192.0.2.66" }));
+  await cluster.during(operations.updateNode("host2", { ConfirmedAddress: "192.0.2.66" }));
   assert.doesNotMatch(await message(), /CA/);
   assert.deepEqual(await findings(), [waits]);
 });

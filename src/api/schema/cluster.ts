@@ -195,7 +195,7 @@ export const NodeUpdate = z
     Availability: Availability.optional(),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
-    MovedTo: z.string().optional().meta({
+    ConfirmedAddress: z.string().optional().meta({
       description: "Confirms that the node, and no thief, has renewed its certificate at this address.",
     }),
   })

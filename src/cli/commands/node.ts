@@ -86,9 +86,9 @@ const updateOptions = {
   },
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
-  MovedTo: {
-    flags: "--moved-to <address>",
-    help: "Confirm that the node itself has renewed its certificate at a new address",
+  ConfirmedAddress: {
+    flags: "--confirm-address <address>",
+    help: "Confirm that the machine at this address is the node, and no thief",
     parse: (text) => text,
   },
 } satisfies OptionsFor<Omit<NodeUpdate, "Role">>;

@@ -34,7 +34,7 @@ import {
   newSecret,
 } from "./cluster-records.ts";
 import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
-import { checkLatestKey, contestKey, isRival, recordKey } from "./node-keys.ts";
+import { checkLatestKey, contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./node-keys.ts";
 import {
   defaultTimes,
   goodbyeFolder,
@@ -234,8 +234,10 @@ export class Manager {
     return { Certificate };
   }
 
-  /** Notes that a machine at `source` has proved a key of a node. Writes only if it is a rival of the key's holder; see isRival(). */
+  /** Notes that a machine at `source` has proved a key of a node. Writes only if that is news; see isUsedElsewhere() and isRival(). */
   async noteKey(peer: Peer, source: string): Promise<void> {
+    if (isUsedElsewhere(this.#store, peer, source))
+      await this.#store.transact((transaction) => recordUse(transaction, peer, source));
     if (isRival(this.#store, peer, source, this.#clock.now()))
       await this.#store.transact((transaction) => contestKey(transaction, peer, source, this.#clock.now()));
   }

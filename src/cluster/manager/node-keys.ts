@@ -16,6 +16,8 @@ export interface CertifiedKey {
   /** Times of the signature and of the certificate's end, in ms since 1970. */
   readonly signed: number;
   readonly expires: number;
+  /** Another address at which this key or an earlier one was certified or used. Each key inherits it, until {@link confirmAddress}. */
+  readonly alsoAt?: string | undefined;
   /** Set on the latest key if two machines claim the node; see {@link isRival}. No key counts any more then. */
   readonly isContested?: true;
 }
@@ -56,7 +58,9 @@ export function openKeys(transaction: Transaction, { id, address }: NodeRecord):
   if (latest === undefined) return;
   transaction.put(nodeKeysKey(id), [
     ...keys.slice(0, -1),
-    { ...latest, key: anyKey, source: latest.source || address },
+    latest.source === ""
+      ? { ...latest, key: anyKey, source: address, alsoAt: undefined }
+      : { ...latest, key: anyKey },
   ]);
 }
 
@@ -85,38 +89,56 @@ export function holderAt(node: Id, address: string, homes: readonly string[]): s
   return homes.includes(address) ? `${node} at home ${homes.indexOf(address)}` : `${node} elsewhere`;
 }
 
-/** A node has got its latest key at the address `to`, and an earlier one at `from`. */
-export interface Move {
-  readonly from: string;
-  readonly to: string;
+/** A node has got its latest key at the address `latest`, and a machine at `other` has had one of its keys too. */
+export interface TwoAddresses {
+  readonly latest: string;
+  readonly other: string;
 }
 
 /**
- * Returns a move that nobody has confirmed. The managers cannot tell it from a theft, and time proves nothing: a thief may keep the
- * node silent. So it stays until the node takes its identity back, or until {@link confirmMove}.
+ * Returns the addresses of a node whose keys were in two places. The managers cannot tell a move from a theft. A thief may be at the
+ * node's former address, and may keep the node silent. So only a user can say which machine is the node; see {@link confirmAddress}.
  */
-export function unconfirmedMove(reader: StoreReader, node: Id): Move | undefined {
-  const keys = keysOf(reader, node);
-  const to = keys.at(-1)?.source ?? "";
-  const from = sourcesOf(keys).find((source) => source !== to);
-  return to === "" || from === undefined ? undefined : { from, to };
+export function twoAddressesOf(reader: StoreReader, node: Id): TwoAddresses | undefined {
+  const { source = "", alsoAt } = keysOf(reader, node).at(-1) ?? {};
+  return source === "" || alsoAt === undefined ? undefined : { latest: source, other: alsoAt };
+}
+
+/** Whether a node's latest key comes from another address than its own, and the records do not say so yet. */
+export function isUsedElsewhere(reader: StoreReader, { id, key }: Peer, source: string): boolean {
+  const keys = keysOf(reader, id);
+  const latest = keys.at(-1);
+  if (latest === undefined || latest !== recordOf(keys, key) || latest.alsoAt !== undefined) return false;
+  return latest.source !== "" && latest.source !== source;
+}
+
+/** Records the address if {@link isUsedElsewhere} is true. */
+export function recordUse(transaction: Transaction, peer: Peer, source: string): void {
+  if (!isUsedElsewhere(transaction, peer, source)) return;
+  const keys = keysOf(transaction, peer.id);
+  transaction.put(nodeKeysKey(peer.id), [...keys.slice(0, -1), { ...keys.at(-1), alsoAt: source }]);
 }
 
 /**
- * Records a user's word that a node is at `address` now. The keys from other addresses can no longer take the identity back. Throws
- * INVALID_REQUEST if the latest key went elsewhere, because a thief may have renewed it since the user looked.
+ * Records a user's word that the machine at `address` is the node. The keys from other addresses can no longer take the identity back.
+ * Throws INVALID_REQUEST if the latest key went elsewhere, because a thief may have renewed it since the user looked.
  */
-export function confirmMove(transaction: Transaction, node: Id, address: string): void {
+export function confirmAddress(transaction: Transaction, node: Id, address: string): void {
   const keys = keysOf(transaction, node);
   if (keys.at(-1)?.source !== address)
     throw new WeftError(
       "INVALID_REQUEST",
-      `the node has not got its latest certificate at ${address}: see weft node ls`,
+      `the node's latest certificate did not go to ${address}: see weft node ls`,
     );
   transaction.put(
     nodeKeysKey(node),
-    keys.filter(({ source }) => source === address),
+    keys.filter(({ source }) => source === address).map(({ alsoAt: _, ...key }) => key),
   );
+}
+
+/** Whether the managers refuse all keys of a node, because two machines claim it. */
+export function isContested(reader: StoreReader, node: Id): boolean {
+  return keysOf(reader, node).at(-1)?.isContested === true;
 }
 
 /** Whether another CA than this one has signed a node's latest key. `issuer` is the CA's key. */
@@ -184,7 +206,7 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   if (latest?.isContested && proved !== undefined) throw contested();
   // The answer was lost, and the same machine asks again. Anybody else would get a certificate of a new CA for a stolen key.
   if (latest?.key === next.key && latest.source === next.source && proved !== next.key) {
-    transaction.put(nodeKeysKey(node), [...keys.slice(0, -1), { ...next, signed: latest.signed }]);
+    transaction.put(nodeKeysKey(node), [...keys.slice(0, -1), { ...latest, ...next, signed: latest.signed }]);
     return;
   }
   // With a former key as its new one, a thief would become the machine that got that key.
@@ -193,7 +215,8 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   const isOwner = record?.source === next.source && latest?.source !== next.source;
   if (record !== latest && !isOwner) throw replaced();
   const earlier = record === undefined ? [] : keys.slice(0, keys.indexOf(record) + 1);
-  const kept = stillNeeded([...earlier, next], next);
+  const alsoAt = [latest?.source, latest?.alsoAt].find((one) => one && one !== next.source);
+  const kept = stillValid([...earlier, { ...next, alsoAt }], next.signed);
   if (proved !== undefined && (kept.length > mostKeys || sourcesOf(kept).length > mostHomes))
     throw new WeftError(
       "QUOTA_EXCEEDED",
@@ -202,18 +225,10 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   transaction.put(nodeKeysKey(node), kept.slice(-mostKeys));
 }
 
-/**
- * Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. The last key from the
- * node's first address stays while the node is elsewhere, so that a thief cannot wait until its move is forgotten.
- */
-function stillNeeded(keys: readonly CertifiedKey[], latest: CertifiedKey): readonly CertifiedKey[] {
+/** Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. */
+function stillValid(keys: readonly CertifiedKey[], now: number): readonly CertifiedKey[] {
   const issuers = [...new Set(keys.map(({ issuer }) => issuer))].slice(-2);
-  const [home] = sourcesOf(keys);
-  const hasMoved = latest.source !== "" && latest.source !== home;
-  const beforeMove = hasMoved ? keys.findLast(({ source }) => source === home) : undefined;
-  return keys.filter(
-    (one) => one === beforeMove || (one.expires > latest.signed && issuers.includes(one.issuer)),
-  );
+  return keys.filter(({ issuer, expires }) => expires > now && issuers.includes(issuer));
 }
 
 function replaced(): WeftError {

@@ -16,7 +16,7 @@ import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
-import { confirmMove, homesOf, nodeKeysKey } from "./node-keys.ts";
+import { confirmAddress, homesOf, nodeKeysKey } from "./node-keys.ts";
 import { statusKeys, statusOf } from "./node-status.ts";
 import {
   type Availability,
@@ -41,8 +41,8 @@ export interface NodeChange {
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of labels to remove. */
   readonly removedLabels?: readonly string[];
-  /** The address to which the node has moved; see confirmMove(). */
-  readonly movedTo?: IpAddress;
+  /** The address at which the node itself is; see confirmAddress(). */
+  readonly confirmedAddress?: IpAddress;
 }
 
 const maxNodes = 65_535;
@@ -133,7 +133,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   for (const key of removedLabels)
     if (!labels.delete(key))
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
-  if (change.movedTo !== undefined) confirmMove(transaction, id, change.movedTo);
+  if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
     ...withRole(transaction, node, change.role),
     ...(change.hostname !== undefined &&

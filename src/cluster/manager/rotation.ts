@@ -10,7 +10,7 @@ import {
   fabricKey,
   newSecret,
 } from "./cluster-records.ts";
-import { hasOtherIssuer, issuerOfKey, type Move, unconfirmedMove } from "./node-keys.ts";
+import { hasOtherIssuer, homesOf, issuerOfKey, type TwoAddresses, twoAddressesOf } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
 import { type NodeRecord, nodesIn, overlayKey, overlaysIn } from "./records.ts";
 import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
@@ -24,10 +24,10 @@ const keyPatience = 3_600_000;
 /** How long a manager waits for such a node while somebody outside the cluster may know the keys, in ms. */
 const urgentKeyPatience = 20_000;
 
-/** A node that holds up a replacement of the CA. Without `move`, it has not followed the last step yet. */
+/** A node that holds up a replacement of the CA. Without `addresses`, it has not followed the last step yet. */
 export interface AwaitedNode {
   readonly node: NodeRecord;
-  readonly move: Move | undefined;
+  readonly addresses: TwoAddresses | undefined;
 }
 
 /** Replaces the cluster's keys and its CA. It takes one step at a time, so that any two nodes still understand each other. */
@@ -97,12 +97,13 @@ export class Rotation {
     );
   }
 
-  /**
-   * Returns a node's move if a replacement of the CA waits for its confirmation. If a thief has renewed the certificate, the node gets
-   * no records, and does not hear of the new CA. To take its identity back, it needs managers that still use the old CA.
-   */
-  awaitedMove(node: Id, reader: StoreReader = this.#store): Move | undefined {
-    return isSettled(clusterIn(reader).cas) ? undefined : unconfirmedMove(reader, node);
+  /** Returns a node's two addresses if a replacement of the CA waits until a user confirms one. */
+  addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
+    const { cas } = clusterIn(reader);
+    if (isSettled(cas)) return undefined;
+    // If a thief has renewed the certificate, the node does not hear of the new CA. To take its identity back, it needs managers that
+    // still use the old CA. Otherwise only the last step waits, so that the node's new certificate ends the stolen one at once.
+    return dropsNext(cas) || homesOf(reader, node).length > 1 ? twoAddressesOf(reader, node) : undefined;
   }
 
   /** Returns the nodes for which the next step of a replacement of the CA waits. Undefined if no CA is being replaced. */
@@ -110,8 +111,8 @@ export class Rotation {
     if (isSettled(clusterIn(reader).cas)) return undefined;
     const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
     return nodesIn(reader)
-      .map((node) => ({ node, move: this.awaitedMove(node.id, reader) }))
-      .filter(({ node, move }) => behind.has(node.id) || move !== undefined);
+      .map((node) => ({ node, addresses: this.addressesToConfirm(node.id, reader) }))
+      .filter(({ node, addresses }) => behind.has(node.id) || addresses !== undefined);
   }
 
   /**

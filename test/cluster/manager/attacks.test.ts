@@ -335,10 +335,10 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     await later.rotation.turnCa();
     assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
     await assert.rejects(
-      later.updateNode(node, { movedTo: parseAddress("192.0.2.67") }),
-      /not got its latest/,
+      later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.67") }),
+      /did not go to/,
     );
-    await later.updateNode(node, { movedTo: parseAddress("192.0.2.66") });
+    await later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.66") });
     await later.rotation.turnCa();
     assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
   }));

@@ -2,13 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   checkKey,
-  confirmMove,
+  confirmAddress,
   hasOtherIssuer,
   homesOf,
   isRival,
   openKeys,
   recordKey,
-  unconfirmedMove,
+  recordUse,
+  twoAddressesOf,
 } from "../../../src/cluster/manager/node-keys.ts";
 import { type NodeRecord, nodeKey } from "../../../src/cluster/manager/records.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
@@ -95,7 +96,7 @@ test("a node has a quota at each of four addresses, as long as its certificate f
   await renew("key5", "key6", "three", 0, "new CA");
   assert.deepEqual(homesOf(store, id), ["home", "one", "two", "three"]);
   await renew("key6", "key7", "four", 0, "third CA");
-  assert.deepEqual(homesOf(store, id), ["home", "three", "four"]);
+  assert.deepEqual(homesOf(store, id), ["three", "four"]);
 });
 
 test("the record names the CA of the last answer, also if an answer was lost", async () => {
@@ -126,19 +127,21 @@ for (const [renewedAt, key, source, expected, role = "worker", now = 10_000] of 
     assert.equal(isRival(store, { id, key }, source, now), expected);
   });
 
-test("a move is unconfirmed until the former address takes the identity back, or a user names the new one", async () => {
+test("a node has two addresses until a user confirms one, whoever has the latest key", async () => {
   const { store, renew } = await joined();
-  const move = () => unconfirmedMove(store, id);
+  const move = () => twoAddressesOf(store, id);
   await renew("first", "second", "home");
   assert.equal(move(), undefined);
   await renew("second", "third", "away");
   await renew("third", "fourth", "away", 500_000);
-  assert.deepEqual(move(), { from: "home", to: "away" });
+  assert.deepEqual(move(), { latest: "away", other: "home" });
   await renew("second", "fifth", "home");
-  assert.equal(move(), undefined);
+  await renew("second", "fifth", "home"); // the answer was lost
+  assert.deepEqual(move(), { latest: "home", other: "away" });
 
   await renew("fifth", "sixth", "new home");
-  const confirm = (address: string) => store.transact((transaction) => confirmMove(transaction, id, address));
+  const confirm = (address: string) =>
+    store.transact((transaction) => confirmAddress(transaction, id, address));
   await assert.rejects(confirm("home"), { code: "INVALID_REQUEST" });
   await confirm("new home");
   assert.equal(move(), undefined);
@@ -155,11 +158,14 @@ test("after a restore any key counts, but a thief who renews first is still told
     await store.transact((transaction) => openKeys(transaction, node as NodeRecord)); // it reads no other field
     assert.deepEqual([counts("first"), counts("in the backup"), counts("newer")], [false, true, true]);
     await renew("made up", "thief's", "away");
-    assert.deepEqual([counts("newer"), unconfirmedMove(store, id)], [false, { from: "home", to: "away" }]);
+    assert.deepEqual(
+      [counts("newer"), twoAddressesOf(store, id)],
+      [false, { latest: "away", other: "home" }],
+    );
     await renew("newer", "taken back", "home");
     assert.deepEqual(
-      [counts("taken back"), counts("thief's"), unconfirmedMove(store, id)],
-      [true, false, undefined],
+      [counts("taken back"), counts("thief's"), twoAddressesOf(store, id)],
+      [true, false, { latest: "home", other: "away" }],
     );
     await assert.rejects(renew("made up", "another", "away"), { code: "CERTIFICATE_REPLACED" });
   }
@@ -169,5 +175,20 @@ test("a move is not forgotten when the certificate from before it expires", asyn
   const { store, renew } = await joined();
   await renew("first", "second", "away", 900_000);
   await renew("second", "third", "away", 1_800_000);
-  assert.deepEqual(unconfirmedMove(store, id), { from: "home", to: "away" });
+  assert.deepEqual(twoAddressesOf(store, id), { latest: "away", other: "home" });
+});
+
+test("the use of a worker's latest key at another address is remembered, also after a renewal at home", async () => {
+  for (const [home, key, source, other] of [
+    ["home", "second", "away", "away"],
+    ["home", "second", "home", undefined],
+    ["home", "first", "away", undefined], // a thief that is out must not hold up a new CA
+    ["", "second", "away", undefined],
+  ] as const) {
+    const { store, renew } = await joined();
+    await renew(undefined, "second", home);
+    await store.transact((transaction) => recordUse(transaction, { id, key }, source));
+    await renew(undefined, "third", home);
+    assert.equal(twoAddressesOf(store, id)?.other, other);
+  }
 });

@@ -171,7 +171,7 @@ for (const [step, revision] of [
     await renew(one, "198.51.100.1");
     time.now += 24 * hour;
     assert.equal(await turn(), revision);
-    await manager.updateNode(one, { movedTo: parseAddress("198.51.100.1") });
+    await manager.updateNode(one, { confirmedAddress: parseAddress("198.51.100.1") });
     assert.equal(await turn(), revision + 1);
   });
 

@@ -7,6 +7,7 @@ import { assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
 import { fabricIn, fabricKey } from "../../../src/cluster/manager/cluster-records.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
+import { HostCluster } from "../../../src/daemon/host-cluster.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
 import { facts, heartbeat } from "../manager/manager-fixture.ts";
 import { DaemonLife } from "./daemon-life.ts";
@@ -184,6 +185,25 @@ function thiefOf(scene: ServiceScene) {
   };
 }
 
+/** Does what a user does when the replacement of the CA waits because host3's keys were at two addresses. */
+async function confirmHost3(scene: ServiceScene): Promise<void> {
+  const { manager } = scene;
+  assert.equal(manager.rotation.awaitedNodes()?.[0]?.addresses?.other, "192.0.2.99");
+  await scene.cluster.during(manager.updateNode(scene.idOf(3), { confirmedAddress: scene.host(3).address }));
+  await scene.pass(30);
+}
+
+test("a thief who only uses a node's certificate is out at once, and a user confirms which machine is the node", async () => {
+  const scene = await ServiceScene.create();
+  const thief = thiefOf(scene);
+  assert.ok(await thief.isAdmitted());
+  await scene.cluster.during(scene.manager.rotation.turnCa(true));
+  await scene.pass(20);
+  assert.equal(await thief.isAdmitted(), false);
+  await confirmHost3(scene);
+  assert.equal(scene.manager.rotation.awaitedNodes(), undefined);
+});
+
 test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
@@ -199,6 +219,7 @@ test("a thief who renews a node's certificate all the time is out after the CA's
     [await thief.isAdmitted(), await thief.renews(), scene.statusOf(3)],
     [false, false, "ready"],
   );
+  await confirmHost3(scene);
   assert.ok(!scene.manager.rotation.keys().ring.members.includes(stolenKey));
   assert.deepEqual(scene.manager.rotation.keys().lagging, []);
 });
@@ -215,10 +236,11 @@ test("a new CA signs nothing however long a thief keeps a node silent", async ()
     assert.ok(await thief.confirms(cas().revision));
     await scene.pass(3);
   }
-  assert.equal(scene.manager.rotation.awaitedMove(scene.idOf(3))?.from, scene.host(3).address);
+  assert.equal(scene.manager.rotation.addressesToConfirm(scene.idOf(3))?.other, scene.host(3).address);
   assert.equal(cas().members[0], former);
   await scene.cluster.during(scene.host(3).start());
-  await scene.pass(90);
+  await scene.pass(60);
+  await confirmHost3(scene);
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), cas().members.length], [false, "ready", 1]);
 });
 
@@ -257,6 +279,10 @@ test("a thief does not inherit a node that has moved since its last certificate"
   );
   assert.deepEqual([await thief.isAdmitted(), await thief.renews()], [false, false]);
   assert.ok(!scene.manager.isRemoved(node));
+  assert.match(
+    (await new HostCluster(scene.host(1).node).node("host3")).Message,
+    /^two machines have its keys/,
+  );
 });
 
 test("a node corrects an address that a thief has recorded, although the host has that address too", async () => {
