@@ -121,10 +121,12 @@ export function recordUse(transaction: Transaction, peer: Peer, source: string):
 
 /**
  * Records a user's word that the machine at `address` is the node. The keys from other addresses can no longer take the identity back.
- * Throws INVALID_REQUEST if the latest key went elsewhere, because a thief may have renewed it since the user looked.
+ * Throws INVALID_REQUEST if the latest key went elsewhere, because a thief may have renewed it since the user looked. Throws
+ * CERTIFICATE_REPLACED if no key of the node counts any more.
  */
 export function confirmAddress(transaction: Transaction, node: Id, address: string): void {
   const keys = keysOf(transaction, node);
+  if (keys.at(-1)?.isContested) throw contested();
   if (keys.at(-1)?.source !== address)
     throw new WeftError(
       "INVALID_REQUEST",

@@ -235,8 +235,11 @@ export class Managers {
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
     const known = managers.map((node) => this.#hostOf(node));
-    const isWorker = this.#nodes("worker").some(({ address }) => address === manager.host); // it was demoted
-    const hosts = [...known, ...(isWorker ? [] : [manager.host])];
+    // Any worker can claim an address, and the join address may be the only way to a manager. So only a former manager's claim counts.
+    const wasDemoted = this.#nodes("worker").some(
+      ({ id, address }) => address === manager.host && this.#init.records.isRemoved(id),
+    );
+    const hosts = [...known, ...(wasDemoted ? [] : [manager.host])];
     return [...new Set([...hosts.filter((host) => host === this.#current), ...hosts])];
   }
 

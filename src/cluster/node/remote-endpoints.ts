@@ -130,6 +130,16 @@ export class RemoteEndpoints {
     await controller.hear(news).catch(() => {}); // the controller is closed
   }
 
+  /**
+   * Ends all remote endpoints, so that the tunnels take no more packets. The nodes do not keep their containers from the tunnel of a
+   * host that was removed. Never rejects.
+   */
+  forgetAll(): Promise<void> {
+    const { records, controller } = this.#init;
+    const remotes = records.overlays.flatMap(({ id }) => controller.remotes(id));
+    return this.#apply(remotes.map(({ id }) => ({ news: "end", id })));
+  }
+
   /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
   all(network: Id): readonly RemoteRecord[] {
     const { records, gossip } = this.#init;

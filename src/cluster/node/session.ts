@@ -263,7 +263,7 @@ export class Session {
         if (this.managers.hasTurned) continue;
       } catch (error) {
         this.problems.report("manager", error);
-        if (isWeftError(error, "NODE_REMOVED")) return this.close(); // a removed node never returns
+        if (isWeftError(error, "NODE_REMOVED")) return this.close().then(() => this.remotes.forgetAll()); // it never returns
       }
       await clock.sleep(reconnectMs, signal).catch(() => {}); // the session ends
     }

@@ -104,6 +104,7 @@ test("a removed node is forgotten, and stops to look for a manager", () =>
     cluster.breakConnections();
     await cluster.time.run(30_000);
     assert.deepEqual(heard(), new Set([two.address]));
+    assert.deepEqual(three.controller.remotes(id), [], "its tunnel has no peers any more");
     assert.equal(cluster.log.filter((line) => /again manager .* was removed/.test(line)).length, 1);
   }));
 

@@ -279,6 +279,8 @@ test("a thief does not inherit a node that has moved since its last certificate"
   );
   assert.deepEqual([await thief.isAdmitted(), await thief.renews()], [false, false]);
   assert.ok(!scene.manager.isRemoved(node));
+  const confirmed = scene.manager.updateNode(node, { confirmedAddress: parseAddress("192.0.2.99") });
+  await assert.rejects(scene.cluster.during(confirmed), /two machines have keys/);
   assert.match(
     (await new HostCluster(scene.host(1).node).node("host3")).Message,
     /^two machines have its keys/,

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { removedManagerKey } from "../../../src/cluster/manager/records.ts";
 import type { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { Managers } from "../../../src/cluster/node/managers.ts";
 import {
@@ -21,6 +22,8 @@ interface Relay {
   /** The manager's address in gossip. */
   readonly heard: string;
   readonly joinedAt: string;
+  /** Whether host3 was a manager once. */
+  readonly isDemoted?: boolean;
   /** Runs before the relay passes the first records. */
   readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
 }
@@ -29,10 +32,18 @@ interface Relay {
  * Lets host2 follow the records and send a request each second. For ten seconds only the relay answers, and then the manager's own
  * address too. Returns what was answered where, and the errors of the streams that no missing manager explains.
  */
-async function callsWith({ at, heard, joinedAt, beforeRecords }: Relay): Promise<readonly string[]> {
+async function callsWith({
+  at,
+  heard,
+  joinedAt,
+  isDemoted,
+  beforeRecords,
+}: Relay): Promise<readonly string[]> {
   const scene = await ServiceScene.create();
   const { records } = scene.host(2).node;
   await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
+  if (isDemoted)
+    await records.take({ Complete: false, Records: { [removedManagerKey(scene.idOf(3))]: true } });
   const answering = new Set([at]);
   const calls = new Set<string>();
   const connect = (host: string): Partial<ManagerConnection> => {
@@ -89,6 +100,7 @@ for (const [what, relay] of Object.entries({
     at: worker,
     heard: recorded,
     joinedAt: worker,
+    isDemoted: true,
   },
 }))
   test(`a node only fetches the records from ${what}`, async () => {
@@ -106,10 +118,10 @@ test("a node learns also from a manager that has moved that it was removed", asy
   assert.deepEqual(calls, [`${removed}`, ...direct]);
 });
 
-test("a node stays at the address at which it has joined, which may be that of a NAT", async () => {
-  const calls = await callsWith({ at: forged, heard: recorded, joinedAt: forged });
-  assert.deepEqual(
-    calls,
-    ["changes", "records", "request"].map((what) => `${what} at ${forged}`),
-  );
+test("a node stays at the address at which it has joined, which may be that of a NAT, also if a worker claims it", async () => {
+  for (const at of [forged, worker])
+    assert.deepEqual(
+      await callsWith({ at, heard: recorded, joinedAt: at }),
+      ["changes", "records", "request"].map((what) => `${what} at ${at}`),
+    );
 });
