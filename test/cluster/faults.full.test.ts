@@ -142,7 +142,16 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
       for (const { Name } of await client.sandboxes({}, { all: true })) await client.removeSandbox(Name);
-    await one.ok("network", "rm", "app");
+    // After lost packets, TCP may pause for longer than the manager waits for a node's addresses.
+    let refusal = "";
+    await until(
+      "the network is removed",
+      async () => {
+        refusal = (await one.weft("network", "rm", "app")).stderr;
+        return refusal === "";
+      },
+      () => refusal,
+    );
     for (const [i, node] of nodes.entries())
       await until(`${node.name} is as before`, async () => (await traces(node)).join() === before[i]?.join());
   });

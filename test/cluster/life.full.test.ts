@@ -86,7 +86,14 @@ clusterTest("a node gets another address, and all others reach its containers ag
     await until(`${node.name} hears from the manager`, async () =>
       (await node.client.networks()).some(({ Name }) => Name === "next"),
     );
-  // Heartbeats have a connection of their own, which may have waited at the manager's former address.
+  // Heartbeats have a connection of their own, which may have waited at the manager's former address. A node counts as ready for
+  // some seconds without any, so the test waits for something that only a heartbeat tells.
+  await until("the cluster has one key", async () => (await one.client.clusterKeys()).Keys.length === 1);
+  await one.ok("cluster", "keys", "rotate");
+  await until(
+    "all nodes have reported the new key",
+    async () => (await one.client.clusterKeys()).Lagging.length === 0,
+  );
   await until("the manager hears all nodes", async () =>
     (await one.client.nodes()).every(({ Status }) => Status === "ready"),
   );
