@@ -219,7 +219,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   #view(node: NodeRecord): Node {
-    const { id, hostname, version, role, availability, labels, address, joined } = node;
+    const { id, hostname, version, role, availability, labels, address, vtep, joined } = node;
     return {
       Id: id,
       Hostname: hostname,
@@ -230,6 +230,7 @@ export class HostCluster implements ClusterOperations {
       Status: this.#node.manager.statusOf(id).state,
       Message: this.#messageAbout(node),
       Address: address,
+      DataAddress: vtep,
       Joined: timeText(joined),
       Self: id === this.#node.member?.node,
     };

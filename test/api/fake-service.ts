@@ -142,6 +142,7 @@ export const sampleNode: Node = {
   Status: "ready",
   Message: "",
   Address: "192.0.2.1",
+  DataAddress: "192.0.2.1",
   Joined: time,
   Self: true,
 };

@@ -170,6 +170,12 @@ function daemonFailure(path: string, cause: unknown): Failure {
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
 }
 
+function certificateAdvice(code: string): string {
+  if (/EXPIRED|NOT_YET/.test(code)) return ": set the clocks of both machines";
+  if (!/SELF_SIGNED|UNABLE_TO_(VERIFY|GET)/.test(code)) return "";
+  return ". If it is one, the cluster has replaced its CA without this host, and a thief may speak in this node's name: remove the node, and let it join again";
+}
+
 function managerFailure(
   { host, port }: { readonly host: string; readonly port: number },
   cause: unknown,
@@ -178,7 +184,7 @@ function managerFailure(
   const init = { cause, details: { host, port } };
   // Node names errors of the TLS handshake after OpenSSL's codes, such as CERT_HAS_EXPIRED.
   if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
-    const advice = /EXPIRED|NOT_YET/.test(String(codeOf(cause))) ? ": set the clocks of both machines" : "";
+    const advice = certificateAdvice(String(codeOf(cause)));
     const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${advice}`;
     return { subject, unreachable: new WeftError("CERTIFICATE_REFUSED", message, init) };
   }

@@ -181,6 +181,7 @@ export const Node = z
         "Why the node is not ready, is skipped by constraints, or holds up a replacement of the CA.",
     }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
+    DataAddress: z.string().meta({ description: "The address at which the node's tunnels end." }),
     Joined: Time,
     Self: z.boolean().meta({ description: "True for the node that answers." }),
   })

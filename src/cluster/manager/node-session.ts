@@ -333,7 +333,7 @@ export class NodeSession {
   }
 
   #takeBroadcast(what: string, tokens = 1): void {
-    if (this.#parts.quotas.broadcasts.reserve(`${this.#node} ${what}`, tokens, 0) === undefined)
+    if (this.#parts.quotas.broadcasts.reserve(`${this.#holder(this.#peer)} ${what}`, tokens, 0) === undefined)
       throw tooOften(this.#node, what);
   }
 

@@ -194,7 +194,8 @@ export class ClusterNode {
     refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
     const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
     const membership = await this.#network.join(manager, token, facts);
-    return this.#become({ ...membership, manager, advertise, dataPath });
+    const chosen = { Address: facts.Address, DataAddress: facts.DataAddress };
+    return this.#become({ ...membership, manager, advertise, dataPath, chosen });
   }
 
   /**

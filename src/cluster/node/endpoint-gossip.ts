@@ -84,7 +84,7 @@ export class EndpointGossip {
     });
     this.#membership = new Membership({
       name,
-      transport,
+      transport: toGossipPort(transport),
       environment,
       keyring: this.#keyring,
       delegate: this.#database,
@@ -232,3 +232,19 @@ export class EndpointGossip {
 
 /** How long a node that leaves waits until another node has heard it, in ms. */
 const leaveTimeoutMs = 2000;
+
+/**
+ * Returns a transport that sends only to the port at which all nodes gossip. A ping names where its answer goes, so a worker could
+ * otherwise make this node write to any server, also on its loopback.
+ */
+function toGossipPort(transport: Transport): Transport {
+  const { socketAddress } = transport;
+  const { port } = socketAddress;
+  return {
+    socketAddress,
+    start: (events) => transport.start(events),
+    send: ({ address }, packet) => transport.send({ address, port }, packet),
+    dial: ({ address }, outcome) => transport.dial({ address, port }, outcome),
+    close: () => transport.close(),
+  };
+}

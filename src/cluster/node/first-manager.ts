@@ -42,6 +42,7 @@ export async function firstManager(
     ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
     advertise,
     dataPath,
+    chosen: { Address: Node.Address, DataAddress: Node.DataAddress },
   };
 }
 

@@ -12,7 +12,6 @@ import {
   weftVersion,
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import type { NodeRecord } from "../manager/records.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { MemberRecord } from "./node-records.ts";
@@ -25,20 +24,18 @@ export interface FactSources {
 }
 
 /**
- * Returns what this host tells the managers about itself. `known` is what it has told them before: the host's addresses stay as long as
- * the host has them. Throws INVALID_OPTION.
+ * Returns what this host tells the managers about itself. The addresses that it has chosen stay as long as it has them.
+ * Throws INVALID_OPTION.
  */
 export async function nodeFacts(
   { facts, network = socketNetwork }: FactSources,
-  { advertise, dataPath, manager, listen }: Partial<MemberRecord>,
-  known?: Pick<NodeRecord, "address" | "vtep">,
+  { advertise, dataPath, manager, listen, chosen }: Partial<MemberRecord>,
 ): Promise<NodeFacts> {
-  const own = new Set(facts.hostAddresses().map(({ address }) => address));
+  const own = (wanted?: string) => facts.hostAddresses().find(({ address }) => address === wanted)?.address;
   const other = listen === undefined ? manager?.host : undefined; // a manager's own address says nothing
-  const address = known !== undefined && own.has(known.address) ? known.address : undefined;
-  const Address = address ?? (await chooseOwnAddress(facts, advertise, other));
-  const vtep = known !== undefined && own.has(known.vtep) ? known.vtep : undefined;
-  const DataAddress = vtep ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
+  const Address = own(chosen?.Address) ?? (await chooseOwnAddress(facts, advertise, other));
+  const DataAddress =
+    own(chosen?.DataAddress) ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
   const Subnets = [...new Set(facts.hostSubnets().map(({ subnet }) => subnet))].sort();
   return {
     Hostname: network.hostname(),

@@ -22,7 +22,7 @@ import {
   tasksIn,
   virtualsIn,
 } from "../manager/services/service-records.ts";
-import type { Goodbye, RecordChanges } from "../protocol.ts";
+import type { Goodbye, NodeFacts, RecordChanges } from "../protocol.ts";
 import { AddressHolders } from "./address-holders.ts";
 import type { ManagerAddress, Membership } from "./manager-client.ts";
 
@@ -34,6 +34,8 @@ export interface MemberRecord extends Membership {
   readonly advertise?: string | undefined;
   /** The address or interface that the user chose with `--data-path-addr`. */
   readonly dataPath?: string | undefined;
+  /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
+  readonly chosen?: ChosenAddresses | undefined;
   /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
   readonly renewal?: { readonly key: string; readonly request: string } | undefined;
   /** Set on a manager: where it answers the nodes. */
@@ -41,6 +43,9 @@ export interface MemberRecord extends Membership {
   /** Set on a manager whose records are in etcd. */
   readonly etcd?: EtcdRecord | undefined;
 }
+
+/** Where the other nodes reach a host, and where its tunnels end. */
+export type ChosenAddresses = Pick<NodeFacts, "Address" | "DataAddress">;
 
 /** A manager's member of the etcd cluster. */
 export interface EtcdRecord {

@@ -7,14 +7,13 @@ import {
   isId,
   isWeftError,
   KeyedLock,
-  parseAddress,
   type Random,
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { HostProbes, probeEveryMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
-import { mtuBetween, type NodeRecord } from "../manager/records.ts";
+import { mtuBetween } from "../manager/records.ts";
 import { dropsNext } from "../manager/rings.ts";
 import type { Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
 import { writeEntry } from "./endpoint-entry.ts";
@@ -91,8 +90,6 @@ export class Session {
   /** Since when this node gets no records, in ms of the monotonic clock. Undefined while it does. */
   #unfollowedSince: number | undefined;
   #facts: { readonly time: number; readonly found: NodeFacts } | undefined;
-  /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
-  #told: Pick<NodeRecord, "address" | "vtep"> | undefined;
   /** Whether the MTU between the nodes has changed since the last repair. If it has changed back, a new endpoint may still have met it. */
   #hasMtuChanged = false;
   /** How many nodes that did not answer this session has asked to gossip. */
@@ -307,11 +304,12 @@ export class Session {
    * because a thief may have changed the record a moment ago.
    */
   async #tellFacts(): Promise<void> {
-    const { own, fabric } = this.#init.records;
+    const { records } = this.#init;
+    const { own, fabric } = records;
     if (own === undefined || fabric === undefined) return;
     const { casRevision } = this.#certificate;
     const hasToRestate = casRevision !== this.#casRevision && dropsNext(fabric.cas);
-    const found = await this.#factsNow(own);
+    const found = await this.#factsNow();
     const now = { ...found, Hostname: own.hostname, Mtu: this.paths.mtu(found.Mtu, own.mtu) };
     const known = {
       Hostname: own.hostname,
@@ -322,21 +320,19 @@ export class Session {
       Mtu: own.mtu,
       HasEtcd: own.hasEtcd,
     };
-    if (hasToRestate || !deepEqual(now, known)) {
-      await this.managers.ask((manager) => manager.update(now));
-      this.#told = { address: parseAddress(now.Address), vtep: parseAddress(now.DataAddress) };
-    }
+    if (hasToRestate || !deepEqual(now, known)) await this.managers.ask((manager) => manager.update(now));
     this.#casRevision = casRevision;
     // No answer arrives at the former address.
     if (now.Address !== own.address) this.managers.reconnect();
+    const chosen = { Address: now.Address, DataAddress: now.DataAddress };
+    if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 
   /** Returns facts about this host that are at most a second old. Many records may change in a second. */
-  async #factsNow(own: NodeRecord): Promise<NodeFacts> {
+  async #factsNow(): Promise<NodeFacts> {
     const time = this.#init.clock.monotonic();
-    this.#told ??= own;
     if (this.#facts === undefined || time - this.#facts.time > factsLifetimeMs)
-      this.#facts = { time, found: await nodeFacts(this.#init, this.#init.records.joined, this.#told) };
+      this.#facts = { time, found: await nodeFacts(this.#init, this.#init.records.joined) };
     return this.#facts.found;
   }
 

@@ -322,6 +322,14 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     await from("192.0.2.66").admitNode(head, { tokens: 3000 });
     await assert.rejects(from("192.0.2.67").admitNode(head), { code: "QUOTA_EXCEEDED" });
     await from("127.0.0.1").admitNode(head);
+    const updateFrom = async (source: string) => {
+      const session = from(source);
+      await session.admitHeartbeat();
+      await session.update(facts(1));
+    };
+    for (let i = 0; i < 30; i++) await updateFrom("192.0.2.66");
+    await assert.rejects(updateFrom("192.0.2.66"), /changes its addresses or its MTU too often/);
+    await updateFrom("127.0.0.1");
 
     const later = new Manager(store, clock, systemRandom);
     await later.rotation.turnCa(true);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
-import { MemoryNetwork, seededRandom } from "../../../src/gossip/index.ts";
+import { MemoryNetwork, seededRandom, type Transport } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
@@ -31,16 +31,19 @@ class Nodes {
   readonly warnings: string[] = [];
   /** Whether the nodes ask for the endpoints after each change. */
   listens = true;
+  /** How many packets and connections have arrived at another port than that of the gossip. */
+  misled = 0;
 
   async start(node: number, { isRecorded = true, port = 7946 } = {}): Promise<EndpointGossip> {
     const heard: string[] = [];
     this.heard.set(node, heard);
     if (!isRecorded) this.unrecorded.add(id(node));
+    const transport = this.network.transport({ ...socket(node), port });
     const gossip: EndpointGossip = new EndpointGossip({
       node: id(node),
       vtep: socket(node).address,
       epoch: () => "e".repeat(28),
-      transport: this.network.transport({ ...socket(node), port }),
+      transport: port === 7946 ? transport : this.#fromOtherPort(transport),
       environment: {
         timers: this.time,
         random: this.#random,
@@ -63,6 +66,17 @@ class Nodes {
     await this.time.run(1000);
     await joined;
     return gossip;
+  }
+
+  /** Returns an attacker's transport: it reaches the nodes, but names another port for their answers. */
+  #fromOtherPort(transport: Transport): Transport {
+    return {
+      socketAddress: transport.socketAddress,
+      start: () => transport.start({ packet: () => this.misled++, stream: () => this.misled++ }),
+      send: (to, packet) => transport.send({ ...to, port: 7946 }, packet),
+      dial: (to, outcome) => transport.dial({ ...to, port: 7946 }, outcome),
+      close: () => transport.close(),
+    };
   }
 
   /** Returns what a node has heard since the last call. */
@@ -126,12 +140,13 @@ test("a member counts only when the records have it, and its endpoints arrive th
   assert.deepEqual(nodes.news(1), ["db at 10.0.0.3 on 192.0.2.3"]);
 });
 
-test("a member at another port does not count, so nobody can make a node connect to another server", async () => {
+test("a member at another port does not count, so nobody can make a node write to another server", async () => {
   const nodes = new Nodes();
   const one = await nodes.start(1);
   await nodes.start(2);
   await nodes.start(3, { port: 2377 });
-  assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3))], ["192.0.2.2", undefined]);
+  await nodes.time.run(10_000);
+  assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), nodes.misled], ["192.0.2.2", undefined, 0]);
 });
 
 test("a node remembers only some networks of another that it is not on, and all that it is on", async () => {

@@ -287,20 +287,29 @@ test("a thief does not inherit a node that has moved since its last certificate"
   );
 });
 
-test("a node corrects an address that a thief has recorded, although the host has that address too", async () => {
-  const scene = await ServiceScene.create();
-  const { node, address, facts: host } = scene.host(3);
-  const bridge = parseAddress("172.17.0.1");
-  host.ownAddresses = [{ address }, { address: bridge }];
-  const { id } = node.records.own ?? assert.fail();
-  await scene.pass(2);
-  await scene.cluster.during(
-    scene.manager.updateFacts(id, { ...facts(3), Address: bridge, DataAddress: bridge }),
-  );
-  await scene.pass(10);
-  const record = scene.manager.nodes().find((one) => one.id === id);
-  assert.deepEqual([record?.address, record?.vtep], [address, address]);
-});
+for (const restarts of [false, true])
+  test(`a node corrects an address that a thief has recorded, although the host has that address too${restarts ? " and restarts" : ""}`, async (t) => {
+    const scene = await ServiceScene.create();
+    const { node, address, facts: host } = scene.host(3);
+    const bridge = parseAddress("172.17.0.1");
+    host.ownAddresses = [{ address }, { address: bridge }];
+    const { id } = node.records.own ?? assert.fail();
+    await scene.pass(2);
+    const lie = { ...facts(3), Address: restarts ? address : bridge, DataAddress: bridge };
+    await scene.manager.updateFacts(id, lie);
+    if (restarts) {
+      // The node cannot correct the record yet, so its daemon ends with the false one on its disk.
+      const busy = t.mock.method(scene.manager, "updateFacts", () => Promise.reject(new Error("busy")));
+      await scene.pass(2);
+      assert.equal(node.records.own?.vtep, bridge);
+      await scene.host(3).stop();
+      busy.mock.restore();
+      await scene.cluster.during(scene.host(3).start());
+    }
+    await scene.pass(10);
+    const record = scene.manager.nodes().find((one) => one.id === id);
+    assert.deepEqual([record?.address, record?.vtep], [address, address]);
+  });
 
 test("a node whose first step a thief has reported trusts the new CA before it asks for a certificate", async () => {
   const scene = await ServiceScene.create();

@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
-import { overlayOption } from "../../../src/drivers/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { runProgram } from "../../peers/programs.ts";
 import { withHost } from "../test-host.ts";
-import { vips, webOn } from "./vip-scene.ts";
+import { overlayOn, vips, webOn } from "./vip-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -14,10 +13,7 @@ test("another host cannot take the names of a service, neither by its endpoints'
   withHost(
     async (host) => {
       const { controller } = host;
-      const network = await controller.createNetwork("overlay", "net", {
-        options: { [overlayOption.vni]: "70000" },
-        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
-      });
+      const network = await overlayOn(host);
       const box = await controller.createSandbox("box", {
         endpoints: [{ network, ipv4Address: "10.88.0.9" }],
       });

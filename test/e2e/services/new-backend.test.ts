@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { overlayOption } from "../../../src/drivers/index.ts";
 import { LinuxKernel, meshTableName, serviceTableName } from "../../../src/kernel/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { withHost } from "../test-host.ts";
-import { vips, webOn, weigh } from "./vip-scene.ts";
+import { overlayOn, vips, webOn, weigh } from "./vip-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -14,10 +13,7 @@ test("a task has its rules for answers before the host leads a connection of the
   withHost(
     async (host) => {
       const { controller } = host;
-      const network = await controller.createNetwork("overlay", "net", {
-        options: { [overlayOption.vni]: "70000" },
-        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
-      });
+      const network = await overlayOn(host);
       const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
       await controller.setServices([{ ...webOn(network), vips: [parseAddress(vips.ipv4)], ports }]);
       await controller.createSandbox("task", { endpoints: [{ network }] });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import type { VirtualService } from "../../../src/balancer/index.ts";
 import { type Id, parseAddress } from "../../../src/core/index.ts";
+import { overlayOption } from "../../../src/drivers/index.ts";
 import type { ControllerEvent, Network } from "../../../src/index.ts";
 import { type Place, placeAt } from "../../place.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
@@ -83,4 +84,12 @@ export async function shares(
     answered[task] = (answered[task] ?? 0) + 1;
   }
   return answered;
+}
+
+/** Creates the overlay network `net`, with the subnet of the VIP. The host needs the facts of a node. */
+export function overlayOn({ controller }: TestHost): Promise<Network> {
+  return controller.createNetwork("overlay", "net", {
+    options: { [overlayOption.vni]: "70000" },
+    ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
+  });
 }

@@ -32,11 +32,16 @@ export function parseConstraint(text: string): Constraint {
 
 /** Whether a node fulfils a service's constraints, and takes or keeps tasks. */
 export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+  return fulfils(node, spec.Constraints);
+}
+
+/** Whether a node fulfils constraints, and is not drained. */
+export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
   return (
     node.availability !== "drain" &&
-    spec.Constraints.map(parseConstraint).every(
-      ({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual,
-    )
+    constraints
+      .map(parseConstraint)
+      .every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual)
   );
 }
 

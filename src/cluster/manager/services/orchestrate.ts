@@ -1,11 +1,11 @@
 import type { Id } from "../../../core/index.ts";
 import type { StoreReader } from "../../../store/index.ts";
 import { type NodeRecord, nodesIn } from "../records.ts";
-import { mayRunOn, takesTasks } from "./constraints.ts";
+import { fulfils, mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
 import { hasEnded, type ServiceRecord, servicesIn, type TaskRecord } from "./service-records.ts";
 import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
-import { endUnstopped, giveUpLost, moveWaiting, settleOrphans } from "./silent-nodes.ts";
+import { endUnstopped, giveUpLost, moveWaiting, rejectUnstarted, settleOrphans } from "./silent-nodes.ts";
 import { TaskBoard } from "./task-board.ts";
 import { continueUpdate } from "./update.ts";
 
@@ -31,6 +31,7 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
     const tasks = new ServiceTasks(board, service, facts);
     settleOrphans(tasks, known);
     moveWaiting(tasks, known, facts.leadsSince);
+    rejectUnstarted(tasks, known, facts.leadsSince);
     moveFromDrained(tasks, known);
     replaceEnded(tasks);
     fillSlots(tasks, nodes);
@@ -50,7 +51,7 @@ function moveFromDrained(tasks: ServiceTasks, known: ReadonlyMap<Id, NodeRecord>
     const [task, successor] = slot;
     const node = task?.node === undefined ? undefined : known.get(task.node);
     if (task === undefined || node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) continue;
-    if (task.version !== tasks.service.taskVersion && node.availability !== "drain") continue; // new constraints come by an update
+    if (fulfils(node, task.constraints ?? [])) continue; // new constraints come by an update
     if (task.onlyNode !== undefined) tasks.stop(task);
     else if (successor === undefined) tasks.replace(task, { startFirst: true });
     else if (successor.state === "pending" && successor.message !== "") tasks.stop(task); // no other node can take it

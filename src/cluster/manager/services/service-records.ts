@@ -73,6 +73,8 @@ export interface TaskRecord extends TaskTemplate {
   readonly node?: Id;
   /** The {@link ServiceRecord.taskVersion} with which the task was created. */
   readonly version: number;
+  /** The service's constraints at the creation of the task, if it had any. */
+  readonly constraints?: readonly string[];
   /** The {@link ServiceRecord.version} at the creation of the task. */
   readonly serviceVersion: number;
   readonly wanted: "running" | "shutdown";

@@ -49,7 +49,7 @@ export class ServiceTasks {
     more: Partial<TaskRecord> = {},
   ): void {
     const { board, service } = this;
-    const { Name } = service.spec;
+    const { Name, Constraints } = service.spec;
     const { sandbox, ...template } = taskTemplate(service.spec);
     const id = this.#facts.newId();
     const label = { "weft.service": Name, [taskLabel]: id };
@@ -60,6 +60,7 @@ export class ServiceTasks {
       slot: place.slot,
       ...(place.onlyNode && { onlyNode: place.onlyNode }),
       version: service.taskVersion,
+      ...(Constraints.length > 0 && { constraints: Constraints }),
       serviceVersion: service.version,
       ...template,
       sandbox: { ...sandbox, Labels: { ...sandbox.Labels, ...label } },

@@ -8,6 +8,8 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** How long a ready node may take to say that it has got a task, in ms. */
 const assignedMs = 30_000;
+/** How long a task may prepare, and how much longer than its health check allows it may start, in ms. A large image takes minutes. */
+const startingMs = 1_800_000;
 /** How much longer than its grace period a task may take to stop, in ms. Before the signal, its clients have to leave. */
 const stoppingMs = 30_000;
 
@@ -75,6 +77,25 @@ function whyStuck(
   const due = Math.max(task.changed, leadsSince) + assignedMs;
   board.lookAgainAt(due);
   return board.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
+}
+
+/** Ends the tasks that never come to run. Otherwise a worker, or a download that hangs, would hold an update up without a word. */
+export function rejectUnstarted(
+  { board, service }: ServiceTasks,
+  nodes: ReadonlyMap<Id, NodeRecord>,
+  leadsSince: number,
+): void {
+  for (const task of board.of(service.id)) {
+    const node = task.node && nodes.get(task.node);
+    if (node === undefined || task.wanted !== "running" || task.state === "running" || hasEnded(task))
+      continue;
+    const { StartPeriod = 0, Interval = 0, Timeout = 0, Retries = 0 } = task.health ?? {};
+    const patienceMs = startingMs + (StartPeriod + (Interval + Timeout) * Retries) * 1000;
+    const due = Math.max(task.changed, leadsSince) + patienceMs;
+    board.lookAgainAt(due);
+    const message = `node ${node.hostname} has not started it within ${Math.round(patienceMs / 60_000)} minutes`;
+    if (board.now >= due) board.change(task, { state: "rejected", message });
+  }
 }
 
 /** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */

@@ -188,6 +188,27 @@ test("a mistyped constraint costs one task, and a rollback undoes it even after 
   for (const task of kept) assert.ok(world.running.some(({ id }) => id === task.id));
 });
 
+test("a node that loses a label loses its task also while an update is paused", async () => {
+  const world = new ServiceWorld();
+  const labels = { trusted: "yes" };
+  for (let i = 0; i < 2; i++) await world.addNode({ labels });
+  await world.put({ Replicas: 2, Constraints: ["node.labels.trusted==yes"] });
+  await world.run(2000);
+  world.fault = () => "broken";
+  await world.put({ ForceUpdate: 1 });
+  await world.run(3000);
+  world.fault = () => undefined;
+  await world.run(20_000);
+  const outdated = world.running.find(({ version }) => version === 1);
+  const node = world.nodes.find(({ id }) => id === outdated?.node) ?? assert.fail();
+  const versionsThere = () =>
+    world.running.filter((task) => task.node === node.id).map(({ version }) => version);
+  assert.deepEqual([world.services.all()[0]?.update?.state, versionsThere()], ["paused", [1]]);
+  await world.changeNode(node, { labels: {} });
+  await world.run(5000);
+  assert.deepEqual([versionsThere(), world.running.length], [[], 2]);
+});
+
 test("a task that one node rejects goes to another node", async () => {
   const world = await worldOf(2);
   world.faultState = "rejected";

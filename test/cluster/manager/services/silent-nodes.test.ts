@@ -97,3 +97,24 @@ test("a ready node that does not stop a task loses its backend at once, and hold
   assert.deepEqual([counts(), task()?.message], [undefined, "its node has not stopped it in time"]);
   assert.equal(world.running.length, 1);
 });
+
+for (const State of ["preparing", "starting"] as const)
+  test(`a task that stays ${State} pauses the update with the reason, and goes to another node`, async () => {
+    const { world, first, node } = await oneTask(false);
+    await world.changeNode(first, { availability: "pause" });
+    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    const Health = { Args: ["true"], StartPeriod: 180, Interval: 30, Timeout: 30, Retries: 2 };
+    await world.put({ Health, Update: { Order: "start-first" } });
+    await world.run(1000);
+    const { id: Task } = world.services.tasks().find(({ state }) => state === "assigned") ?? assert.fail();
+    await world.services.report(node.id, { Tasks: [{ Task, State, Message: "" }] });
+    await world.changeNode(first, { availability: "active" });
+    const update = () => world.services.all()[0]?.update;
+    world.now += 35 * 60_000 - 2000;
+    await world.run(1000);
+    assert.equal(update()?.state, "updating");
+    await world.run(10_000);
+    assert.equal(update()?.state, "paused");
+    assert.match(update()?.message ?? "", /node host2 has not started it within 35 minutes$/);
+    assert.ok(world.running.some((task) => task.node === first.id));
+  });
