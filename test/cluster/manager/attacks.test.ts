@@ -208,7 +208,7 @@ test("a worker that asks without end is refused, but its heartbeats and the othe
 test("a stolen certificate ends with the CA, also on connections that are open", () =>
   withManager(async (server) => {
     const { manager } = server;
-    const { node, client: thief } = await join(server, 1);
+    const { node, credentials, client: thief } = await join(server, 1);
     const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
     await stream.next();
     await thief.heartbeat(heartbeat); // this connection stays open
@@ -223,6 +223,16 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     await assert.rejects(thief.heartbeat(heartbeat), {
       code: "CERTIFICATE_REFUSED",
       message: /CA was replaced/,
+    });
+    // A locked-out node and its manager have different CAs. This server keeps the old one, so the client takes the new one.
+    const lockedOut = new ManagerClient(
+      server.address,
+      { ...credentials, ca: manager.cluster.ca },
+      isRemoved,
+    );
+    await assert.rejects(lockedOut.status(), {
+      code: "CERTIFICATE_REFUSED",
+      message: /replaced its CA without this host.*let it join again$/,
     });
   }));
 

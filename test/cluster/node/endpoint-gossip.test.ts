@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
+import { EndpointGossip, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
-import { MemoryNetwork, seededRandom, type Transport } from "../../../src/gossip/index.ts";
+import { Keyring, Membership, MemoryNetwork, seededRandom } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
@@ -31,19 +31,16 @@ class Nodes {
   readonly warnings: string[] = [];
   /** Whether the nodes ask for the endpoints after each change. */
   listens = true;
-  /** How many packets and connections have arrived at another port than that of the gossip. */
-  misled = 0;
 
-  async start(node: number, { isRecorded = true, port = 7946 } = {}): Promise<EndpointGossip> {
+  async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
     const heard: string[] = [];
     this.heard.set(node, heard);
     if (!isRecorded) this.unrecorded.add(id(node));
-    const transport = this.network.transport({ ...socket(node), port });
     const gossip: EndpointGossip = new EndpointGossip({
       node: id(node),
       vtep: socket(node).address,
       epoch: () => "e".repeat(28),
-      transport: port === 7946 ? transport : this.#fromOtherPort(transport),
+      transport: this.network.transport(socket(node)),
       environment: {
         timers: this.time,
         random: this.#random,
@@ -68,15 +65,23 @@ class Nodes {
     return gossip;
   }
 
-  /** Returns an attacker's transport: it reaches the nodes, but names another port for their answers. */
-  #fromOtherPort(transport: Transport): Transport {
-    return {
-      socketAddress: transport.socketAddress,
-      start: () => transport.start({ packet: () => this.misled++, stream: () => this.misled++ }),
-      send: (to, packet) => transport.send({ ...to, port: 7946 }, packet),
-      dial: (to, outcome) => transport.dial({ ...to, port: 7946 }, outcome),
-      close: () => transport.close(),
-    };
+  /** Starts a member that has the keys and listens at another port. Returns how many packets it has got there. */
+  async startAtPort(node: number, port: number): Promise<() => number> {
+    const transport = this.network.transport({ ...socket(node), port });
+    const environment = { timers: this.time, random: this.#random, log: { warn: () => {}, info: () => {} } };
+    const keyring = new Keyring(keys);
+    const member = new Membership({
+      name: id(node),
+      transport,
+      environment,
+      keyring,
+      profile: membershipProfile,
+    });
+    member.start();
+    const joined = member.join([socket(1)]);
+    await this.time.run(1000);
+    await joined;
+    return () => member.counters.packetsReceived;
   }
 
   /** Returns what a node has heard since the last call. */
@@ -144,9 +149,9 @@ test("a member at another port does not count, so nobody can make a node write t
   const nodes = new Nodes();
   const one = await nodes.start(1);
   await nodes.start(2);
-  await nodes.start(3, { port: 2377 });
+  const received = await nodes.startAtPort(3, 2377);
   await nodes.time.run(10_000);
-  assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), nodes.misled], ["192.0.2.2", undefined, 0]);
+  assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), received()], ["192.0.2.2", undefined, 0]);
 });
 
 test("a node remembers only some networks of another that it is not on, and all that it is on", async () => {

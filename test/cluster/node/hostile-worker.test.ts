@@ -18,13 +18,13 @@ import { ServiceScene } from "./service-scene.ts";
 const key = (digit: number) => digit.toString(16).padStart(64, "0");
 
 /** Replaces host3's daemon by gossip that writes whatever it likes into the network `front`. */
-async function hostileGossip(scene: ServiceScene) {
+async function hostileGossip(scene: ServiceScene, end: "stop" | "kill" = "stop") {
   const { cluster } = scene;
   const { node, address, controller } = scene.host(3);
   const network = controller.network("front").id;
   const [secret = ""] = node.records.fabric?.keys.members ?? [];
   const name = node.records.joined.node;
-  await scene.host(3).stop();
+  await scene.host(3)[end]();
   const environment = {
     timers: cluster.time,
     random: cluster.random,
@@ -97,6 +97,23 @@ test("no false entry counts or hinders a container's start, and each reason is l
   await scene.pass(1);
   assert.deepEqual([scene.finds(1, "evil"), scene.backends(1)], [true, ["192.0.2.2 1"]]);
   assert.ok(scene.remotes(1).every(({ id }) => id !== service.id));
+});
+
+test("of too many backends that stop, the one that has served last keeps its connections", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Replicas: 1, Constraints: ["node.hostname==host3"] });
+  await scene.run(1, "client");
+  const [{ id: service } = assert.fail()] = scene.host(1).node.records.services;
+  const { write } = await hostileGossip(scene, "kill");
+  const tell = async (number: number, weight: number) => {
+    const place = { addresses: [`10.0.0.20${number}`], macAddress: `02:00:00:00:00:0${number}` };
+    write(key(number), { ...place, backend: { service, weight } });
+    await scene.pass(1);
+    return scene.remotes(1).flatMap(({ backend, addresses }) => (backend === undefined ? [] : addresses));
+  };
+  await tell(1, 0);
+  assert.deepEqual((await tell(2, 1)).sort(), ["10.0.0.201", "10.0.0.202"]);
+  assert.deepEqual(await tell(2, 0), ["10.0.0.202"]);
 });
 
 test("a node takes back an entry that another node has overwritten", async () => {

@@ -1,5 +1,7 @@
 // Runs the same tests on each transport: the memory network, sockets, and sockets in another network namespace.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
@@ -228,4 +230,23 @@ test("the memory network loses, duplicates and delays packets as configured, and
   assert.ok(Math.abs(new Set(got).size - 7500) < 200);
   assert.ok(Math.abs(got.length - 11_250) < 300);
   assert.ok(got.some((value, i) => value < (got[i - 1] ?? 0)));
+});
+
+test("a connection that is given up is reset, so the kernel keeps nothing that the peer has not read", async () => {
+  const server = createServer().listen(0, loopback);
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo; // it listens on TCP
+  const transport = await openSocketTransport({ bind: { address: loopback, port: 0 } });
+  const accepted = once(server, "connection");
+  const giveUp = await new Promise<() => void>((resolve, failed) => {
+    const giveUp = transport.dial({ address: loopback, port }, { opened: () => resolve(giveUp), failed });
+  });
+  const [socket] = await accepted;
+  giveUp();
+  try {
+    await assert.rejects(once(socket.resume(), "end"), { code: "ECONNRESET" });
+  } finally {
+    server.close();
+    await transport.close();
+  }
 });
