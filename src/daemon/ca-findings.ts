@@ -12,7 +12,8 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
       Check,
       Level: "warning",
       Found: `it is being replaced, and waits for ${names || "its next step"}`,
-      Advice: "the old certificates still count: start the nodes that it waits for, or remove them",
+      Advice:
+        "the old certificates still count: start or remove the nodes that are off, and see to those that are named below",
     },
     ...awaited.flatMap(({ node, addresses }): Finding[] =>
       addresses === undefined

@@ -13,9 +13,8 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { until } from "../e2e/until.ts";
 import { busyboxImage } from "./busybox-image.ts";
-import { cgroupsCalled, removeCgroup } from "./cgroups.ts";
+import { cgroupsCalled, removeCgroup, removeCgroupsCalled } from "./cgroups.ts";
 import { type Container, DockerEngine } from "./docker-engine.ts";
 import { findProgram, printed, spawnIn } from "./programs.ts";
 
@@ -203,16 +202,7 @@ function isProcess(name: string, inner: number, mounts: string): boolean {
 }
 
 async function remove(folder: string): Promise<void> {
-  const cgroup = basename(folder);
-  // Its name is the folder's. The kernel takes a dead process out of its groups a moment after its parent has heard.
-  await until(`control groups called ${cgroup} are gone`, () => {
-    try {
-      for (const group of cgroupsCalled(cgroup)) removeCgroup(group);
-      return true;
-    } catch {
-      return false;
-    }
-  });
+  await removeCgroupsCalled(basename(folder));
   rmSync(folder, { recursive: true, force: true });
 }
 

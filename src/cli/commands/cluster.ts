@@ -65,8 +65,8 @@ const initOptions = {
     "Address for other hosts to connect to (default: any, port 2377)",
   ),
   DataPathAddr: text(
-    "--data-path-addr <ip>",
-    "Address for the packets of overlay networks (default: --advertise-addr)",
+    "--data-path-addr <address>",
+    "Address or interface for the packets of overlay networks (default: --advertise-addr)",
   ),
   DataPathPort: {
     flags: "--data-path-port <port>",

@@ -57,12 +57,13 @@ export async function waitForService(
       await context.client.service(name);
     const { State, Message = "", Changed = "" } = UpdateStatus ?? {};
     const hasFailed = Message !== "" && Changed >= Updated && State !== "rolling-back";
-    if (Settled && !hasFailed) return context.printWarnings(ClosedPorts);
+    if (Settled && !hasFailed) return context.printWarnings([...Problems, ...ClosedPorts]);
     const [stuck] = Problems;
     if (hasFailed || stuck !== undefined) {
       const reason = hasFailed ? `its update is ${State}: ${Message}` : stuck;
+      const undo = State === "paused" ? `, or undo it by weft service rollback ${Spec.Name}` : "";
       await context.printError(
-        `service ${Spec.Name} exists, but ${reason}: see weft service ps ${Spec.Name}`,
+        `service ${Spec.Name} exists, but ${reason}: see weft service ps ${Spec.Name}${undo}`,
       );
       throw new ExitError(1);
     }

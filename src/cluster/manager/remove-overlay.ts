@@ -85,7 +85,7 @@ function inUse(reader: StoreReader, id: Id, users: readonly NodeRecord[]): WeftE
   const unready = users.find((node) => statusOf(reader, node.id).state === "unready");
   const message =
     ready.length > 0
-      ? `has active endpoints on ${names(ready)}`
+      ? `has active endpoints on ${names(ready)}: remove or disconnect its containers first`
       : unready !== undefined
         ? `may be in use on ${unready.hostname}, which is not ready: ${statusOf(reader, unready.id).reason}`
         : `may be in use on ${names(users)}, which no manager hears: wait for the node, or if it is lost, run weft network rm --force ${name}`;

@@ -16,7 +16,7 @@ import { DroppedEntries } from "./dropped-entries.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { Managers } from "./managers.ts";
-import { nodeFacts } from "./node-facts.ts";
+import { nodeFacts, withChoice } from "./node-facts.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { type MemberRecord, NodeRecords, notInCluster } from "./node-records.ts";
@@ -194,8 +194,7 @@ export class ClusterNode {
     refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
     const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
     const membership = await this.#network.join(manager, token, facts);
-    const chosen = { Address: facts.Address, DataAddress: facts.DataAddress };
-    return this.#become({ ...membership, manager, advertise, dataPath, chosen });
+    return this.#become({ ...membership, manager, advertise, dataPath, chosen: withChoice([], facts) });
   }
 
   /**

@@ -6,7 +6,7 @@ import { Manager } from "../manager/manager.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { ManagerAddress } from "./manager-client.ts";
 import { localAddressFor } from "./managers.ts";
-import { type FactSources, nodeFacts } from "./node-facts.ts";
+import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import type { MemberRecord, NodeRecords } from "./node-records.ts";
 import { refuseTakenPorts } from "./tunnel-ports.ts";
 
@@ -42,7 +42,7 @@ export async function firstManager(
     ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
     advertise,
     dataPath,
-    chosen: { Address: Node.Address, DataAddress: Node.DataAddress },
+    chosen: withChoice([], Node),
   };
 }
 

@@ -14,7 +14,7 @@ import {
 import type { HostFacts } from "../../facts/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
-import type { MemberRecord } from "./node-records.ts";
+import type { ChosenAddresses, MemberRecord } from "./node-records.ts";
 
 /** The parts of a host that {@link nodeFacts} asks. */
 export interface FactSources {
@@ -24,18 +24,19 @@ export interface FactSources {
 }
 
 /**
- * Returns what this host tells the managers about itself. The addresses that it has chosen stay as long as it has them.
- * Throws INVALID_OPTION.
+ * Returns what this host tells the managers about itself. It prefers the oldest of the addresses that it has chosen before, so it comes
+ * back from an address that it took while a link was down. Throws INVALID_OPTION.
  */
 export async function nodeFacts(
   { facts, network = socketNetwork }: FactSources,
-  { advertise, dataPath, manager, listen, chosen }: Partial<MemberRecord>,
+  { advertise, dataPath, manager, listen, chosen = [] }: Partial<MemberRecord>,
 ): Promise<NodeFacts> {
-  const own = (wanted?: string) => facts.hostAddresses().find(({ address }) => address === wanted)?.address;
+  const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
+  const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
   const other = listen === undefined ? manager?.host : undefined; // a manager's own address says nothing
-  const Address = own(chosen?.Address) ?? (await chooseOwnAddress(facts, advertise, other));
+  const Address = kept("Address") ?? (await chooseOwnAddress(facts, advertise, other));
   const DataAddress =
-    own(chosen?.DataAddress) ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
+    kept("DataAddress") ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
   const Subnets = [...new Set(facts.hostSubnets().map(({ subnet }) => subnet))].sort();
   return {
     Hostname: network.hostname(),
@@ -46,6 +47,18 @@ export async function nodeFacts(
     Mtu: linkMtuOf(facts, DataAddress),
     HasEtcd: network.hasEtcd(),
   };
+}
+
+/** How many choices of addresses a node remembers. */
+const mostChoices = 4;
+
+/** Returns {@link MemberRecord.chosen} after the host has told `facts`. */
+export function withChoice(
+  chosen: readonly ChosenAddresses[],
+  { Address, DataAddress }: NodeFacts,
+): readonly ChosenAddresses[] {
+  const isKnown = chosen.some((one) => one.Address === Address && one.DataAddress === DataAddress);
+  return isKnown ? chosen : [...chosen, { Address, DataAddress }].slice(-mostChoices);
 }
 
 /**

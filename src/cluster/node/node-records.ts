@@ -34,8 +34,11 @@ export interface MemberRecord extends Membership {
   readonly advertise?: string | undefined;
   /** The address or interface that the user chose with `--data-path-addr`. */
   readonly dataPath?: string | undefined;
-  /** The addresses that this host has chosen. Its record is no source for them, because a thief of its certificate can change that. */
-  readonly chosen?: ChosenAddresses | undefined;
+  /**
+   * The addresses that this host has chosen, the oldest first. Its record is no source for them, because a thief of its certificate can
+   * change that.
+   */
+  readonly chosen?: readonly ChosenAddresses[] | undefined;
   /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
   readonly renewal?: { readonly key: string; readonly request: string } | undefined;
   /** Set on a manager: where it answers the nodes. */

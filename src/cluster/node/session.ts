@@ -23,7 +23,7 @@ import { hindranceOf } from "./hindrance.ts";
 import { ManagerRole, type ManagerRoleInit } from "./manager-role.ts";
 import { Managers } from "./managers.ts";
 import { NodeCertificate } from "./node-certificate.ts";
-import { nodeFacts } from "./node-facts.ts";
+import { nodeFacts, withChoice } from "./node-facts.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import { OverlayKeeper } from "./overlay-keeper.ts";
 import { Paths } from "./paths.ts";
@@ -324,7 +324,7 @@ export class Session {
     this.#casRevision = casRevision;
     // No answer arrives at the former address.
     if (now.Address !== own.address) this.managers.reconnect();
-    const chosen = { Address: now.Address, DataAddress: now.DataAddress };
+    const chosen = withChoice(records.joined.chosen ?? [], now);
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 

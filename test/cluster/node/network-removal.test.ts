@@ -18,7 +18,7 @@ test("a network stays while a node uses it, also with force, and goes when nodes
   const scene = await ServiceScene.create();
   await scene.run(2, "box");
   for (const force of [false, true])
-    await assert.rejects(remove(scene, force), /has active endpoints on host2$/);
+    await assert.rejects(remove(scene, force), /has active endpoints on host2: remove/);
   await scene.cluster.during(scene.host(2).controller.sandbox("box").delete());
   await remove(scene);
   assert.equal(await create(scene, "front"), "8388608 10.0.0.0/24");

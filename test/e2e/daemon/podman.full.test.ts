@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { weftProgram } from "../../cli/weft-program.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { busyboxImage } from "../../peers/busybox-image.ts";
-import { cgroupsCalled, removeCgroup } from "../../peers/cgroups.ts";
+import { removeCgroupsCalled } from "../../peers/cgroups.ts";
 import { podman5 } from "../../peers/conda.ts";
 import { findProgram, runProgram } from "../../peers/programs.ts";
 import { until } from "../until.ts";
@@ -69,7 +69,7 @@ function withPodman(
         await work(daemon, podman);
       } finally {
         await podman("rm", "--force", "--all", "--time", "0");
-        for (const cgroup of cgroupsCalled(basename(folder))) removeCgroup(cgroup);
+        await removeCgroupsCalled(basename(folder));
       }
       await daemon.end("SIGTERM");
       assert.deepEqual(

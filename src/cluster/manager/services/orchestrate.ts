@@ -31,7 +31,6 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
     const tasks = new ServiceTasks(board, service, facts);
     settleOrphans(tasks, known);
     moveWaiting(tasks, known, facts.leadsSince);
-    rejectUnstarted(tasks, known, facts.leadsSince);
     moveFromDrained(tasks, known);
     replaceEnded(tasks);
     fillSlots(tasks, nodes);
@@ -41,20 +40,27 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
   endRemoved(board, services);
   endUnstopped(board);
   place(board, nodes, services);
+  rejectUnstarted(board, known, facts.leadsSince);
   forgetOld(board, nodes, services);
   return board;
 }
 
-/** Starts tasks elsewhere, or stops them if they cannot run elsewhere, when their node should have none or no longer fits. */
+/** Moves the tasks whose nodes should have none or no longer fit. The oldest of a slot serves while its successor is on its way. */
 function moveFromDrained(tasks: ServiceTasks, known: ReadonlyMap<Id, NodeRecord>): void {
+  const isMisplaced = (task: TaskRecord) => {
+    const node = task.node && known.get(task.node);
+    if (node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) return false;
+    return !fulfils(node, task.constraints ?? []); // new constraints come by an update
+  };
   for (const slot of tasks.slots().values()) {
-    const [task, successor] = slot;
-    const node = task?.node === undefined ? undefined : known.get(task.node);
-    if (task === undefined || node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) continue;
-    if (fulfils(node, task.constraints ?? [])) continue; // new constraints come by an update
-    if (task.onlyNode !== undefined) tasks.stop(task);
-    else if (successor === undefined) tasks.replace(task, { startFirst: true });
-    else if (successor.state === "pending" && successor.message !== "") tasks.stop(task); // no other node can take it
+    const [oldest, newest] = [slot.at(0), slot.at(-1)];
+    if (oldest === undefined || newest === undefined) continue;
+    const isUnplaced = newest.state === "pending" && newest.message !== "";
+    const hasNoSuccessor = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
+    for (const task of slot.filter(isMisplaced))
+      if (task.onlyNode !== undefined) tasks.stop(task);
+      else if (task === newest) tasks.replace(task, { startFirst: task === oldest });
+      else if (task !== oldest || hasNoSuccessor) tasks.stop(task);
   }
 }
 

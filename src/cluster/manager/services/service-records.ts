@@ -89,6 +89,8 @@ export interface TaskRecord extends TaskTemplate {
   readonly after?: Id;
   /** How many tasks of the slot have failed one after the other before this one. */
   readonly failures: number;
+  /** Since when a ready node should have started the task, in ms since 1970. */
+  readonly startAsked?: number | undefined;
   /** Since when a ready node should have stopped the task, in ms since 1970. */
   readonly stopAsked?: number | undefined;
   /** Set on an orphaned task whose node has said since then that it still runs. */

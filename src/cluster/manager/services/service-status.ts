@@ -4,7 +4,7 @@ import type { StoreReader } from "../../../store/index.ts";
 import type { ClosedPort } from "../../protocol.ts";
 import { statusOf as nodeStatusOf } from "../node-status.ts";
 import { closedPortsKey, nodesIn } from "../records.ts";
-import { takesTasks } from "./constraints.ts";
+import { mayRunOn, takesTasks } from "./constraints.ts";
 import {
   hasEnded,
   hasFailed,
@@ -83,13 +83,17 @@ export function statusOf(reader: StoreReader, services: readonly ServiceRecord[]
     const ports = closed
       .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
       .map(({ text }) => text);
+    const fitsNowhere = spec.Mode === "global" && !nodesIn(reader).some((node) => mayRunOn(service, node));
     return {
       ...service,
       virtuals,
       running: running.length,
       wanted,
       isSettled: !isUpdating && !isMoving && served.size === wanted,
-      problems: problemsOf(tasks, isUpdating),
+      problems:
+        fitsNowhere && !isMoving && !isUpdating
+          ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
+          : problemsOf(tasks, isUpdating),
       closedPorts: ports,
     };
   });

@@ -8,8 +8,10 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** How long a ready node may take to say that it has got a task, in ms. */
 const assignedMs = 30_000;
-/** How long a task may prepare, and how much longer than its health check allows it may start, in ms. A large image takes minutes. */
+/** How long a ready node may take to start a task, besides its health check, in ms. A large image takes minutes. */
 const startingMs = 1_800_000;
+/** How long an image's own health check may take, in ms. Only the node knows the check, and it keeps the check's limit itself. */
+const imageCheckMs = 86_400_000;
 /** How much longer than its grace period a task may take to stop, in ms. Before the signal, its clients have to leave. */
 const stoppingMs = 30_000;
 
@@ -81,21 +83,28 @@ function whyStuck(
 
 /** Ends the tasks that never come to run. Otherwise a worker, or a download that hangs, would hold an update up without a word. */
 export function rejectUnstarted(
-  { board, service }: ServiceTasks,
+  board: TaskBoard,
   nodes: ReadonlyMap<Id, NodeRecord>,
   leadsSince: number,
 ): void {
-  for (const task of board.of(service.id)) {
+  for (const task of board.all) {
     const node = task.node && nodes.get(task.node);
     if (node === undefined || task.wanted !== "running" || task.state === "running" || hasEnded(task))
       continue;
-    const { StartPeriod = 0, Interval = 0, Timeout = 0, Retries = 0 } = task.health ?? {};
-    const patienceMs = startingMs + (StartPeriod + (Interval + Timeout) * Retries) * 1000;
-    const due = Math.max(task.changed, leadsSince) + patienceMs;
+    const startAsked = board.statusOf(node.id).state === "ready" ? (task.startAsked ?? board.now) : undefined;
+    const patienceMs = startingMs + healthCheckMs(task);
+    const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, leadsSince) + patienceMs;
     board.lookAgainAt(due);
     const message = `node ${node.hostname} has not started it within ${Math.round(patienceMs / 60_000)} minutes`;
     if (board.now >= due) board.change(task, { state: "rejected", message });
+    else if (startAsked !== task.startAsked) board.change(task, { startAsked });
   }
+}
+
+/** Returns how long a task's health check may keep it from running, in ms. */
+function healthCheckMs({ health, image, state }: TaskRecord): number {
+  if (health === undefined) return image !== undefined && state === "starting" ? imageCheckMs : 0;
+  return (health.StartPeriod + (health.Interval + health.Timeout) * health.Retries) * 1000;
 }
 
 /** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */

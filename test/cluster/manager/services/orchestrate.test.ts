@@ -188,25 +188,59 @@ test("a mistyped constraint costs one task, and a rollback undoes it even after 
   for (const task of kept) assert.ok(world.running.some(({ id }) => id === task.id));
 });
 
-test("a node that loses a label loses its task also while an update is paused", async () => {
+for (const successor of ["runs", "fails", "fails for good"])
+  test(`a node that loses a label loses its task also while an update is paused, if the successor ${successor}`, async () => {
+    const world = new ServiceWorld();
+    const labels = { trusted: "yes" };
+    for (let i = 0; i < 2; i++) await world.addNode({ labels });
+    const Restart = { Condition: successor === "fails for good" ? "none" : "any" } as const;
+    await world.put({ Replicas: 2, Constraints: ["node.labels.trusted==yes"], Restart });
+    await world.run(2000);
+    world.fault = () => "broken";
+    await world.put({ ForceUpdate: 1 });
+    await world.run(3000);
+    if (successor === "runs") world.fault = () => undefined;
+    await world.run(20_000);
+    const outdated = world.running.find(({ version }) => version === 1);
+    const node = world.nodes.find(({ id }) => id === outdated?.node) ?? assert.fail();
+    assert.equal(world.services.all()[0]?.update?.state, "paused");
+    await world.changeNode(node, { labels: {} });
+    await world.run(5000);
+    assert.ok(world.running.every((task) => task.node !== node.id));
+    assert.equal(world.running.length, successor === "runs" ? 2 : 0);
+  });
+
+test("a successor leaves a node that loses a label, and the task before it goes on serving", async () => {
   const world = new ServiceWorld();
   const labels = { trusted: "yes" };
-  for (let i = 0; i < 2; i++) await world.addNode({ labels });
-  await world.put({ Replicas: 2, Constraints: ["node.labels.trusted==yes"] });
+  const [first, second] = [await world.addNode({ labels }), await world.addNode({ labels })];
+  await world.put({ Constraints: ["node.labels.trusted==yes"], Update: { Order: "start-first" } });
   await world.run(2000);
-  world.fault = () => "broken";
+  world.statuses.set(second.id, { state: "ready", reason: "" }); // it does not start its task yet
   await world.put({ ForceUpdate: 1 });
-  await world.run(3000);
-  world.fault = () => undefined;
-  await world.run(20_000);
-  const outdated = world.running.find(({ version }) => version === 1);
-  const node = world.nodes.find(({ id }) => id === outdated?.node) ?? assert.fail();
-  const versionsThere = () =>
-    world.running.filter((task) => task.node === node.id).map(({ version }) => version);
-  assert.deepEqual([world.services.all()[0]?.update?.state, versionsThere()], ["paused", [1]]);
-  await world.changeNode(node, { labels: {} });
-  await world.run(5000);
-  assert.deepEqual([versionsThere(), world.running.length], [[], 2]);
+  await world.run(1000);
+  const wantedOnSecond = () =>
+    world.services.tasks().filter(({ node, wanted }) => node === second.id && wanted === "running");
+  assert.equal(wantedOnSecond().length, 1);
+  await world.changeNode(second, { labels: {} });
+  world.statuses.clear();
+  world.onStep = () => assert.deepEqual([wantedOnSecond(), world.running.length > 0], [[], true]);
+  await world.run(10_000);
+  assert.deepEqual(
+    world.running.map(({ node, version }) => [node, version]),
+    [[first.id, 2]],
+  );
+});
+
+test("a global service says so if no node fulfils its constraints", async () => {
+  const world = await worldOf(2);
+  const problems = () => world.services.status(world.services.all())[0]?.problems;
+  await world.put({ Mode: "global" });
+  await world.run(2000);
+  assert.deepEqual(problems(), []);
+  await world.put({ Constraints: ["node.labels.zone==typo"] });
+  await world.run(2000);
+  assert.deepEqual(problems(), ["service web has no task: no node that takes tasks fulfils its constraints"]);
 });
 
 test("a task that one node rejects goes to another node", async () => {

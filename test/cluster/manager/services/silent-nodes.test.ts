@@ -118,3 +118,27 @@ for (const State of ["preparing", "starting"] as const)
     assert.match(update()?.message ?? "", /node host2 has not started it within 35 minutes$/);
     assert.ok(world.running.some((task) => task.node === first.id));
   });
+
+test("the time for a start counts only while the node is ready, and allows for an image's own health check", async () => {
+  const hour = 3_600_000;
+  for (const [fields, away, waitMs, expected] of [
+    [{}, false, hour, "rejected"],
+    [{}, true, hour, "starting"],
+    [{ Image: { Name: "box" } }, false, 24 * hour, "starting"],
+    [{ Image: { Name: "box" } }, false, 25 * hour, "rejected"],
+  ] as const) {
+    const world = new ServiceWorld();
+    const node = await world.addNode();
+    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    await world.put(fields);
+    await world.run(1000);
+    const [{ id: Task } = assert.fail()] = world.services.tasks();
+    await world.services.report(node.id, { Tasks: [{ Task, State: "starting", Message: "" }] });
+    if (away) world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+    await world.run(1000);
+    world.now += waitMs;
+    world.statuses.set(node.id, { state: "ready", reason: "" });
+    await world.run(1000);
+    assert.equal(world.services.tasks().find(({ id }) => id === Task)?.state, expected);
+  }
+});

@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nodeFacts, withChoice } from "../../../src/cluster/node/node-facts.ts";
+import { type IpAddress, parseAddress } from "../../../src/core/index.ts";
+import { ServiceScene } from "./service-scene.ts";
+
+test("a node returns to its address after it has used another one", async () => {
+  const scene = await ServiceScene.create();
+  const { address, facts, node } = scene.host(3);
+  const other = parseAddress("192.0.2.33");
+  let { chosen = [] } = node.records.joined;
+  const toldWith = async (...addresses: readonly IpAddress[]) => {
+    facts.ownAddresses = addresses.map((one) => ({ address: one }));
+    const told = await nodeFacts({ facts }, { advertise: other, chosen });
+    chosen = withChoice(chosen, told);
+    return [told.Address, told.DataAddress];
+  };
+  assert.deepEqual(await toldWith(other, address), [address, address]);
+  assert.deepEqual(await toldWith(other), [other, other]);
+  assert.deepEqual(await toldWith(other, address), [address, address]);
+  assert.equal(chosen.length, 2);
+});
