@@ -18,8 +18,9 @@ import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
 import { leftOutOfCi } from "../dist/test/left-out-of-ci.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
+const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** Two files at a time: the tests measure nothing, and most wait for the kernel. */
-const testOptions = ["--test", "--test-concurrency=2", "--enable-source-maps", "--test-reporter=spec"];
+const together = "--test-concurrency=2";
 /** The guest's processors are emulated: what takes a minute here takes many there. */
 const limitMinutes = { chosen: 45, all: 360 };
 
@@ -67,7 +68,7 @@ async function main() {
   if (options.help) return help();
   const { host, guest } = chosenFiles();
   const inHost = host.length === 0 ? undefined : runHere(host);
-  const inGuest = guest.length === 0 ? undefined : await runThere(guest);
+  const inGuest = guest.length === 0 ? undefined : await runInGuests(guest);
   if (inHost !== undefined && inGuest !== undefined)
     console.log(`${told("here", host, inHost)}; ${told("in the guest", guest, inGuest)}`);
   return inHost || inGuest || 0;
@@ -120,13 +121,22 @@ function runHere(files) {
   // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start. Tests start it thousands of times.
   const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env;
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
-  const args = [...testOptions, ...files.map(({ compiled }) => compiled)];
+  const args = [...testOptions, together, ...files.map(({ compiled }) => compiled)];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
   if (signal !== null) throw new Error(`the tests were ended by ${signal}`);
   return status;
 }
 
-async function runThere(files) {
+/** On emulated processors, the daemons of a cluster keep their time limits only while nothing else runs. */
+async function runInGuests(files) {
+  const clusters = files.filter(({ source }) => source.startsWith("test/cluster/"));
+  const others = files.filter((file) => !clusters.includes(file));
+  const ofOthers = others.length === 0 ? 0 : await runThere(others, together);
+  const ofClusters = clusters.length === 0 ? 0 : await runThere(clusters, "--test-concurrency=1");
+  return ofOthers || ofClusters;
+}
+
+async function runThere(files, concurrency) {
   const kernel = debianKernel(console.log);
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
@@ -138,7 +148,7 @@ async function runThere(files) {
   for (const signal of signals) process.once(signal, abort);
   try {
     return await runInGuest(kernel, {
-      command: [process.execPath, ...testOptions, ...files.map(({ compiled }) => compiled)],
+      command: [process.execPath, ...testOptions, concurrency, ...files.map(({ compiled }) => compiled)],
       folder: process.cwd(),
       env: {
         ...settings(),

@@ -1,6 +1,6 @@
 const download = "it needs Podman 5 or Kubernetes, which are a download of more than a gigabyte";
 const emulatedCluster =
-  "it needs the guest, on whose emulated processors the daemons of a cluster miss their time limits";
+  "it needs a guest to itself for many minutes, and misses its time limits there if the machine is busy";
 
 /**
  * The test files that CI does not run, each with the reason. CI runs all other files, also new ones. Its long tests should take about
