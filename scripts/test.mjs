@@ -19,8 +19,8 @@ import { leftOutOfCi } from "../dist/test/left-out-of-ci.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
-/** Two files at a time: the tests measure nothing, and most wait for the kernel. */
-const together = "--test-concurrency=2";
+/** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
+const together = { quick: 3, long: 2, alone: 1 };
 /** The guest's processors are emulated: what takes a minute here takes many there. */
 const limitMinutes = { chosen: 45, all: 360 };
 
@@ -121,7 +121,8 @@ function runHere(files) {
   // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start. Tests start it thousands of times.
   const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env;
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
-  const args = [...testOptions, together, ...files.map(({ compiled }) => compiled)];
+  const atOnce = options.full ? together.long : together.quick;
+  const args = [...testOptions, `--test-concurrency=${atOnce}`, ...files.map(({ compiled }) => compiled)];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
   if (signal !== null) throw new Error(`the tests were ended by ${signal}`);
   return status;
@@ -131,12 +132,12 @@ function runHere(files) {
 async function runInGuests(files) {
   const clusters = files.filter(({ source }) => source.startsWith("test/cluster/"));
   const others = files.filter((file) => !clusters.includes(file));
-  const ofOthers = others.length === 0 ? 0 : await runThere(others, together);
-  const ofClusters = clusters.length === 0 ? 0 : await runThere(clusters, "--test-concurrency=1");
+  const ofOthers = others.length === 0 ? 0 : await runThere(others, together.long);
+  const ofClusters = clusters.length === 0 ? 0 : await runThere(clusters, together.alone);
   return ofOthers || ofClusters;
 }
 
-async function runThere(files, concurrency) {
+async function runThere(files, atOnce) {
   const kernel = debianKernel(console.log);
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
@@ -148,7 +149,12 @@ async function runThere(files, concurrency) {
   for (const signal of signals) process.once(signal, abort);
   try {
     return await runInGuest(kernel, {
-      command: [process.execPath, ...testOptions, concurrency, ...files.map(({ compiled }) => compiled)],
+      command: [
+        process.execPath,
+        ...testOptions,
+        `--test-concurrency=${atOnce}`,
+        ...files.map(({ compiled }) => compiled),
+      ],
       folder: process.cwd(),
       env: {
         ...settings(),
