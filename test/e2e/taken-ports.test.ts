@@ -100,8 +100,11 @@ async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => P
     assert.deepEqual([...new Set(drifts)], [`port taken: ${owner}`]);
   });
   await until("weft has taken the port back", async () => (await host.controller.drift()).length === 0);
+  await until(
+    "weft no longer refuses its clients",
+    () => !/taken/.test(host.netns.exec("nft", "list", "tables")),
+  );
   assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
-  assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /taken/);
 }
 
 test("a service keeps its open port when another program binds it during a restart", () =>
