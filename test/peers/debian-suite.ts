@@ -1,0 +1,52 @@
+import { spawnSync } from "node:child_process";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
+import { findProgram } from "./programs.ts";
+
+const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
+
+/**
+ * Returns a folder with the files of some packages of another Debian release than this machine's, such as `trixie`. They are
+ * unpacked once, into the cache, without the packages that they depend on. Removing the folder gets newer ones. Throws if apt
+ * cannot get them.
+ */
+export function debianFolder(suite: string, ...packages: readonly string[]): string {
+  return keptFolder(path.join(cacheFolder(), [suite, ...packages].join("+")), (empty) => {
+    const work = path.join(empty, "apt");
+    for (const folder of ["lists/partial", "no-parts"])
+      mkdirSync(path.join(work, folder), { recursive: true });
+    writeFileSync(path.join(work, "status"), "");
+    writeFileSync(path.join(work, "sources.list"), `deb [signed-by=${keyring}] ${mirror()} ${suite} main\n`);
+    const options = Object.entries({
+      "Dir::Etc::SourceList": `${work}/sources.list`,
+      "Dir::Etc::SourceParts": `${work}/no-parts`,
+      "Dir::State::Lists": `${work}/lists`,
+      "Dir::State::Status": `${work}/status`,
+      "Dir::Cache": work,
+      "APT::Sandbox::User": "root", // apt's own user may not write to the cache of root
+    }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
+    run(work, "apt-get", ...options, "update", "-q");
+    run(work, "apt-get", ...options, "download", "-q", ...packages);
+    for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
+      run(work, "dpkg-deb", "--extract", file, empty);
+    rmSync(work, { recursive: true });
+  });
+}
+
+/** Returns the address of the Debian archive that this machine uses. */
+function mirror(): string {
+  const sources = run("/", "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)");
+  const found = sources.split("\n").find((address) => /\/debian\/?$/.test(address));
+  if (found === undefined) throw new Error("apt has no source that is a Debian archive");
+  return found;
+}
+
+function run(folder: string, name: string, ...args: readonly string[]): string {
+  const { status, stdout, stderr, error } = spawnSync(findProgram(name), args, {
+    cwd: folder,
+    encoding: "utf8",
+  });
+  if (status === 0) return stdout;
+  throw new Error(`${[name, ...args].join(" ")}: ${error?.message ?? stderr.trim()}`);
+}
