@@ -178,14 +178,15 @@ function forwardingFindings(
 function firewallFindings(
   facts: Pick<HostFacts, "foreignForwardChains" | "usesLegacyIptables">,
 ): readonly Finding[] {
-  const findings = facts.foreignForwardChains().map(({ family, table, chain, drops }): Finding => {
+  const findings = facts.foreignForwardChains().map(({ family, table, chain, acceptIn }): Finding => {
     const Check = `firewall: ${family} ${table} ${chain}`;
-    if (!drops) return { Check, Level: "ok", Found: "does not drop forwarded packets", Advice: "" };
+    if (acceptIn === undefined)
+      return { Check, Level: "ok", Found: "accepts forwarded packets for which it has no rule", Advice: "" };
     return {
       Check,
       Level: "note",
-      Found: "may drop forwarded packets",
-      Advice: "weft adds one rule to this chain, which lets its own traffic pass",
+      Found: "drops forwarded packets for which it has no rule",
+      Advice: `weft adds one rule to the chain ${acceptIn}, which lets its own traffic pass unless a specific rule drops it`,
     };
   });
   if (!facts.usesLegacyIptables()) return findings;
@@ -196,7 +197,7 @@ function firewallFindings(
       Level: "warning",
       Found: "iptables-legacy has tables in use, which weft cannot read",
       Advice:
-        "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 in FORWARD",
+        "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
     },
   ];
 }

@@ -35,6 +35,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
     case "fdb":
     case "neighbour":
     case "ipsec-policy":
+    case "accept-rule":
       return "in-place";
     default:
       return "recreate";

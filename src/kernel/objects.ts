@@ -307,19 +307,22 @@ export interface NftElementObject {
 }
 
 /**
- * weft's one rule in a base chain of another firewall. It accepts packets that carry {@link acceptMark}, because a drop
- * in that chain cannot be overruled from another table.
+ * weft's one rule in a chain of another firewall. It accepts packets that carry {@link acceptMark}, because a drop in
+ * that chain cannot be overruled from another table. It stands just before the firewall's catch-all, which is a policy or
+ * a rule without conditions. So the firewall's specific rules also hold for weft's packets.
  *
- * The rule is recognised by its expressions, because programs that save and restore rules keep nothing else of it. weft
- * adds it at the head of the chain, but it may stand anywhere. iptables and ip6tables print it as
- * `-m mark --mark 0x1000000/0x1000000 -j ACCEPT`.
+ * The rule is recognised by its expressions, because programs that save and restore rules keep nothing else of it.
+ * iptables and ip6tables print it as `-m mark --mark 0x1000000/0x1000000 -j ACCEPT`.
  */
 export interface AcceptRuleObject {
   readonly kind: "accept-rule";
   readonly netns: NetnsRef;
   readonly family: ForwardFamily;
   readonly table: string;
+  /** A base chain on the forward hook, or a chain that one of them calls. */
   readonly chain: string;
+  /** Only in a rule that was found: it stands elsewhere in the chain, or more than once. */
+  readonly misplaced?: true;
 }
 
 /** Any object that a plan can contain and that a {@link Kernel} can read and write. */

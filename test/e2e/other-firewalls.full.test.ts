@@ -12,7 +12,7 @@ const families = ["ipv4", "ipv6"] as const;
 const publishedPort = 8080;
 /** As iptables shows weft's one rule in somebody else's chain, and as nft does. */
 const ownRule =
-  /-A FORWARD -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$|meta mark & 0x01000000 == 0x01000000 counter accept$/;
+  /-A \S+ -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$|meta mark & 0x01000000 == 0x01000000 counter accept$/;
 
 interface Scene {
   readonly host: TestHost;
@@ -68,6 +68,8 @@ const withScene = (work: (scene: Scene) => Promise<void>, prepare?: (host: TestH
 suite("beside other firewalls", () => {
   for (const [name, load] of [
     ["ufw", (host: TestHost) => loadUfw(host.netns.path)],
+    ["ufw that rejects", (host: TestHost) => loadUfw(host.netns.path, { routed: "reject", logs: true })],
+    ["firewalld 2", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"], version: 2 })],
     ["firewalld", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"] })],
   ] as const) {
     test(`that was there before, traffic passes ${name} by one rule, which a purge takes away`, async () => {

@@ -3,6 +3,8 @@ import type { Allowed } from "./ufw.ts";
 /** The links in the zone `public`; all others fall to the default zone, which is `public` too. */
 export interface Zones extends Allowed {
   readonly uplinks: readonly string[];
+  /** The major version whose forward chains are imitated. 1 if not said. */
+  readonly version?: 1 | 2;
 }
 
 const rejected = "reject with icmpx admin-prohibited";
@@ -14,9 +16,9 @@ const stages = ["pre", "log", "deny", "allow", "post"] as const;
  * priorities, which accept what is established or rewritten, pass the rest to the zone of the link that it
  * came by, and reject what is left.
  */
-export function firewalldRules({ uplinks, tcpPorts = [22] }: Zones): string {
+export function firewalldRules({ uplinks, tcpPorts = [22], version = 1 }: Zones): string {
   return `table inet firewalld {
-${[...prerouting(uplinks), ...input(uplinks), ...forward(uplinks), ...output(), ...zone(uplinks, tcpPorts)].join("\n")}
+${[...prerouting(uplinks), ...input(uplinks), ...forward(uplinks, version), ...output(), ...zone(uplinks, tcpPorts, version)].join("\n")}
 }
 `;
 }
@@ -63,17 +65,33 @@ function input(uplinks: readonly string[]): readonly string[] {
   ];
 }
 
-function forward(uplinks: readonly string[]): readonly string[] {
+/** Version 2 asks the policies and the zone for each pair of links, and then rejects what is left of the pair's packets. */
+function pairs(uplinks: readonly string[]): readonly string[] {
+  const links = (match: string) => [...uplinks.map((link) => `${match} "${link}" `), ""];
+  const conditions = links("iifname").flatMap((from) => links("oifname").map((to) => from + to));
+  const steps = ["jump filter_FWD_policy_own", "jump filter_FWD_public", rejected];
+  return [
+    chain("filter_FWD_policy_own", []),
+    chain(
+      "filter_FORWARD_POLICIES",
+      conditions.flatMap((pair) => steps.map((step) => pair + step)),
+    ),
+  ];
+}
+
+function forward(uplinks: readonly string[], version: 1 | 2): readonly string[] {
   return [
     base("filter_FORWARD", "filter", "forward", "filter + 10", [
       "ct state { established, related } accept",
       "ct status dnat accept",
       'iifname "lo" accept',
       "ct state invalid drop",
-      "jump filter_FORWARD_ZONES",
+      version === 1 ? "jump filter_FORWARD_ZONES" : "jump filter_FORWARD_POLICIES",
       rejected,
     ]),
-    dispatch("filter_FORWARD_ZONES", "iifname", uplinks, "filter_FWD_public"),
+    ...(version === 1
+      ? [dispatch("filter_FORWARD_ZONES", "iifname", uplinks, "filter_FWD_public")]
+      : pairs(uplinks)),
   ];
 }
 
@@ -87,7 +105,7 @@ function output(): readonly string[] {
 }
 
 /** The zone `public`: it lets in what is allowed and lets its uplinks' neighbours through to each other. */
-function zone(uplinks: readonly string[], tcpPorts: readonly number[]): readonly string[] {
+function zone(uplinks: readonly string[], tcpPorts: readonly number[], version: 1 | 2): readonly string[] {
   const allowed: Readonly<Record<string, readonly string[]>> = {
     filter_IN_public: [
       ...tcpPorts.map((port) => `tcp dport ${port} ct state new,untracked accept`),
@@ -97,7 +115,7 @@ function zone(uplinks: readonly string[], tcpPorts: readonly number[]): readonly
   };
   const ends: Readonly<Record<string, readonly string[]>> = {
     filter_IN_public: ["meta l4proto { icmp, ipv6-icmp } accept", rejected],
-    filter_FWD_public: [rejected],
+    filter_FWD_public: version === 1 ? [rejected] : [],
   };
   return ["mangle_PRE", "nat_PRE", "nat_POST", "filter_IN", "filter_FWD"].flatMap((part) => {
     const name = `${part}_public`;

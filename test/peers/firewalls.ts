@@ -1,11 +1,11 @@
 import { firewalldRules, type Zones } from "./firewalld.ts";
 import { runProgram } from "./programs.ts";
-import { type Allowed, ufw6Rules, ufwRules } from "./ufw.ts";
+import { type UfwSettings, ufw6Rules, ufwRules } from "./ufw.ts";
 
 /** Loads what ufw would, for both families, into the network namespace at `netns`. */
-export async function loadUfw(netns: string, allowed: Allowed = {}): Promise<void> {
-  await runProgram(netns, "iptables-restore", [], { input: ufwRules(allowed) });
-  await runProgram(netns, "ip6tables-restore", [], { input: ufw6Rules(allowed) });
+export async function loadUfw(netns: string, settings: UfwSettings = {}): Promise<void> {
+  await runProgram(netns, "iptables-restore", [], { input: ufwRules(settings) });
+  await runProgram(netns, "ip6tables-restore", [], { input: ufw6Rules(settings) });
 }
 
 /** Loads what firewalld would by its nftables backend. */

@@ -4,6 +4,14 @@ export interface Allowed {
   readonly tcpPorts?: readonly number[];
 }
 
+/** The settings of ufw. */
+export interface UfwSettings extends Allowed {
+  /** As in `ufw default reject routed`. "deny" if not said. */
+  readonly routed?: "deny" | "reject";
+  /** Whether it logs the forwarded packets that it refuses, as after `ufw logging low`. */
+  readonly logs?: boolean;
+}
+
 /** What differs between the two families in a rule set of ufw. */
 interface Family {
   /** How its chains' names begin. */
@@ -48,14 +56,14 @@ const ipv6: Family = {
   notLocal: [],
 };
 
-/** For iptables-restore: the filter table as ufw lays it out, with its defaults (INPUT and FORWARD dropped) and without logging. */
-export function ufwRules(allowed: Allowed = {}): string {
-  return filterTable(ipv4, allowed);
+/** For iptables-restore: the filter table as ufw lays it out, with its default policies: INPUT and FORWARD are dropped. */
+export function ufwRules(settings: UfwSettings = {}): string {
+  return filterTable(ipv4, settings);
 }
 
 /** The same for ip6tables-restore. */
-export function ufw6Rules(allowed: Allowed = {}): string {
-  return filterTable(ipv6, allowed);
+export function ufw6Rules(settings: UfwSettings = {}): string {
+  return filterTable(ipv6, settings);
 }
 
 const hooks = ["input", "forward", "output"] as const;
@@ -74,7 +82,7 @@ const stages = (hook: string) => [
 
 function filterTable(
   { prefix, before, beforeForward, notLocal }: Family,
-  { tcpPorts = [22] }: Allowed,
+  { tcpPorts = [22], routed = "deny", logs = false }: UfwSettings,
 ): string {
   const chains = [...hooks.flatMap(stages), ...hooks.map((hook) => `user-${hook}`)];
   if (notLocal.length > 0) chains.push("not-local");
@@ -96,6 +104,8 @@ function filterTable(
     ]),
     ...append("before-forward", [established, ...beforeForward, `-j ${prefix}-user-forward`]),
     ...append("before-output", ["-o lo -j ACCEPT", established, `-j ${prefix}-user-output`]),
+    ...append("after-logging-forward", logs ? ["-m limit --limit 3/min -j LOG"] : []),
+    ...append("reject-forward", routed === "reject" ? ["-j REJECT"] : []),
     ...append("not-local", notLocal),
     ...append(
       "after-input",

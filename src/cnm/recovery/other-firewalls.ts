@@ -23,7 +23,7 @@ export function detectFirewalls({ facts, otherFirewalls, keepBridgeNetfilter }: 
  * Returns the host-wide objects that weft needs because of other firewalls, while it has a network whose traffic the
  * host forwards:
  *
- * - an accept rule in each chain of another firewall that drops forwarded packets. Each rule has an owner of its own,
+ * - an accept rule before each catch-all of another firewall for forwarded packets. Each rule has an owner of its own,
  *   because a chain can refuse changes.
  * - bridge-nf-call-iptables turned off, if no other firewall might need it. weft's own isolation does not.
  */
@@ -31,8 +31,8 @@ export function firewallChange(context: Context): Changes {
   const { chains, idleBridgeNetfilter, owners } = context.otherFirewalls;
   const change = new Map<OwnerId, readonly Wanted[]>([...owners].map((owner) => [owner, []]));
   if (!forwards(context)) return change;
-  for (const { family, table, chain, drops } of chains) {
-    if (!drops) continue;
+  for (const { family, table, acceptIn: chain } of chains) {
+    if (chain === undefined) continue;
     change.set(`${hostOwners}${family} ${table} ${chain}`, [
       { object: { kind: "accept-rule", netns: hostNetns, family, table, chain } },
     ]);

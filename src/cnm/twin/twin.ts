@@ -48,11 +48,11 @@ export async function twinParts(parts: ControllerParts, context: Context): Promi
   );
   const facts = new DryRunFacts(parts.facts, kernel, new Set(ownLinks));
   kernel.addForeignChains(
-    context.otherFirewalls.chains.map(({ family, table, chain }) => ({
+    context.otherFirewalls.chains.map(({ family, table, chain, acceptIn }) => ({
       netns: hostNetns,
       family,
       table,
-      chain,
+      chain: acceptIn ?? chain,
     })),
   );
   const store = new MemoryStore();

@@ -5,6 +5,7 @@ import { attribute, attributes } from "../netlink/attributes.ts";
 import {
   accept,
   addRule,
+  type Chain,
   type Change,
   counter,
   deleteRule,
@@ -16,10 +17,12 @@ import {
   meta,
   type Rule,
   rule,
+  type TableName,
 } from "../netlink/nftables/index.ts";
 import type { NetlinkSocket } from "../netlink/socket.ts";
 import { bytes, encode, text, u32, u32be } from "../netlink/wire.ts";
 import { type AcceptRuleObject, isForwardFamily, type NetnsRef } from "../objects.ts";
+import { type Place, placeBeforeCatchAll, type RulesOf } from "./catch-all.ts";
 
 /**
  * The rule as iptables 1.8.9 writes it in nftables mode (`nft --debug=netlink list ruleset` shows it). It has a
@@ -37,36 +40,99 @@ const compatMatch = attributes({
   info: attribute(3, bytes),
 });
 
-/** Returns weft's accept rules in base chains of other programs on the forward hook. Throws KernelError. */
+/**
+ * Returns the chain in which weft's rule has to stand to overrule the catch-all of a base chain. Returns undefined if the base
+ * chain has no catch-all. Throws KernelError.
+ */
+export function chainForAcceptRule(socket: NetlinkSocket, base: Chain): string | undefined {
+  return placeBeforeCatchAll(base, foreignRulesOf(socket, base))?.chain;
+}
+
+/** Returns weft's accept rules in the tables of other programs that filter forwarded packets. Throws KernelError. */
 export function foreignAcceptRules(socket: NetlinkSocket, netns: NetnsRef): readonly AcceptRuleObject[] {
-  return listAllChains(socket).flatMap(({ family, table, chain, hook }): AcceptRuleObject[] => {
-    if (hook?.hook !== "forward" || isOwnTable(table) || !isForwardFamily(family)) return [];
-    const object: AcceptRuleObject = { kind: "accept-rule", netns, family, table, chain };
-    return rulesOf(socket, object).length === 0 ? [] : [object];
+  const chains = listAllChains(socket);
+  const tables = new Map(chains.filter(isForward).map((base) => [`${base.family} ${base.table}`, base]));
+  return [...tables.values()].flatMap(({ family, table }) => {
+    if (isOwnTable(table) || !isForwardFamily(family)) return [];
+    const withRule = new Set(ownRules(socket, { family, table }).map(({ chain }) => chain));
+    return [...withRule].map((chain): AcceptRuleObject => {
+      const object = { kind: "accept-rule", netns, family, table, chain } as const;
+      return isAt(socket, object, placeOf(socket, object, chains)) ? object : { ...object, misplaced: true };
+    });
   });
 }
 
 /**
- * Returns the changes that add the rule at the head of its chain, or delete it. Returns none if nothing has to change.
- * If the chain does not exist, the commit of an added rule fails with ENOENT. Throws KernelError.
+ * Returns the changes that add the rule at its place, move it there, or delete it. Returns none if nothing has to change.
+ * A chain that has no catch-all any more gets no rule. If the chain does not exist, the commit of an added rule fails with
+ * ENOENT. Throws KernelError.
  */
 export function acceptRuleChanges(
   socket: NetlinkSocket,
   op: "create" | "change" | "delete",
   object: AcceptRuleObject,
 ): readonly Change[] {
-  const there = rulesOf(socket, object);
-  if (op === "delete") return there.flatMap((one) => deleteRule(one));
-  return there.length > 0 ? [] : addRule(object, definition, "first");
+  const deletions = ownRules(socket, object, object.chain).flatMap((one) => deleteRule(one));
+  if (op === "delete") return deletions;
+  const chains = listAllChains(socket);
+  if (!chains.some((one) => isSameTable(one, object) && one.chain === object.chain))
+    return addRule(object, definition);
+  const place = placeOf(socket, object, chains);
+  if (place === undefined) return deletions;
+  if (isAt(socket, object, place)) return [];
+  const { before } = place;
+  return [...deletions, ...addRule(object, definition, before === undefined ? undefined : { before })];
 }
 
-/** Returns all of weft's rules in the chain, wherever they stand. */
-function rulesOf(socket: NetlinkSocket, { family, table, chain }: AcceptRuleObject): readonly Rule[] {
-  // A firewall may have thousands of rules. This skips most of them: an accept rule contains one of these two
-  // expressions.
-  const maybe = (attributes: Buffer) => attributes.includes("bitwise\0") || attributes.includes("match\0");
+function isForward({ hook }: Chain): boolean {
+  return hook?.hook === "forward";
+}
+
+function isSameTable(a: TableName, b: TableName): boolean {
+  return a.family === b.family && a.table === b.table;
+}
+
+/** Returns where the rule has to stand in its chain now. `chains` are all chains of the namespace. */
+function placeOf(
+  socket: NetlinkSocket,
+  object: AcceptRuleObject,
+  chains: readonly Chain[],
+): Place | undefined {
+  const rulesOf = foreignRulesOf(socket, object);
+  return chains
+    .filter((base) => isForward(base) && isSameTable(base, object))
+    .map((base) => placeBeforeCatchAll(base, rulesOf))
+    .find((place) => place?.chain === object.chain);
+}
+
+/** Whether the chain has weft's rule at the place, and nowhere else. */
+function isAt(socket: NetlinkSocket, object: AcceptRuleObject, place: Place | undefined): boolean {
+  if (place === undefined) return false;
+  const rules = rulesIn(socket, object, object.chain);
+  const followers = rules.flatMap((one, at) => (isAcceptRule(one) ? [rules[at + 1]?.handle] : []));
+  return followers.length === 1 && followers[0] === place.before;
+}
+
+/** Reads each chain once, and only if it is asked for: chains for other hooks may have thousands of rules. */
+function foreignRulesOf(socket: NetlinkSocket, table: TableName): RulesOf {
+  const read = new Map<string, readonly Rule[]>();
+  return (chain) => {
+    const rules = read.get(chain) ?? rulesIn(socket, table, chain).filter((one) => !isAcceptRule(one));
+    read.set(chain, rules);
+    return rules;
+  };
+}
+
+/** Returns weft's rules in a table or in one of its chains, wherever they stand. */
+function ownRules(socket: NetlinkSocket, table: TableName, chain?: string): readonly Rule[] {
+  // A firewall may have thousands of rules. This decodes only those that contain the mark.
+  return rulesIn(socket, table, chain, (attributes) => attributes.includes(markBytes)).filter(isAcceptRule);
+}
+
+/** Like {@link listRules}, but a table or chain that does not exist has no rules. */
+function rulesIn(...query: Parameters<typeof listRules>): readonly Rule[] {
   try {
-    return listRules(socket, { family, table }, chain, maybe).filter(isAcceptRule);
+    return listRules(...query);
   } catch (error) {
     if (isKernelError(error, "ENOENT")) return [];
     throw error;

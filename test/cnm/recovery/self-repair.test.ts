@@ -171,11 +171,11 @@ test("a new firewall gets an accept rule while there is a network, and none when
     const rule = { kind: "accept-rule", netns: hostNetns, ...chain } as const;
     const rules = () => world.twin.all().filter(({ object }) => object.kind === "accept-rule");
     world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
-    facts.foreignChains = [{ ...chain, drops: false }];
+    facts.foreignChains = [chain];
     facts.changeHost(elsewhere);
     await processChanges(world);
     assert.deepEqual(rules(), []);
-    facts.foreignChains = [{ ...chain, drops: true }];
+    facts.foreignChains = [{ ...chain, acceptIn: chain.chain }];
     facts.changeHost(elsewhere);
     await processChanges(world);
     assert.deepEqual(
@@ -206,7 +206,7 @@ test("an accept rule that another firewall does not let weft remove is removed l
   const work = async (world: World) => {
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
     world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
-    factsOf(world).foreignChains = [{ ...chain, drops: true }];
+    factsOf(world).foreignChains = [{ ...chain, acceptIn: chain.chain }];
     factsOf(world).changeHost(elsewhere);
     await processChanges(world);
     const rules = () => world.twin.all().filter(({ object }) => object.kind === "accept-rule");

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import {
   type AcceptRuleObject,
   acceptMark,
+  compare,
   hostNetns,
   isKernelError,
   LinuxKernel,
@@ -72,10 +73,10 @@ for (const [program, object] of [
       host.exec(program, "-P", "FORWARD", "DROP");
       host.exec(program, "-A", "FORWARD", "-p", "tcp", "-j", "ACCEPT");
       assert.equal(await run("create", object), "done");
-      assert.deepEqual(rules(host, program), [printed, "-A FORWARD -p tcp -j ACCEPT"]);
+      assert.deepEqual(rules(host, program), ["-A FORWARD -p tcp -j ACCEPT", printed]);
       const saved = host.exec(`${program}-save`);
       host.exec("sh", "-c", `printf '%s' '${saved}' | ${program}-restore`);
-      assert.deepEqual(rules(host, program), [printed, "-A FORWARD -p tcp -j ACCEPT"]);
+      assert.deepEqual(rules(host, program), ["-A FORWARD -p tcp -j ACCEPT", printed]);
       assert.deepEqual(await found(), [object]);
       assert.equal(await run("create", object), "done");
       assert.equal(rules(host, program).length, 2);
@@ -108,10 +109,10 @@ test("the accept rule is found in every notation and position, and similar rules
       "-j",
       "ACCEPT",
     );
-    assert.deepEqual(await found(), [four]);
+    assert.deepEqual(await found(), [{ ...four, misplaced: true }]);
     host.exec("nft", "add rule ip filter FORWARD meta mark and 0x1000000 == 0x1000000 accept");
     assert.equal(await run("create", four), "done");
-    assert.equal(rules(host).length, like.length + 2, "no third one");
+    assert.deepEqual(rules(host), [...like, printed]);
     assert.equal(await run("delete", four), "done");
     assert.deepEqual(rules(host), like);
   }));
@@ -180,4 +181,38 @@ test("a flushed accept rule is reported as missing and can be added again", () =
     assert.equal(await run("delete", four), "done");
     assert.equal(await run("create", four), "done");
     assert.deepEqual(rules(host), [printed]);
+  }));
+
+test("an accept rule is misplaced when a rule comes behind it, and is moved in one step", () =>
+  onHost(async ({ host, kernel, run, found }) => {
+    const specific = "-A FORWARD -s 10.9.9.9/32 -j DROP";
+    const misplaced = { ...four, misplaced: true } as const;
+    host.exec("iptables", "-P", "FORWARD", "DROP");
+    assert.equal(await run("create", four), "done");
+    for (const [appended, after] of [
+      [printed, [printed]],
+      [specific, [specific, printed]],
+    ] as const) {
+      host.exec("iptables", ...appended.split(" "));
+      assert.deepEqual(await found(), [misplaced]);
+      assert.equal(compare(four, misplaced), "in-place");
+      await kernel.apply([{ op: "change", object: four, former: misplaced }]);
+      assert.deepEqual(rules(host), after);
+      assert.deepEqual(await found(), [four]);
+    }
+  }));
+
+test("an accept rule in a chain that has lost its catch-all is found, and is not added again", () =>
+  onHost(async ({ host, run, found }) => {
+    const called = acceptRule("inet", "t", "a");
+    const base = (name: string) =>
+      `add chain inet t ${name} { type filter hook forward priority 0; policy drop; }`;
+    host.exec("nft", `add table inet t; ${base("f")}; ${base("g")}; add chain inet t a`);
+    host.exec("nft", "add rule inet t a drop; add rule inet t g jump a");
+    assert.equal(await run("create", called), "done");
+    assert.deepEqual(await found(), [called]);
+    host.exec("nft", "flush chain inet t g");
+    assert.deepEqual(await found(), [{ ...called, misplaced: true }]);
+    assert.equal(await run("create", called), "done");
+    assert.deepEqual(await found(), []);
   }));
