@@ -12,10 +12,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename, delimiter, join } from "node:path";
 import { busyboxImage } from "./busybox-image.ts";
 import { cgroupsCalled, removeCgroup, removeCgroupsCalled } from "./cgroups.ts";
 import { type Container, DockerEngine } from "./docker-engine.ts";
+import { type DockerRelease, newestDocker } from "./docker-releases.ts";
 import { findProgram, printed, spawnIn } from "./programs.ts";
 
 /** What a daemon is started with: the names of Docker's daemon.json. */
@@ -39,7 +40,8 @@ const resolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 
 /**
  * Makes a machine of its own out of what `unshare` made, and becomes dockerd. Its first argument is the
- * folder of the daemon, its second the name of the control group for containers. What dockerd would write
+ * folder of the daemon, its second the name of the control group for containers, its third the folders of the
+ * release's programs. What dockerd would write
  * to the machine's own /etc and /opt (a key, folders of containerd) goes to a tmpfs, and so does /run, where
  * it would find the machine's own containerd and plugins. A sysfs mounted here shows the links of this
  * network namespace. Namespaces that are mounted outside would live as long as their copies here; some go
@@ -60,6 +62,7 @@ for folder in etc opt; do
 done
 rm -f /etc/resolv.conf
 cp "$1/resolv.conf" /etc/resolv.conf
+export PATH="$3:$PATH"
 exec dockerd --config-file "$1/daemon.json" --data-root "$1/data" --exec-root "$1/exec" \\
   --pidfile "$1/dockerd.pid" --host "unix://$1/docker.sock" --cgroup-parent "/$2"
 `;
@@ -75,12 +78,12 @@ export class Dockerd {
   readonly #closed: Promise<unknown>;
   #stopped: Promise<void> | undefined;
 
-  private constructor(netns: string, config: DaemonConfig) {
+  private constructor(netns: string, config: DaemonConfig, release: DockerRelease) {
     this.#folder = realpathSync(mkdtempSync(join(tmpdir(), `${folderPrefix}${process.pid}-`)));
     try {
       writeFileSync(join(this.#folder, "daemon.json"), JSON.stringify(config));
       writeFileSync(join(this.#folder, "resolv.conf"), resolvConf);
-      this.#child = spawnDaemon(netns, this.#folder);
+      this.#child = spawnDaemon(netns, this.#folder, release);
     } catch (error) {
       rmSync(this.#folder, { recursive: true });
       throw error;
@@ -90,10 +93,10 @@ export class Dockerd {
   }
 
   /** Starts one in the network namespace at `netns`. Throws with its last words when it does not come up; then nothing is left. */
-  static async start(netns: string, config: DaemonConfig = {}): Promise<Dockerd> {
+  static async start(netns: string, config: DaemonConfig = {}, release = newestDocker): Promise<Dockerd> {
     for (const program of ["dockerd", "containerd", "runc", "iptables"]) findProgram(program);
     removeLeftovers();
-    const dockerd = new Dockerd(netns, config);
+    const dockerd = new Dockerd(netns, config, release);
     try {
       await printed(dockerd.#child, "API listen on", startLimitMs);
     } catch (error) {
@@ -171,8 +174,9 @@ export async function withDockerd<T>(
   netns: string,
   config: DaemonConfig,
   work: (dockerd: Dockerd) => Promise<T>,
+  release = newestDocker,
 ): Promise<T> {
-  const dockerd = await Dockerd.start(netns, config);
+  const dockerd = await Dockerd.start(netns, config, release);
   try {
     await dockerd.importBusybox();
     return await work(dockerd);
@@ -182,10 +186,10 @@ export async function withDockerd<T>(
 }
 
 /** All of it dies with this process, however that ends: each hears of its parent's end from the kernel. */
-function spawnDaemon(netns: string, folder: string): ChildProcess {
+function spawnDaemon(netns: string, folder: string, release: DockerRelease): ChildProcess {
   const namespaces = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
   const args = ["--pdeathsig", "KILL", findProgram("unshare"), ...namespaces, "sh", "-c", setUp, "dockerd"];
-  return spawnIn(netns, "setpriv", [...args, folder, basename(folder)], {
+  return spawnIn(netns, "setpriv", [...args, folder, basename(folder), release.folders().join(delimiter)], {
     stdio: ["ignore", "ignore", "pipe"],
   });
 }

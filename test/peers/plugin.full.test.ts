@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { canonicalJson } from "../../src/core/index.ts";
 import { withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { withNetns } from "../netns-fixture.ts";
+import { oldestDocker } from "./docker-releases.ts";
 import { withDockerd } from "./dockerd.ts";
 import { TestPlugin } from "./plugin.ts";
 
@@ -48,22 +49,28 @@ test("Docker and weft send a plugin the same messages", async () => {
   let docker: readonly string[] = [];
   let weft: readonly string[] = [];
   await withNetns(1, ([host]) =>
-    withDockerd(host.path, {}, async ({ engine, socketPath }) => {
-      const plugin = new TestPlugin(host.path);
-      try {
-        await plugin.start();
-        announce(plugin, socketPath);
-        const network = { Driver: plugin.name, IPAM: { Driver: plugin.name, Options: { c: "d" } } };
-        await engine.api.post("/networks/create", { Name: "net", Options: { a: "b" }, ...network });
-        const web = await engine.run({ name: "web", network: "net", ports: { "80/tcp": "8080" } });
-        await engine.remove(web);
-        await engine.deleteNetwork("net");
-        await plugin.untilEmpty();
-        docker = callsOf(plugin);
-      } finally {
-        await plugin.discard();
-      }
-    }),
+    // weft's client of plugins sends the messages of Docker 20.10. Later versions add some options.
+    withDockerd(
+      host.path,
+      {},
+      async ({ engine, socketPath }) => {
+        const plugin = new TestPlugin(host.path);
+        try {
+          await plugin.start();
+          announce(plugin, socketPath);
+          const network = { Driver: plugin.name, IPAM: { Driver: plugin.name, Options: { c: "d" } } };
+          await engine.api.post("/networks/create", { Name: "net", Options: { a: "b" }, ...network });
+          const web = await engine.run({ name: "web", network: "net", ports: { "80/tcp": "8080" } });
+          await engine.remove(web);
+          await engine.deleteNetwork("net");
+          await plugin.untilEmpty();
+          docker = callsOf(plugin);
+        } finally {
+          await plugin.discard();
+        }
+      },
+      oldestDocker,
+    ),
   );
   await withDaemon(async (daemon) => {
     const plugin = new TestPlugin(daemon.netns.path);
