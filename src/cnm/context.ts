@@ -55,6 +55,8 @@ export interface Context {
 export interface OtherFirewalls {
   /** Base chains that filter forwarded packets. */
   chains: readonly ForeignChain[];
+  /** The host's own bridges to its network. Empty while no chain needs weft's accept rule. */
+  uplinkBridges: readonly string[];
   /** The sysctls of br_netfilter that weft may turn off, because no other firewall needs them. */
   idleBridgeNetfilter: readonly string[];
   /** Owners that currently want a rule or sysctl because of another firewall. */

@@ -27,6 +27,7 @@ import { Tables } from "./records/tables.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
 import { type HostDrift, hostDrifts, listUnmended, lostPortDrifts, type Unmended } from "./recovery/drift.ts";
 import { hostLock, resume } from "./recovery/interrupted-removals.ts";
+import { applyFirewallChange, detectFirewalls } from "./recovery/other-firewalls.ts";
 import { restore } from "./recovery/restore.ts";
 import { type RepairCounters, SelfRepair } from "./recovery/self-repair.ts";
 import {
@@ -236,6 +237,8 @@ export class Controller {
     const { background, locks } = this.#context;
     const [lost, synced] = await this.#run(async () => {
       await stageChangedFacts(this.#context);
+      detectFirewalls(this.#context);
+      await applyFirewallChange(this.#context);
       return locks.run(hostLock, async () => [
         await takeLostPorts(this.#context),
         await resume(this.#context),
@@ -447,7 +450,13 @@ function contextOf(
     locks: new KeyedLock(),
     operations: new Operations(parts.clock),
     background: new Background((what, error) => events.emit({ event: "removal-failed", what, error })),
-    otherFirewalls: { chains: [], idleBridgeNetfilter: [], owners: new Set(), refused: new Set() },
+    otherFirewalls: {
+      chains: [],
+      uplinkBridges: [],
+      idleBridgeNetfilter: [],
+      owners: new Set(),
+      refused: new Set(),
+    },
     keepBridgeNetfilter: parts.keepBridgeNetfilter,
     engineFolders: parts.engineFolders ?? {},
     defaultNetworkOptions: parts.defaultNetworkOptions ?? {},

@@ -5,6 +5,7 @@ export { bridgeOption } from "./bridge/options.ts";
 export * from "./contract.ts";
 export { type EtcdPeers, type TunnelEnds, tunnelPorts } from "./host-rules/overlay-guard.ts";
 export { reservedPort } from "./host-rules/published-ports.ts";
+export { planUplinkBridges } from "./host-rules/uplink-bridges.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
 export { MacvlanDriver } from "./macvlan/macvlan-driver.ts";

@@ -43,6 +43,7 @@ export class FixedFacts implements HostFacts {
   /** Identities of namespaces by path. Default: the path itself. */
   readonly namespaces = new Map<string, string>();
   bridges: readonly string[] = [];
+  uplinks: readonly string[] = [];
   /** Ports to the physical network, by the name of their bridge. */
   readonly ports = new Map<string, readonly string[]>();
   /** Links whose MTU is too small for IPv6. */
@@ -118,6 +119,10 @@ export class FixedFacts implements HostFacts {
 
   bridgesInUse(): readonly string[] {
     return this.bridges;
+  }
+
+  uplinkBridges(): readonly string[] {
+    return this.uplinks;
   }
 
   underlayPorts(bridge: string): readonly string[] {

@@ -55,6 +55,8 @@ export interface HostFacts {
    * container engine.
    */
   bridgesInUse(): readonly string[];
+  /** Returns the bridges that have a physical port or the host's default route, and are not weft's. Throws KernelError. */
+  uplinkBridges(): readonly string[];
   /**
    * Returns the ports of the host's bridge `bridge` that weft did not create, sorted. Returns none if there is no such
    * bridge.

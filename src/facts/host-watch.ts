@@ -90,7 +90,10 @@ export type HostChange =
   | ForeignRules
   /** Links of weft that were removed, went down, or lost an address, a route or another setting. By name. */
   | { readonly change: "links"; readonly links: readonly string[] }
-  /** Other links that appeared, disappeared, or changed in a way that matters to links built on them. By name. */
+  /**
+   * Other links that appeared, disappeared, or changed in a way that matters to links built on them, and bridges that got or
+   * lost a default route. By name.
+   */
   | { readonly change: "other links"; readonly links: readonly string[] }
   /**
    * Neighbours and FDB entries that were deleted from weft's links, and deleted IPsec states and policies of weft. weft's

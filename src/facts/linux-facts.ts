@@ -35,6 +35,7 @@ import { type Platform, readPlatform } from "./platform.ts";
 import { ResolvConfFollower } from "./resolv-conf.ts";
 import { type HostSubnet, RouteFollower } from "./route-follower.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
+import { readUplinkBridges } from "./uplink-bridges.ts";
 import { readDownLinks, readWayOut, type WayOut } from "./way-out.ts";
 
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
@@ -146,6 +147,10 @@ export class LinuxFacts implements HostFacts {
       (link) => link.kind?.kind === "bridge" && masters.has(link.index) && !isOwnLink(link),
     );
     return bridges.map(({ name }) => name);
+  }
+
+  uplinkBridges(): readonly string[] {
+    return readUplinkBridges(this.#socket);
   }
 
   underlayPorts(bridge: string): readonly string[] {

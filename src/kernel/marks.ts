@@ -64,7 +64,7 @@ export const closingSets: ReadonlySet<string> = new Set([
 ]);
 /**
  * Bit of the packet mark by which weft's chain tells the chains of other firewalls that weft has judged the packet.
- * weft's own rule in those chains accepts such packets. See {@link AcceptRuleObject}.
+ * weft's own rule in those chains accepts such packets before their catch-all. See {@link AcceptRuleObject}.
  */
 export const acceptMark = 0x1000000;
 /**

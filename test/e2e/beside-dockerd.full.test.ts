@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
+import type { DockerEngine } from "../peers/docker-engine.ts";
+import { type DockerRelease, dockerReleases } from "../peers/docker-releases.ts";
 import { withDockerd } from "../peers/dockerd.ts";
 import { changedRules, foreignRules } from "../peers/firewalls.ts";
 import { runProgram } from "../peers/programs.ts";
+import type { Agent } from "./agent.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { linksIn, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
@@ -11,7 +14,27 @@ import { hostAddresses, joinToHost, outsideAddresses } from "./uplink.ts";
 /** Weft's rule in Docker's chain, as iptables shows it. */
 const ownRule = /^\+ ip6? filter: -A FORWARD -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$/;
 
-test("Docker's daemon and weft serve one host side by side, and neither is in the other's way", () =>
+/** The command of a container that answers on port 80. */
+const command = ["sh", "-c", "echo docker > /tmp/index.html; exec httpd -f -h /tmp"];
+
+/** Asserts that a sandbox of weft reaches no unpublished port in any kind of Docker's networks. */
+async function assertClosed(engine: DockerEngine, box: Agent): Promise<void> {
+  const networks = [
+    { name: "plain" },
+    { name: "secret", internal: true },
+    { name: "apart", options: { "com.docker.network.bridge.enable_icc": "false" } },
+  ];
+  for (const network of networks) await engine.createNetwork(network);
+  for (const network of ["bridge", ...networks.map(({ name }) => name)]) {
+    const container = await engine.run({ name: `on-${network}`, network, command });
+    const address = await engine.address(container, network);
+    const fetch = () => engine.exec(container, "wget", "-qO-", `http://${address}/`).catch(() => "");
+    await until(`the container on ${network} answers itself`, async () => (await fetch()).includes("docker"));
+    assert.equal(await box.unreached(address, "tcp", 80), "timeout", network);
+  }
+}
+
+const sideBySide = (t: TestContext, release: DockerRelease) =>
   withHost(
     async (host) => {
       await joinToHost(host);
@@ -19,10 +42,8 @@ test("Docker's daemon and weft serve one host side by side, and neither is in th
       const network = await controller.createNetwork("bridge", "net", { ipv6: true });
       const endpoints = [{ network }];
       const web = await controller.createSandbox("web", { ports: ["8080:7777"], endpoints });
-      const [box, outside] = [
-        await host.agent(await controller.createSandbox("box", { endpoints })),
-        await host.agent(host.outside),
-      ];
+      const sandbox = await controller.createSandbox("box", { endpoints });
+      const [box, outside] = [await host.agent(sandbox), await host.agent(host.outside)];
       await host.agent(web);
       const wefts = async () => {
         await outside.reach(hostAddresses.ipv4, "tcp", 8080);
@@ -31,54 +52,70 @@ test("Docker's daemon and weft serve one host side by side, and neither is in th
         for (const address of Object.values(await addressesOf(web))) await box.reach(address);
       };
       await wefts();
-      await withDockerd(netns.path, { "userland-proxy": false }, async ({ engine }) => {
-        const served = { "80/tcp": "8090" };
-        const command = ["sh", "-c", "echo docker > /tmp/index.html; exec httpd -f -h /tmp"];
-        const container = await engine.run({ name: "nginx", ports: served, command });
-        const own = await engine.createNetwork({ name: "own", subnet: "10.77.0.0/24" });
-        assert.ok(own);
-        const dockers = async () => {
-          const fetch = () =>
-            runProgram(host.outside.path, "busybox", ["wget", "-qO-", `http://${hostAddresses.ipv4}:8090/`]);
-          await until(
-            "Docker's container answers",
-            async () => (await fetch().catch(() => "")) === "docker\n",
+      // Docker sets this policy itself only if it has to turn forwarding on, and weft has done that.
+      netns.exec("iptables", "-P", "FORWARD", "DROP");
+      await withDockerd(
+        netns.path,
+        { "userland-proxy": false },
+        async ({ engine }) => {
+          t.diagnostic(`Docker ${await engine.version()}`);
+          const container = await engine.run({ name: "nginx", ports: { "80/tcp": "8090" }, command });
+          const dockers = async () => {
+            const fetch = () =>
+              runProgram(host.outside.path, "busybox", [
+                "wget",
+                "-qO-",
+                `http://${hostAddresses.ipv4}:8090/`,
+              ]);
+            await until(
+              "Docker's container answers",
+              async () => (await fetch().catch(() => "")) === "docker\n",
+            );
+            const ping = ["ping", "-c", "1", "-W", "5", outsideAddresses.ipv4];
+            assert.match(await engine.exec(container, ...ping), /1 packets received/);
+          };
+          await until("weft's rule is the last in Docker's chain", () =>
+            /0x1000000 -j ACCEPT\s*$/.test(netns.exec("iptables", "-S", "FORWARD")),
           );
-          const ping = ["ping", "-c", "1", "-W", "5", outsideAddresses.ipv4];
-          assert.match(await engine.exec(container, ...ping), /1 packets received/);
-        };
-        await until("weft's rule is in Docker's chain", () =>
-          netns.exec("iptables", "-S", "FORWARD").includes("0x1000000"),
-        );
-        await wefts();
-        await dockers();
-        // Neither network leads into the other.
-        const address = await engine.address(container, "bridge");
-        assert.notEqual(await box.unreached(address, "tcp", 80), undefined);
-        const { ipv4 } = await addressesOf(web);
-        await assert.rejects(engine.exec(container, "nc", "-w", "2", ipv4, "7777"));
+          await wefts();
+          await dockers();
+          // Each network reaches the other's published ports, and nothing else.
+          const page = await host.output(
+            sandbox,
+            "busybox",
+            "wget",
+            "-qO-",
+            `http://${hostAddresses.ipv4}:8090/`,
+          );
+          assert.equal(page, "docker\n");
+          await engine.exec(container, "nc", "-w", "30", hostAddresses.ipv4, "8080", "-e", "true");
+          await assertClosed(engine, box);
+          const { ipv4 } = await addressesOf(web);
+          await assert.rejects(engine.exec(container, "nc", "-w", "2", ipv4, "7777"));
 
-        // Of Docker's rules nothing changes while weft works but its one line a family.
-        const before = (await foreignRules(netns.path)).filter((line) => !line.includes("0x1000000"));
-        const second = await controller.createNetwork("bridge", "second");
-        const more = await controller.createSandbox("more", {
-          ports: ["8081:80"],
-          endpoints: [{ network: second }],
-        });
-        await more.delete();
-        await second.delete();
-        await controller.idle();
-        const changed = changedRules(before, await foreignRules(netns.path));
-        assert.ok(changed.length > 0);
-        for (const line of changed) assert.match(line, ownRule);
+          // Of Docker's rules nothing changes while weft works but its one line a family.
+          const before = (await foreignRules(netns.path)).filter((line) => !line.includes("0x1000000"));
+          const second = await controller.createNetwork("bridge", "second");
+          const more = await controller.createSandbox("more", {
+            ports: ["8081:80"],
+            endpoints: [{ network: second }],
+          });
+          await more.delete();
+          await second.delete();
+          await controller.idle();
+          const changed = changedRules(before, await foreignRules(netns.path));
+          assert.ok(changed.length > 0);
+          for (const line of changed) assert.match(line, ownRule);
 
-        // Docker's rules are flushed with weft's: each brings its own back, weft at once.
-        const { repairs } = controller.repairs;
-        netns.exec("nft", "flush", "table", "inet", "weft");
-        await until("weft puts its own right", () => controller.repairs.repairs > repairs);
-        await wefts();
-        await dockers();
-      });
+          // Docker's rules are flushed with weft's: each brings its own back, weft at once.
+          const { repairs } = controller.repairs;
+          netns.exec("nft", "flush", "table", "inet", "weft");
+          await until("weft puts its own right", () => controller.repairs.repairs > repairs);
+          await wefts();
+          await dockers();
+        },
+        release,
+      );
       await wefts();
       await controller.purge();
       assert.doesNotMatch(netns.exec("iptables-save"), /0x1000000/);
@@ -88,4 +125,8 @@ test("Docker's daemon and weft serve one host side by side, and neither is in th
         if (/^(docker0|br-)/.test(link)) netns.exec("ip", "link", "delete", link);
     },
     { selfRepair: true },
-  ));
+  );
+
+for (const release of dockerReleases)
+  test(`Docker of ${release.suite} and weft serve one host side by side, and neither opens the other's networks`, (t) =>
+    sideBySide(t, release));

@@ -351,3 +351,22 @@ test("a watch does not keep the process alive", () => {
   const result = spawnSync("unshare", args, { timeout: 60_000, encoding: "utf8" });
   assert.deepEqual([result.status, result.stdout], [0, "watched\n"], result.stderr);
 });
+
+test("a default route is reported if it is on a bridge of another program", () =>
+  onHost([], async ({ host, told }) => {
+    host.exec(
+      "sh",
+      "-ec",
+      "ip link add lan up type bridge; ip link add up0 type veth peer name up1; ip link set up0 up",
+    );
+    await told();
+    for (const [command, expected] of [
+      ["route add 10.1.0.0/16 dev lan", []],
+      ["route add default via 10.1.0.1", ["other lan"]],
+      ["route del default", ["other lan"]],
+      ["route add default dev up0", []],
+    ] as const) {
+      host.exec("ip", ...command.split(" "));
+      assert.deepEqual(namesIn(await told()), expected, command);
+    }
+  }));

@@ -1,4 +1,5 @@
 import { deepEqual } from "../../core/index.ts";
+import { planUplinkBridges } from "../../drivers/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../plan/index.ts";
 import type { Context } from "../context.ts";
@@ -12,11 +13,24 @@ const hostOwners = "host:";
 const bridgeNetfilterKeys = ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"];
 
 /** Detects the firewalls of other programs on the host. Throws KernelError. */
-export function detectFirewalls({ facts, otherFirewalls, keepBridgeNetfilter }: Context): void {
+export function detectFirewalls(context: Context): void {
+  const { facts, otherFirewalls, keepBridgeNetfilter } = context;
   otherFirewalls.chains = facts.foreignForwardChains();
+  otherFirewalls.uplinkBridges = uplinkBridgesOf(context);
   const alone = otherFirewalls.chains.length === 0 && !facts.usesLegacyIptables();
   otherFirewalls.idleBridgeNetfilter =
     alone && !keepBridgeNetfilter ? bridgeNetfilterKeys.filter((key) => facts.sysctl(key) !== undefined) : [];
+}
+
+/** Whether the host's bridges to its network differ from those that were last detected. Throws KernelError. */
+export function haveUplinksChanged(context: Context): boolean {
+  return !deepEqual(uplinkBridgesOf(context), context.otherFirewalls.uplinkBridges);
+}
+
+/** The bridges matter only to a rule that accepts weft's mark. In iptables-legacy, the admin adds this rule. */
+function uplinkBridgesOf({ facts, otherFirewalls }: Context): readonly string[] {
+  const hasCatchAll = otherFirewalls.chains.some(({ acceptIn }) => acceptIn !== undefined);
+  return hasCatchAll || facts.usesLegacyIptables() ? facts.uplinkBridges() : [];
 }
 
 /**
@@ -25,10 +39,11 @@ export function detectFirewalls({ facts, otherFirewalls, keepBridgeNetfilter }: 
  *
  * - an accept rule before each catch-all of another firewall for forwarded packets. Each rule has an owner of its own,
  *   because a chain can refuse changes.
+ * - the host's own bridges to its network. These rules accept no new connection to any other bridge.
  * - bridge-nf-call-iptables turned off, if no other firewall might need it. weft's own isolation does not.
  */
 export function firewallChange(context: Context): Changes {
-  const { chains, idleBridgeNetfilter, owners } = context.otherFirewalls;
+  const { chains, uplinkBridges, idleBridgeNetfilter, owners } = context.otherFirewalls;
   const change = new Map<OwnerId, readonly Wanted[]>([...owners].map((owner) => [owner, []]));
   if (!forwards(context)) return change;
   for (const { family, table, acceptIn: chain } of chains) {
@@ -37,6 +52,7 @@ export function firewallChange(context: Context): Changes {
       { object: { kind: "accept-rule", netns: hostNetns, family, table, chain } },
     ]);
   }
+  if (uplinkBridges.length > 0) change.set(`${hostOwners}uplink bridges`, planUplinkBridges(uplinkBridges));
   const sysctls = idleBridgeNetfilter.map(
     (key): Wanted => ({ object: { kind: "sysctl", netns: hostNetns, key, value: "0" } }),
   );

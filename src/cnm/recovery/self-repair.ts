@@ -8,7 +8,7 @@ import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
-import { applyFirewallChange, detectFirewalls } from "./other-firewalls.ts";
+import { applyFirewallChange, detectFirewalls, haveUplinksChanged } from "./other-firewalls.ts";
 
 /** The delay between a change and the repair, in ms. Programs usually make several changes at once. */
 const initialDelayMs = 50;
@@ -59,6 +59,7 @@ export class SelfRepair {
   readonly #context: Context;
   readonly #stopped = new AbortController();
   readonly #rules: RepairLoop;
+  readonly #uplinks: RepairLoop;
   readonly #links: RepairLoop;
   readonly #removals: RepairLoop;
   readonly #removalsOnFullDisk: RepairLoop;
@@ -72,6 +73,7 @@ export class SelfRepair {
     this.#context = context;
     const { signal } = this.#stopped;
     this.#rules = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#repairRules());
+    this.#uplinks = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#followUplinks());
     this.#links = new RepairLoop(context, signal, maxLinksDelayMs, () => this.#repairLinks());
     this.#removals = new RepairLoop(context, signal, maxRemovalsDelayMs, () => this.#endRemovals());
     this.#removalsOnFullDisk = new RepairLoop(context, signal, maxFullDiskDelayMs, () => this.#endRemovals());
@@ -88,6 +90,7 @@ export class SelfRepair {
    */
   start(): void {
     this.#rules.start();
+    this.#uplinks.start();
     this.#links.start();
     this.#removals.start();
     this.#removalsOnFullDisk.start();
@@ -114,6 +117,7 @@ export class SelfRepair {
         this.#links.schedule();
         break;
       case "other links":
+        this.#uplinks.schedule();
         if (change.links.some((name) => this.#isWanted(linkIdentity(hostNetns, name))))
           this.#links.schedule();
         break;
@@ -149,6 +153,12 @@ export class SelfRepair {
     const by = this.#lastProgram;
     this.#lastProgram = undefined;
     return this.#report(mended, failures, by);
+  }
+
+  /** Other programs' links change with each of their containers. This check is cheaper than a repair of the rules. */
+  async #followUplinks(): Promise<boolean> {
+    if (haveUplinksChanged(this.#context)) this.#rules.schedule();
+    return false;
   }
 
   /** Repairs all objects, if there is any drift. */

@@ -156,6 +156,10 @@ export class DryRunFacts implements HostFacts {
     return this.#real.bridgesInUse();
   }
 
+  uplinkBridges(): readonly string[] {
+    return this.#real.uplinkBridges();
+  }
+
   underlayPorts(bridge: string): readonly string[] {
     return this.#real.underlayPorts(bridge);
   }

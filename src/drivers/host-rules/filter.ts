@@ -26,6 +26,12 @@ const {
 /** A chain for the user's own rules. weft creates it empty and jumps to it first, but never changes its rules. */
 const userChain = "user";
 
+/**
+ * Docker gives a container with published ports a second interface on this bridge, if its network is weft's. Its other ports
+ * must stay closed to weft's other networks there too.
+ */
+const dockerGatewayBridge = "docker_gwbridge";
+
 const iifname = meta("iifname");
 const oifname = meta("oifname");
 // The set `ifs` has the bridges of weft's networks. "Ours" means a packet on such a bridge, and "others" any other packet.
@@ -68,8 +74,8 @@ const port = [meta("l4proto"), payload("th dport")] as const;
 
 /**
  * The packets that the host forwards. The chain runs just before those of other programs. Packets that weft judges get
- * a mark, and a rule of weft's in the other programs' chains accepts the mark. A packet that is dropped here stays
- * dropped.
+ * a mark, and a rule of weft's in the other programs' chains accepts the mark before their catch-all. A packet that is
+ * dropped here stays dropped.
  */
 const forward: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
@@ -101,6 +107,14 @@ const forward: nftables.ChainDefinition = {
       accept,
     ],
     [outOfOurs, drop],
+    // Only packets that begin a connection from a sandbox to another link are left, and no published port has led them there.
+    [match(oifname, "==", dockerGatewayBridge), drop],
+    // The bridge belongs to another program, and that program's firewall may protect it by its policy alone.
+    [
+      match(meta("oifkind"), "==", "bridge"),
+      match(oifname, "!=", set("uplinks")),
+      setMeta("mark", withBits(meta("mark"), 0, acceptMark)),
+    ],
   ]),
 };
 

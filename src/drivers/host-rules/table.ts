@@ -50,6 +50,11 @@ const tableSets = {
    * the host's own links to the outside.
    */
   guarded: { key: ["ifname"] },
+  /**
+   * Bridges that are not weft's and connect the host itself to its network. Only set beside a firewall that needs weft's
+   * accept rule.
+   */
+  uplinks: { key: ["ifname"] },
   /** Links and families from which the host forwarded packets before weft turned forwarding on for the whole host. */
   routers: { key: ["ifname", "nf_proto"] },
   /**

@@ -231,3 +231,39 @@ test("the end of the notifications is reported as an event", () =>
     factsOf(world).changeHost({ change: "ended", error: error as never });
     assert.ok(world.events.some((event) => event.event === "follow-failed" && event.error === error));
   }));
+
+test("weft follows the host's uplink bridges only while a firewall needs its mark", () =>
+  withNetwork(async (world) => {
+    const facts = factsOf(world);
+    const uplinks = () =>
+      world.twin
+        .all()
+        .flatMap(({ object }) =>
+          object.kind === "nft-element" && object.set === "uplinks" ? object.element.key : [],
+        );
+    const after = async (change: HostChange) => {
+      facts.changeHost(change);
+      for (const _loop of ["uplinks", "rules"]) await processChanges(world);
+      return uplinks();
+    };
+    const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
+    world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
+    facts.uplinks = ["br0"];
+    facts.foreignChains = [chain];
+    assert.deepEqual(await after(elsewhere), []);
+    facts.legacyIptables = true;
+    assert.deepEqual(await after(elsewhere), ["br0"]);
+    facts.legacyIptables = false;
+    facts.foreignChains = [{ ...chain, acceptIn: chain.chain }];
+    facts.uplinks = ["br1"];
+    assert.deepEqual(await after(elsewhere), ["br1"]);
+    facts.uplinks = ["br2"];
+    assert.deepEqual(await after({ change: "other links", links: ["br2"] }), ["br2"]);
+    facts.uplinks = ["br3"];
+    assert.deepEqual(await world.controller.repair(), []);
+    assert.deepEqual(uplinks(), ["br3"]);
+    await world.controller.network("n1").delete();
+    await world.settle();
+    assert.deepEqual(uplinks(), []);
+    assert.deepEqual(await world.controller.drift(), []);
+  }));

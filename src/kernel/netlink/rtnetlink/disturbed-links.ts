@@ -1,4 +1,4 @@
-import type { MacAddress } from "../../../core/index.ts";
+import { lengthOf, type MacAddress } from "../../../core/index.ts";
 import { attribute, attributes, nested } from "../attributes.ts";
 import { type NetlinkMessage, type NetlinkRequest, NLM_F_MULTI, readMessages } from "../message.ts";
 import { linkLayerAddress, text, u32 } from "../wire.ts";
@@ -15,6 +15,7 @@ import {
   RTM_DELROUTE,
   RTM_GETLINK,
   RTM_NEWLINK,
+  RTM_NEWROUTE,
 } from "./protocol.ts";
 import { decodeRoute } from "./route.ts";
 
@@ -27,6 +28,7 @@ import { decodeRoute } from "./route.ts";
  *   either.
  * - A link outside the group is created or deleted, goes up or down, or changes its name, MTU or bridge. Links of the
  *   group may be built on it.
+ * - A bridge outside the group gets or loses a default route. This tells whether it is the host's uplink.
  * - A neighbour on a link of the group, or an entry of a VXLAN link of the group in a forwarding table, is deleted. Other
  *   neighbours, which the kernel adds and deletes all the time, are not reported.
  * - Forwarding is turned off, on the host or on a link.
@@ -103,10 +105,9 @@ export class DisturbedLinkFilter {
         return this.#isLinkDisturbance(message);
       case RTM_DELADDR:
         return this.#isKnown(decodeAddress(message)?.link);
-      case RTM_DELROUTE: {
-        const route = decodeRoute(message);
-        return route?.protocol === this.#filter.protocol && this.#isKnown(route.link);
-      }
+      case RTM_NEWROUTE:
+      case RTM_DELROUTE:
+        return this.#isRouteDisturbance(message);
       case RTM_DELNEIGH: {
         const entry = decodeFdbEntry(message);
         if (entry !== undefined) return this.#links.get(entry.link)?.kind === "vxlan";
@@ -116,6 +117,15 @@ export class DisturbedLinkFilter {
       default:
         return turnsForwardingOff(message);
     }
+  }
+
+  #isRouteDisturbance(message: NetlinkMessage): boolean {
+    const route = decodeRoute(message);
+    if (route?.link === undefined) return false;
+    if (this.#foreign.get(route.link)?.kind === "bridge") return lengthOf(route.destination) === 0;
+    return (
+      message.type === RTM_DELROUTE && route.protocol === this.#filter.protocol && this.#isKnown(route.link)
+    );
   }
 
   #isLinkDisturbance({ type, flags, payload }: NetlinkMessage): boolean {

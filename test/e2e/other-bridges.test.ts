@@ -1,0 +1,83 @@
+import assert from "node:assert/strict";
+import { suite, test } from "node:test";
+import { docker29Rules } from "../peers/docker-nftables.ts";
+import type { Agent } from "./agent.ts";
+import { agentPort } from "./agent-protocol.ts";
+import { type TestHost, withHost } from "./test-host.ts";
+import { until } from "./until.ts";
+
+/** The host's address on the other program's bridge, and that of the machine behind it. */
+const [gateway, behind] = ["172.30.0.1", "172.30.0.2"];
+/** The ports that weft and the other program publish. */
+const [weftsPort, othersPort] = [8080, 8090];
+
+interface Scene {
+  readonly host: TestHost;
+  /** In a sandbox of weft. */
+  readonly box: Agent;
+  /** Behind the bridge. */
+  readonly other: Agent;
+  /** Runs a command line on the host. */
+  sh(line: string): string;
+}
+
+/** Runs `work` beside a firewall that was there before weft, and a bridge that comes after weft's network. */
+function beside(firewall: string, bridge: string, work: (scene: Scene) => Promise<void>): Promise<void> {
+  const prepare = async ({ netns }: TestHost) => void netns.exec("sh", "-ec", firewall);
+  const run = async (host: TestHost) => {
+    const { controller, netns, far } = host;
+    const sh = (line: string) => netns.exec("sh", "-ec", line);
+    const endpoints = [{ network: await controller.createNetwork("bridge", "net") }];
+    const sandbox = await controller.createSandbox("box", {
+      ports: [`${weftsPort}:${agentPort}`],
+      endpoints,
+    });
+    sh(`ip link add ${bridge} up type bridge
+      ip address add ${gateway}/24 dev ${bridge}
+      ip link add port0 up master ${bridge} type veth peer name eth0 netns ${far.path}
+      iptables -t nat -A PREROUTING -p tcp --dport ${othersPort} -j DNAT --to ${behind}:${agentPort}`);
+    far.exec("sh", "-ec", `ip address add ${behind}/24 dev eth0; ip link set eth0 up`);
+    const [box, other] = await Promise.all([host.agent(sandbox), host.agent(far)]);
+    await work({ host, box, other, sh });
+    await controller.purge();
+    sh(`ip link delete port0; ip link delete ${bridge}; nft flush ruleset`);
+  };
+  return withHost(run, { selfRepair: true, prepare });
+}
+
+const dropPolicy = "iptables -P FORWARD DROP";
+
+suite("beside a bridge of another program", { concurrency: true }, () => {
+  test("a policy protects the bridge from weft's sandboxes, except for published ports and answers", () =>
+    beside(dropPolicy, "docker0", async ({ box, other }) => {
+      await box.reach(gateway, "tcp", othersPort);
+      await other.reach(gateway, "tcp", weftsPort);
+      assert.equal(await box.unreached(behind), "timeout");
+    }));
+
+  test("the host's own uplink is open, until the admin appends a rule", () =>
+    beside(dropPolicy, "br0", async ({ host, box, sh }) => {
+      sh(`ip route add default via ${behind}`);
+      await until("weft knows the uplink", () => sh("nft list set inet weft uplinks").includes('"br0"'));
+      await box.reach(behind);
+      sh(`iptables -A FORWARD -d ${behind} -j REJECT`);
+      await until("weft's rule is the last again", () => /ACCEPT\s*$/.test(sh("iptables -S FORWARD")));
+      assert.notEqual(await box.unreached(behind), undefined);
+      assert.deepEqual(await host.controller.drift(), []);
+    }));
+
+  test("only published ports are open on docker_gwbridge, also without a firewall", () =>
+    beside("", "docker_gwbridge", async ({ box, other }) => {
+      assert.equal(await box.reach(gateway, "tcp", othersPort), gateway);
+      await other.reach(gateway, "tcp", weftsPort);
+      assert.equal(await box.unreached(behind), "timeout");
+    }));
+
+  test("the table of Docker 29 gets no rule, and keeps an internal network closed", () =>
+    beside(`nft '${docker29Rules([{ bridge: "br-in", internal: true }])}'`, "br-in", async ({ box, sh }) => {
+      assert.doesNotMatch(sh("nft list table ip docker-bridges"), /mark/);
+      assert.equal(await box.unreached(behind), "timeout");
+      sh("nft delete table ip docker-bridges");
+      await box.reach(behind);
+    }));
+});
