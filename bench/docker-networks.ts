@@ -49,31 +49,39 @@ export async function dockerNetworks(rounds: number): Promise<BesideFigures> {
 
 async function measure(api: DockerApi, rounds: number) {
   const started = new Samples("start a container of Docker", "ms");
+  const published = new Samples("start one with a published port", "ms");
   const stopped = new Samples("remove it while it runs", "ms");
   const connected = new Samples("connect a running container to one more network", "ms");
   const disconnected = new Samples("disconnect it", "ms");
-  const create = (network: string) =>
+  const create = (network: string, ports: readonly string[] = []) =>
     api.post<{ readonly Id: string }>("/containers/create", {
       Image: "box",
       Cmd: ["sleep", "100000"],
-      HostConfig: { NetworkMode: network },
+      ExposedPorts: Object.fromEntries(ports.map((port) => [port, {}])),
+      HostConfig: {
+        NetworkMode: network,
+        PortBindings: Object.fromEntries(ports.map((port) => [port, [{}]])),
+      },
     });
   const { Id: other } = await create("base");
   await api.post(`/containers/${other}/start`);
   for (let round = 0; round <= rounds; round++)
     for (const [who, network] of round % 2 === 0 ? networks : networks.toReversed()) {
       const { Id } = await create(network);
-      const steps: readonly [Samples, () => Promise<unknown>][] = [
+      const { Id: open } = await create(network, ["80/tcp"]);
+      const steps: readonly [Samples | undefined, () => Promise<unknown>][] = [
         [started, () => api.post(`/containers/${Id}/start`)],
         [stopped, () => api.delete(`/containers/${Id}?force=true`)],
+        [published, () => api.post(`/containers/${open}/start`)],
+        [undefined, () => api.delete(`/containers/${open}?force=true`)],
         [connected, () => api.post(`/networks/${network}/connect`, { Container: other })],
         [disconnected, () => api.post(`/networks/${network}/disconnect`, { Container: other })],
       ];
       for (const [samples, step] of steps) {
         const start = performance.now();
         await step();
-        if (round > 0) samples.add(who, performance.now() - start);
+        if (round > 0) samples?.add(who, performance.now() - start);
       }
     }
-  return [started, stopped, connected, disconnected].map((samples) => samples.row());
+  return [started, published, stopped, connected, disconnected].map((samples) => samples.row());
 }

@@ -1,4 +1,5 @@
 const download = "it needs Podman 5 or Kubernetes, which are a download of more than a gigabyte";
+const olderDocker = "it runs the tests of forky.full.test.ts with an older Docker";
 const emulatedCluster =
   "it needs a guest to itself for many minutes, and misses its time limits there if the machine is busy";
 
@@ -7,6 +8,10 @@ const emulatedCluster =
  * half an hour on two cores. `npm run test:full` runs these files too.
  */
 export const leftOutOfCi: Readonly<Record<string, string>> = {
+  "test/cluster/docker/bookworm.full.test.ts": olderDocker,
+  "test/cluster/docker/testcontainers.full.test.ts":
+    "it installs npm packages that weft's lock file does not pin",
+  "test/cluster/docker/trixie.full.test.ts": olderDocker,
   "test/cluster/encrypted.full.test.ts": emulatedCluster,
   "test/cluster/kubernetes.full.test.ts": download,
   "test/cluster/podman.full.test.ts": download,

@@ -3,6 +3,7 @@ import { weftProgram } from "../../test/cli/weft-program.ts";
 import { idleCommand } from "../../test/e2e/daemon/crowd.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 import { withNetns } from "../../test/netns-fixture.ts";
+import { newestDockerClient } from "../../test/peers/docker-releases.ts";
 import { withDockerd } from "../../test/peers/dockerd.ts";
 import { ownNetns, runProgram } from "../../test/peers/programs.ts";
 import { quantile } from "../measure.ts";
@@ -26,7 +27,7 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
   await withDaemon(async (daemon) => {
     await withNetns(["host"], ({ host }) =>
       withDockerd(host.path, {}, async (dockerd) => {
-        const docker = ["docker", "-H", `unix://${dockerd.socketPath}`] as const;
+        const docker = [newestDockerClient(), "-H", `unix://${dockerd.socketPath}`] as const;
         await dockerd.importBusybox();
         await daemon.ok("run", "-d", "--name", "standing", ...idleCommand);
         const standing = ["run", "-d", "--name", "standing", dockerImage, "sleep", "1000000"];

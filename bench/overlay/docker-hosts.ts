@@ -1,4 +1,5 @@
 import type { TestNetns } from "../../test/netns-fixture.ts";
+import { newestDockerClient } from "../../test/peers/docker-releases.ts";
 import { type Dockerd, withDockerd } from "../../test/peers/dockerd.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
@@ -40,7 +41,7 @@ interface SwarmInspect {
 async function runContainers(one: Dockerd, two: Dockerd): Promise<OverlayHosts> {
   const serving = await one.engine.run({ name: server, network });
   const asking = await two.engine.run({ name: client, network });
-  const docker = ["docker", "-H", `unix://${one.socketPath}`] as const;
+  const docker = [newestDockerClient(), "-H", `unix://${one.socketPath}`] as const;
   const run = [...docker, "run", "-d", "--network", network, "--name"] as const;
   return {
     version: await one.engine.version(),

@@ -1,4 +1,5 @@
 import type {
+  Attach,
   Attachment,
   Cluster,
   ClusterInit,
@@ -8,8 +9,11 @@ import type {
   ClusterRestore,
   ClusterUpdate,
   Created,
+  Detach,
   DriftItem,
   Engine,
+  EngineAdd,
+  EngineChanges,
   Event,
   ExecCall,
   ExecCreate,
@@ -30,6 +34,7 @@ import type {
   RepairReport,
   Sandbox,
   SandboxCreate,
+  SandboxEndpoint,
   SandboxProcess,
   SandboxSummary,
   Service,
@@ -158,10 +163,14 @@ export interface ServiceOperations {
 
 /** The operations on container engines whose containers use weft's networks. */
 export interface EngineOperations {
-  engines(): readonly Engine[];
+  engines(): Promise<readonly Engine[]>;
   /** Lets an engine use weft's networks. Replaces the engine of the same name. */
-  addEngine(engine: Engine): Promise<void>;
-  removeEngine(name: string): Promise<void>;
+  addEngine(engine: EngineAdd): Promise<EngineChanges>;
+  removeEngine(name: string): Promise<EngineChanges>;
+  /** Connects an engine's container to a network. Creates its sandbox first if it has none. */
+  attachContainer(request: Attach): Promise<SandboxEndpoint>;
+  /** Disconnects an engine's container, and removes its sandbox with its last network. Does nothing if that is done already. */
+  detachContainer(request: Detach): Promise<void>;
 }
 
 /** The other operations: they describe the host and its sandboxes, check the host, and wait. */

@@ -2,6 +2,7 @@ export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { connectTls } from "./client/connect-tls.ts";
 export { type ApiRequest, Connection, type ServerAddress } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
+export { containerLabel } from "./container-label.ts";
 export type {
   ClusterOperations,
   ContainerOperations,

@@ -100,7 +100,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "daemon", summary: "Run the daemon in the foreground", configure: daemonCommand },
     { name: "store", summary: "Back up, restore and check the store", configure: storeCommand },
     { name: "info", summary: "Print information about the daemon", configure: infoCommand },
-    { name: "engine", summary: "Let containers of Docker use weft's networks", configure: engineCommand },
+    { name: "engine", summary: "Let Docker and Podman use weft's networks", configure: engineCommand },
   ],
   [otherHeading]: [
     { name: "lab", summary: "Try weft on several hosts within this machine", configure: labCommand },

@@ -19,7 +19,7 @@ import type { EngineFolders } from "./networks/engine-files.ts";
 import type { Background, Operations } from "./operations.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 import type { LazyStore } from "./records/lazy-store.ts";
-import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
+import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import type { Paths } from "./records/root-folder.ts";
 import type { Tables } from "./records/tables.ts";
 
@@ -44,11 +44,13 @@ export interface Context {
   readonly background: Background;
   readonly otherFirewalls: OtherFirewalls;
   readonly keepBridgeNetfilter: boolean;
-  readonly engineFolders: EngineFolders;
+  engineFolders: EngineFolders;
   readonly defaultNetworkOptions: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses: readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
+  /** The addresses that wait for their endpoints, by network and address; see reserve-address.ts. */
+  readonly reservations: Map<string, AddressRecord>;
 }
 
 /** Firewalls of other programs, as they were last detected. */
@@ -229,6 +231,11 @@ export function sandboxOf({ tables }: Context, id: Id): SandboxRecord {
   if (sandbox === undefined || sandbox.state === "deleting")
     throw new WeftError("SANDBOX_NOT_FOUND", `sandbox ${id} not found`);
   return sandbox;
+}
+
+/** Whether a container engine has yet to create the sandbox's namespace. */
+export function awaitsNetns({ handover, externalIdentity }: SandboxRecord): boolean {
+  return handover === true && externalIdentity === undefined;
 }
 
 /** Whether a sandbox of this host is connected to the network, or the host itself for the routing mesh. */

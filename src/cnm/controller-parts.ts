@@ -26,6 +26,7 @@ import {
 import { LmdbStore } from "../store/index.ts";
 import { sandboxOwner } from "./context.ts";
 import { type ControllerOptions, type ControllerParts, nativeDriverNames } from "./controller-options.ts";
+import { resolverTableHandler } from "./names/held-resolver-table.ts";
 import { nameHandlers } from "./names/resolver.ts";
 import { engineFileHandler } from "./networks/engine-files.ts";
 import { portHandler } from "./published-ports/port-holder.ts";
@@ -85,6 +86,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       facts,
       held: [
         ...nameHandlers(dns, ({ netns, port }) => openUdpAndTcp(pathOf(netns), listenAddress, port), pathOf),
+        resolverTableHandler(),
         portHandler(hostPorts, proxies),
         engineFileHandler,
       ],

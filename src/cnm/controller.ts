@@ -1,5 +1,5 @@
 import type { VirtualService } from "../balancer/index.ts";
-import { Events, type Id, KeyedLock, runAll, WeftError } from "../core/index.ts";
+import { Events, type Family, type Id, KeyedLock, type Prefix, runAll, WeftError } from "../core/index.ts";
 import type { ClusterHost, HostPart } from "../drivers/index.ts";
 import type { Feature } from "../facts/index.ts";
 import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
@@ -12,8 +12,9 @@ import { hearOfRemotes, type RemoteNews } from "./endpoints/remote-endpoints.ts"
 import { CountedKernel } from "./metrics/counted-kernel.ts";
 import { type ControllerStats, statsOf } from "./metrics/stats.ts";
 import { applyHostResolvConf } from "./names/host-resolv-conf.ts";
-import { createNetwork } from "./networks/create-network.ts";
-import { deleteNetwork, Network } from "./networks/network.ts";
+import { createNetwork, freeSubnet } from "./networks/create-network.ts";
+import type { EngineFolders } from "./networks/engine-files.ts";
+import { deleteNetwork, moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import { Background, Operations, type Verb } from "./operations.ts";
@@ -134,6 +135,11 @@ export class Controller {
     return this.#run(() => ensurePredefined(this.#context, networks), "networks ensure");
   }
 
+  /** Returns the subnet that a new network would get, if it may not overlap `except`. Throws POOLS_EXHAUSTED. */
+  freeSubnet(family: Family, except: readonly Prefix[]): Promise<Prefix> {
+    return this.#run(() => freeSubnet(this.#context, family, except));
+  }
+
   /** Returns the network with this id, name or unique id prefix. Throws NETWORK_NOT_FOUND, AMBIGUOUS_ID. */
   network(nameOrId: string): Network {
     return new Network(this.#context, this.#context.tables.findNetwork(nameOrId));
@@ -212,6 +218,11 @@ export class Controller {
    */
   async planHost(part: HostPart): Promise<void> {
     await this.#run(() => this.#context.reconciler.change(driverPlans(this.#context, [part])));
+  }
+
+  /** Moves the files by which container engines know the networks. Throws FILE_EXISTS; then the files stay where they are. */
+  setEngineFolders(folders: EngineFolders): Promise<void> {
+    return this.#run(() => moveEngineFiles(this.#context, folders));
   }
 
   /** Tells the drivers of the cluster's hosts. Tries all drivers, and then throws their errors. */
@@ -463,6 +474,7 @@ function contextOf(
     hostGatewayAddresses: parts.hostGatewayAddresses ?? [],
     hostPorts: parts.hostPorts,
     lostPorts: new Map(),
+    reservations: new Map(),
   };
 }
 

@@ -4,11 +4,14 @@ export type { ControllerOptions, ControllerParts, NativeDriverSettings } from ".
 export { openParts } from "./controller-parts.ts";
 export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
 export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
+export { handedOverLink } from "./endpoints/handover-plan.ts";
 export type { RemoteNews } from "./endpoints/remote-endpoints.ts";
+export type { Reservation } from "./endpoints/reserve-address.ts";
 export type { KernelFigures } from "./metrics/counted-kernel.ts";
 export type { ControllerStats } from "./metrics/stats.ts";
-export { checkName, sameName } from "./names.ts";
+export { checkName, isName, sameName } from "./names.ts";
 export type { DefaultBridge } from "./networks/default-bridge.ts";
+export type { EngineFolders } from "./networks/engine-files.ts";
 export { Network, type NetworkStatus } from "./networks/network.ts";
 export type { NetworkOptions } from "./networks/network-options.ts";
 export type { PredefinedNetworks } from "./networks/predefined-networks.ts";
@@ -18,6 +21,7 @@ export type { OwnRecords } from "./records/own-records.ts";
 export type {
   BridgeSettings,
   EndpointRecord,
+  Handover,
   HostEntry,
   JoinRecord,
   LifeState,

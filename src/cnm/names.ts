@@ -4,6 +4,11 @@ import { WeftError } from "../core/index.ts";
 const maxNameLength = 128;
 const nameText = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
 
+/** Whether {@link checkName} takes the name. */
+export function isName(name: string): boolean {
+  return name.length <= maxNameLength && nameText.test(name);
+}
+
 /**
  * Checks the name of a network, endpoint or container. `what` says which, for the error message. Throws INVALID_NAME.
  */

@@ -16,7 +16,7 @@ import {
   type Publication,
   type Publishing,
 } from "../drivers/index.ts";
-import { identityOf, type KernelObject } from "../kernel/index.ts";
+import { identityOf, type KernelObject, type NetnsRef } from "../kernel/index.ts";
 import type { Changes, HeldObject, Wanted } from "../plan/index.ts";
 import {
   formatHostPort,
@@ -28,6 +28,7 @@ import {
 import {
   type Attachment,
   attachmentsOf,
+  awaitsNetns,
   type Context,
   driverOf,
   driverOwner,
@@ -36,6 +37,7 @@ import {
 } from "./context.ts";
 import { driverEndpoint, driverJoin, driverNetwork, sandboxNetns } from "./driver-calls.ts";
 import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
+import { handoverPlan } from "./endpoints/handover-plan.ts";
 import { namesOf, published, resolverPlan } from "./names/resolver.ts";
 import { engineFiles } from "./networks/engine-files.ts";
 import { heldPorts } from "./published-ports/port-holder.ts";
@@ -86,13 +88,20 @@ export function endpointPlan(
   if (join?.answer === undefined) return [];
   const driver = driverOf(context, network.driver);
   const joined = driverJoin(context.paths, sandbox, join);
-  const interfaces = withEndpointOptions(
-    driver.planEndpoint(driverNetwork(network), driverEndpoint(endpoint), joined, join.answer),
-    endpoint,
-    joined.netns,
-    join.ifname,
-  );
-  const routes = staticRoutes(joined.netns, join.ifname, join.answer);
+  const { answer } = join;
+  const planAt = (netns: NetnsRef, ifname: string) =>
+    driver.planEndpoint(
+      driverNetwork(network),
+      driverEndpoint(endpoint),
+      { ...joined, netns, ifname },
+      answer,
+    );
+  const { netns, ifname } = joined;
+  const interfaces =
+    join.handover === undefined
+      ? withEndpointOptions(planAt(netns, ifname), endpoint, netns, ifname)
+      : handoverPlan(endpoint, netns, planAt);
+  const routes = ifname === "" ? [] : staticRoutes(netns, ifname, answer);
   const names = driver.capabilities.names ? publishedNames(network, endpoint, sandbox) : [];
   return [...interfaces, ...routes, ...names];
 }
@@ -187,7 +196,7 @@ export function sandboxPlan(
     file("resolv.conf", resolvConfFile(sandbox, hasResolver)),
     file("hostname", hostnameFile(sandbox)),
   ];
-  if (!sandbox.hostNetns) {
+  if (!sandbox.hostNetns && !awaitsNetns(sandbox)) {
     objects.push(
       {
         kind: "netns",
@@ -220,8 +229,9 @@ function defaultRoutes(netns: string, ordered: readonly Attachment[], metric: nu
     const way = gatewayFor(ordered, family);
     if (way === undefined) continue;
     const { gateway, attachment } = way;
-    const link = attachment.endpoint.join?.ifname;
-    if (link !== undefined)
+    const { ifname: link = "", handover } = attachment.endpoint.join ?? {};
+    const isWefts = handover === undefined || (family === 6 && handover.ipv6Route);
+    if (isWefts && link !== "")
       routes.push({ kind: "route", netns, link, destination: defaultPrefix(family), gateway, metric });
   }
   return routes;

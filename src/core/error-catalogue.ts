@@ -214,7 +214,7 @@ export const errorCatalogue = {
   ENGINE_NOT_FOUND: entry("NotFound", "No such container engine was added to weft."),
   ENGINE: entry(
     "Unavailable",
-    "A Docker Engine does not answer, or refuses what weft asks. The message has the Engine's own words.",
+    "Docker or Podman is not there, or refuses what weft asks. The message has the engine's own words.",
   ),
   MANAGER_UNREACHABLE: entry(
     "Unavailable",

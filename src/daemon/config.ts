@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import { z } from "zod";
-import type { ControllerOptions, PredefinedNetworks } from "../cnm/index.ts";
+import type { ControllerOptions, EngineFolders, PredefinedNetworks } from "../cnm/index.ts";
 import { messageOf, parseAddress, parseInterfaceAddress, WeftError } from "../core/index.ts";
 
 const address = z.string().refine(isAcceptedBy(parseAddress), "it should be an IPv4 or IPv6 address");
@@ -192,7 +192,7 @@ export function controllerOptions(config: DaemonConfig): Omit<ControllerOptions,
     hostGatewayAddresses: config["host-gateway-ips"],
     selfRepair: config["weft-self-repair"],
     keepBridgeNetfilter: config["weft-keep-bridge-netfilter"],
-    engineFolders: { cni: config["weft-cni-dir"], netavark: config["weft-netavark-dir"] },
+    engineFolders: engineFoldersOf(config),
   };
 }
 
@@ -212,4 +212,9 @@ export function predefinedNetworks(config: DaemonConfig): PredefinedNetworks {
   };
   const present = Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined));
   return { bridge: { ...present, icc, ipv6, "ip-masq": config["ip-masq"] } };
+}
+
+/** Returns the folders in which the configuration wants a file for each network. */
+export function engineFoldersOf(config: DaemonConfig): EngineFolders {
+  return { cni: config["weft-cni-dir"], netavark: config["weft-netavark-dir"] };
 }

@@ -1,4 +1,4 @@
-import type { Finding, NodeState } from "../api/index.ts";
+import type { Engine, Finding, NodeState } from "../api/index.ts";
 import type { NodeHealth } from "../cluster/index.ts";
 import type { Controller, HostDrift } from "../cnm/index.ts";
 import { isWeftError, messageOf } from "../core/index.ts";
@@ -7,6 +7,7 @@ import { cgroupProblem, findPrograms, type Programs } from "../runtime/index.ts"
 import { freeBytes } from "../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { caFindings } from "./ca-findings.ts";
+import { engineFindings } from "./engines/tested-versions.ts";
 import { pathFindings } from "./path-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
@@ -22,6 +23,7 @@ export interface DaemonState {
   readonly root: string;
   /** Undefined if the host is in no cluster. */
   readonly cluster: NodeHealth | undefined;
+  readonly engines: readonly Engine[];
 }
 
 /** Checks the host, and the networks if a daemon runs. Returns what is there and what is missing, with advice. */
@@ -43,11 +45,12 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 async function daemonFindings(
   facts: HostFacts,
-  { controller, root, cluster }: DaemonState,
+  { controller, root, cluster, engines }: DaemonState,
 ): Promise<readonly Finding[]> {
   return [
     ...diskFindings(root),
     ...(cluster === undefined ? [] : clusterFindings(cluster)),
+    ...engines.flatMap(engineFindings),
     ...(await addressFindings(facts, controller)),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import type {
   Attachment,
   DriftItem,
+  Engine,
   Event,
   EventQuery,
   ExecCall,
@@ -68,6 +69,7 @@ export interface HostInit {
   readonly launcher: Pick<Launcher, "exec" | "exitFile" | "folderOf" | "logPath" | "processes">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
   readonly metrics: () => Promise<string>;
+  readonly engines: () => Promise<readonly Engine[]>;
 }
 
 /** Describes the host and its sandboxes, and checks the host. */
@@ -204,8 +206,8 @@ export class Host implements HostOperations {
 
   async doctor(): Promise<readonly Finding[]> {
     const { controller, facts, folders, config, cluster } = this.#init;
-    const health = await cluster.health();
-    return diagnose(facts, { controller, dns: config.dns, root: folders.root, cluster: health });
+    const [health, engines] = await Promise.all([cluster.health(), this.#init.engines()]);
+    return diagnose(facts, { controller, dns: config.dns, root: folders.root, cluster: health, engines });
   }
 
   plan(request: PlanRequest): Promise<Plan> {

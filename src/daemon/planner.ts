@@ -95,7 +95,13 @@ function refuse(): never {
   );
 }
 
-const unplannedEngines: EngineOperations = { engines: () => [], addEngine: refuse, removeEngine: refuse };
+const unplannedEngines: EngineOperations = {
+  engines: async () => [],
+  addEngine: refuse,
+  removeEngine: refuse,
+  attachContainer: refuse,
+  detachContainer: refuse,
+};
 
 const unplannedCluster: ClusterOperations = {
   init: refuse,

@@ -18,6 +18,7 @@ import {
   controllerOptions,
   type DaemonConfig,
   defaultConfig,
+  engineFoldersOf,
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
@@ -25,7 +26,8 @@ import { ContainerManager } from "./containers/container-manager.ts";
 import { ContainerRegistry } from "./containers/container-registry.ts";
 import { statusOf } from "./containers/container-view.ts";
 import { controllerMetrics } from "./controller-metrics.ts";
-import { HostEngines } from "./docker/host-engines.ts";
+import { Attachments } from "./engines/attachments.ts";
+import { HostEngines } from "./engines/host-engines.ts";
 import { EventLog, newRunId, reportControllerEvent } from "./event-log.ts";
 import { Host } from "./host.ts";
 import { HostCluster } from "./host-cluster.ts";
@@ -153,11 +155,11 @@ export async function purgeHost(folders: Folders): Promise<void> {
     await agent
       .removeAll()
       .catch((error: unknown) => log.warn({ err: error }, "a container engine still has tasks of services"));
-    for (const { Name } of service.engines.engines())
+    await manager.removeAll();
+    for (const { Name } of await service.engines.engines())
       await service.engines
         .removeEngine(Name)
         .catch((error: unknown) => log.warn({ err: error }, `${Name} still lists weft's networks`));
-    await manager.removeAll();
     await controller.purge();
   } finally {
     await close();
@@ -286,6 +288,7 @@ async function open(
     version: weftVersion,
     launcher,
     metrics: () => metrics.text(),
+    engines: () => engines.engines(),
   };
   const host = new Host({
     ...parts,
@@ -293,13 +296,14 @@ async function open(
     events,
     plan: (request) => planRequest({ ...parts, random }, request),
   });
-  const engines = new HostEngines({
+  const engines: HostEngines = new HostEngines({
     controller,
-    service: { host, networks, containers: manager },
-    manager,
-    records: controller.own("docker"),
+    hostNetworks: networks,
+    registry,
+    attachments: new Attachments({ controller, registry, manager, networks }),
+    records: controller.own("engines"),
+    engineFolders: engineFoldersOf(config),
     clock,
-    random,
     log,
   });
   undo.push(() => engines.close());

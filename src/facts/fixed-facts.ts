@@ -8,6 +8,7 @@ import type { HostLink, WireLink } from "./host-link.ts";
 import type { HostChange } from "./host-watch.ts";
 import type { Platform } from "./platform.ts";
 import type { HostSubnet } from "./route-follower.ts";
+import type { SandboxLink } from "./sandbox-links.ts";
 import type { WayOut } from "./way-out.ts";
 
 /** Facts that the program sets, for tests without a host. */
@@ -42,6 +43,8 @@ export class FixedFacts implements HostFacts {
   foreignChains: readonly ForeignChain[] = [];
   /** Identities of namespaces by path. Default: the path itself. */
   readonly namespaces = new Map<string, string>();
+  /** The results of {@link sandboxLinks}, by path. */
+  readonly linksInSandboxes = new Map<string, readonly SandboxLink[]>();
   bridges: readonly string[] = [];
   uplinks: readonly string[] = [];
   /** Ports to the physical network, by the name of their bridge. */
@@ -163,6 +166,10 @@ export class FixedFacts implements HostFacts {
 
   netnsIdentity(path: string): string {
     return this.namespaces.get(path) ?? path;
+  }
+
+  sandboxLinks(path: string): readonly SandboxLink[] | undefined {
+    return this.linksInSandboxes.get(path);
   }
 
   hasOwnUserNamespace(): boolean {

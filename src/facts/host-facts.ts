@@ -7,6 +7,7 @@ import type { HostLink, WireLink } from "./host-link.ts";
 import type { HostChange } from "./host-watch.ts";
 import type { Platform } from "./platform.ts";
 import type { HostSubnet } from "./route-follower.ts";
+import type { SandboxLink } from "./sandbox-links.ts";
 import type { WayOut } from "./way-out.ts";
 
 /**
@@ -93,6 +94,8 @@ export interface HostFacts {
    * KernelError if there is no namespace.
    */
   netnsIdentity(path: string): string;
+  /** Returns the links that are up in the namespace at `path`, or undefined if there is no namespace. Throws KernelError. */
+  sandboxLinks(path: string): readonly SandboxLink[] | undefined;
   /** Whether the namespace at `path` belongs to another user namespace than the host's. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
   /**

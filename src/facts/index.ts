@@ -9,4 +9,5 @@ export { LinuxFacts } from "./linux-facts.ts";
 export { type Platform, platforms, readPlatform } from "./platform.ts";
 export { type NameServer, parseResolvConf, type ResolvConf } from "./resolv-conf.ts";
 export type { HostSubnet } from "./route-follower.ts";
+export type { SandboxLink } from "./sandbox-links.ts";
 export type { WayOut } from "./way-out.ts";

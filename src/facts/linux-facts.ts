@@ -34,6 +34,7 @@ import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
 import { ResolvConfFollower } from "./resolv-conf.ts";
 import { type HostSubnet, RouteFollower } from "./route-follower.ts";
+import { readSandboxLinks, type SandboxLink } from "./sandbox-links.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
 import { readDownLinks, readWayOut, type WayOut } from "./way-out.ts";
@@ -224,6 +225,10 @@ export class LinuxFacts implements HostFacts {
 
   netnsIdentity(path: string): string {
     return lastingNetnsIdentity(path);
+  }
+
+  sandboxLinks(path: string): readonly SandboxLink[] | undefined {
+    return readSandboxLinks(path);
   }
 
   hasOwnUserNamespace(path: string): boolean {

@@ -43,6 +43,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
 }
 
 function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
+  if (wanted.handedOver === true) return "none";
   // An adopted or moved link only has to have the right name; its type does not matter. The former name of a moved link
   // is not always known: when it is read from the kernel, the link looks like an adopted one.
   if (wanted.spec.type === "moved" && found.spec.type === "moved")

@@ -5,6 +5,7 @@ export * from "./identities.ts";
 export * from "./kernel.ts";
 export * from "./kernel-error.ts";
 export { chainForAcceptRule } from "./linux/accept-rules.ts";
+export { holdTable } from "./linux/held-table.ts";
 export { ipvlanFlagOf } from "./linux/link-specs.ts";
 export { LinuxKernel } from "./linux/linux-kernel.ts";
 export * from "./marks.ts";

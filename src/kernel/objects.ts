@@ -135,6 +135,11 @@ export interface LinkObject {
   readonly mac?: MacAddress | undefined;
   /** IFLA_IFALIAS, a description for people. Only for links that are created in the host's namespace. */
   readonly alias?: string | undefined;
+  /**
+   * Set if a container engine moves the link out of the host's namespace, renames it, and returns it in the end. Of a veth pair
+   * it moves the other end. What the engine moves carries no mark of weft's, and weft never changes it.
+   */
+  readonly handedOver?: true | undefined;
 }
 
 /** A sysctl: a value below /proc/sys, such as `net/ipv4/ip_forward`. */

@@ -39,6 +39,20 @@ interface WantedEntry {
   readonly givenUp?: true;
 }
 
+/**
+ * Adds to `found` the wanted links that an engine has taken from the host. They exist, although no reading shows them. A veth pair
+ * leaves one end on the host, and is missing if this end is.
+ */
+export function withHandedOver(desired: WantedObjects, found: readonly Found[]): readonly Found[] {
+  const away = new Map<Identity, Found>();
+  for (const { identity, object } of kernelObjects(desired))
+    if (object.kind === "link" && object.handedOver === true && object.spec.type !== "veth")
+      away.set(identity, { object, marked: true });
+  return away.size === 0
+    ? found
+    : [...found.filter(({ object }) => !away.has(identityOf(object))), ...away.values()];
+}
+
 /** Compares the objects that were found with the objects that are wanted. No removal may run during the reading. */
 export async function driftOf(desired: WantedObjects, found: readonly Found[]): Promise<readonly Drift[]> {
   const existing = new Map<Identity, Found>();

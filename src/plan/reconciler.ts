@@ -18,7 +18,7 @@ import {
   type WantedOf,
   withdrawnFromRank,
 } from "./diff.ts";
-import { type Drift, driftOf, manageableObjects, queryFor } from "./drift.ts";
+import { type Drift, driftOf, manageableObjects, queryFor, withHandedOver } from "./drift.ts";
 import { Executor, type Failure, type OnFailure, type RunResult } from "./executor.ts";
 import { wantRemainingObjects, withInterrupted } from "./interrupted-removals.ts";
 import { FormerValues, type Journal } from "./journal.ts";
@@ -234,10 +234,8 @@ export class Reconciler {
   drift(): Promise<readonly Drift[]> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
-      return driftOf(
-        this.#desired,
-        await this.#kernel.read({ ...this.#folders, ...queryFor(this.#desired) }),
-      );
+      const found = await this.#kernel.read({ ...this.#folders, ...queryFor(this.#desired) });
+      return driftOf(this.#desired, withHandedOver(this.#desired, found));
     });
   }
 
@@ -367,7 +365,7 @@ export class Reconciler {
     await this.#removals.allDeleted();
     const wants = withInterrupted(this.#desired, interrupted);
     const found = await this.#kernel.read({ ...this.#folders, ...queryFor(wants, this.#desired) });
-    this.#belief.replaceKernelObjects(await manageableObjects(wants, found));
+    this.#belief.replaceKernelObjects(await manageableObjects(wants, withHandedOver(wants, found)));
     await this.#formerValues.forgetGoneLinks(found);
     return wantRemainingObjects(this.#desired, this.#belief, interrupted, found);
   }

@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import {
   type Attachment,
   type Cluster,
@@ -277,9 +278,14 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     removeService: async () => {},
     deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created" }],
     removeStack: async () => [{ Kind: "service", Name: "app_web", Action: "removed" }],
-    engines: () => [{ Name: "docker", Socket: "/var/run/docker.sock" }],
-    addEngine: async () => {},
-    removeEngine: async () => {},
+    engines: async () => [
+      { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },
+    ],
+    addEngine: async () => ({ Changes: [], Warnings: [] }),
+    removeEngine: async () => ({ Changes: [], Warnings: [] }),
+    attachContainer: async () =>
+      Object.values(sampleSandbox.Networks)[0] ?? assert.fail("the sample has a network"),
+    detachContainer: async () => {},
   };
   const all = recorded({ ...samples, ...own }, calls);
   const service = {

@@ -1,71 +1,90 @@
 import assert from "node:assert/strict";
 import path from "node:path";
-import { repositoryFolder } from "../fixture-file.ts";
 import type { TestLab } from "../lab/test-lab.ts";
+import { podman5 } from "../peers/conda.ts";
+import { type DockerRelease, newestDocker } from "../peers/docker-releases.ts";
 import { findProgram } from "../peers/programs.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** Starts a Docker Engine on a node, or starts it again, and waits until it answers. */
-export const startDocker = `dockerd --data-root /var/lib/docker-test --exec-root /run/docker-test --storage-driver vfs \\
+/** A file with the folders of the Docker that a node has. It outlasts a reboot. */
+const dockerPath = "/var/lib/docker-path";
+
+/** Returns the lines that start a Docker Engine on a node, or start it again, and wait until it answers. */
+export const startDocker = (
+  options = "",
+) => `dockerd --data-root /var/lib/docker-test --exec-root /run/docker-test ${options} \\
   > /run/dockerd.log 2>&1 &
 timeout 180 sh -c 'until docker version; do sleep 0.1; done' > /dev/null 2>&1 || { tail /run/dockerd.log >&2; false; }`;
-/** Kills a node's Docker Engine, and waits for its end: another one refuses to start before. */
-export const killDocker = `pid=$(cat /run/docker.pid); kill -9 $pid
+/** Returns the lines that end a node's Docker Engine by a signal, and wait for its end: another one refuses to start before. */
+export const endDocker = (signal: "KILL" | "TERM") => `pid=$(cat /run/docker.pid); kill -s ${signal} $pid
 timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
-/** Makes an image `box` with busybox. */
-const importImage = "tar -C /var/lib/rootfs -c . | docker import - box";
 
 /** Runs a line of shell on a node. */
 export const shell = (lab: TestLab, { name }: TestNode, line: string) =>
-  lab.ok("exec", name, "sh", "-c", line);
+  lab.ok("exec", name, "sh", "-c", `[ ! -e ${dockerPath} ] || PATH=$(cat ${dockerPath}):$PATH\n${line}`);
 
-/** Sets a node up as docs/docker.md says. */
-export async function addDocker(lab: TestLab, node: TestNode): Promise<void> {
-  for (const program of ["docker", "dockerd"]) findProgram(program);
-  await shell(lab, node, startDocker);
-  await shell(lab, node, importImage);
+/** Sets a node up as docs/docker.md says, with the image `box`. */
+export async function addDocker(
+  lab: TestLab,
+  node: TestNode,
+  release: DockerRelease = newestDocker,
+): Promise<void> {
+  await shell(lab, node, `echo '${release.folders().join(path.delimiter)}' > ${dockerPath}`);
+  await shell(lab, node, `${startDocker()}\ntar -C /var/lib/rootfs -c . | docker import - box`);
   await node.ok("engine", "add", "docker");
 }
 
 /** Removes Docker's part from a node, and its daemon. */
 export async function removeDocker(lab: TestLab, node: TestNode): Promise<void> {
-  await shell(lab, node, "docker ps -aq | xargs -r docker rm --force");
+  // One by one, because Docker 20.10 miscounts a network's endpoints when many go at once.
+  await shell(lab, node, "docker ps -aq | xargs -r -n 1 docker rm --force");
   await node.ok("engine", "rm", "docker");
   assert.equal(await shell(lab, node, "docker network ls --quiet --filter driver=weft"), "");
-  await shell(lab, node, "kill $(pidof dockerd); while pidof dockerd containerd; do sleep 0.1; done");
+  await shell(
+    lab,
+    node,
+    "docker network prune --force; kill $(pidof dockerd containerd); while pidof dockerd containerd; do sleep 0.1; done",
+  );
 }
 
-const plugins = path.join(repositoryFolder(), "scripts/package");
+/** A Podman for a node. */
+export interface PodmanRelease {
+  readonly major: number;
+  /** Returns the lines of shell that make it the node's `podman`. */
+  install(): string;
+}
 
-/** Sets Podman 4 up as docs/podman.md says. */
-const setUpPodman4 = `
-mkdir -p /usr/lib/cni /etc/weft /etc/containers/containers.conf.d
-cp '${plugins}/weft-cni' /usr/lib/cni/
-echo '{ "weft-cni-dir": "/etc/cni/net.d" }' > /etc/weft/weft.json
-printf '[network]\\nnetwork_backend = "cni"\\n[engine]\\nenable_port_reservation = false\\n' \\
-  > /etc/containers/containers.conf.d/weft.conf`;
+/** Debian 12's Podman. */
+export const podman4Release: PodmanRelease = { major: 4, install: () => `test -x ${findProgram("podman")}` };
 
-/** Replaces Debian's Podman by Podman 5 in `folder`, and sets it up as docs/podman.md says. */
-export const setUpPodman5 = (folder: string) => `
-mkdir -p /usr/lib/netavark /etc/weft
-cp '${plugins}/weft-netavark' /usr/lib/netavark/weft
-echo '{ "weft-netavark-dir": "/etc/containers/networks" }' > /etc/weft/weft.json
-cat > /etc/podman5.conf << END
+/** conda-forge's Podman. It has its folders below its own prefix, so it is led to those that a distribution's Podman has. */
+export const podman5Release: PodmanRelease = {
+  major: 5,
+  install: () => `mkdir -p /etc/containers/containers.conf.d
+ln -sf /etc/containers/containers.conf.d '${podman5()}/etc/containers/'
+ln -sf '${podman5()}/bin/podman' /usr/local/bin/podman
+cat > /etc/containers/containers.conf.d/conda.conf << END
 [engine]
-enable_port_reservation = false
-helper_binaries_dir = ["${folder}/lib/podman"]
-END
-printf '#!/bin/sh\\nCONTAINERS_CONF=/etc/podman5.conf exec %s "$@"\\n' '${folder}/bin/podman' > /usr/local/bin/podman
-chmod +x /usr/local/bin/podman`;
+helper_binaries_dir = ["${podman5()}/lib/podman"]
+[network]
+network_config_dir = "/etc/containers/networks"
+END`,
+};
 
-/** Restarts weft with the configuration, and makes an image `box` with busybox. */
-const startPodman = `
-weft down
-weft up --config /etc/weft/weft.json
-tar -C /var/lib/rootfs -c . | podman import --quiet - box`;
+/** Sets Podman up on a node as docs/podman.md says, with the image `box`. Returns what `weft engine add` has printed. */
+export async function addPodman(lab: TestLab, node: TestNode, release = podman4Release): Promise<string> {
+  await shell(lab, node, release.install());
+  const changes = await node.ok("engine", "add", "podman");
+  await shell(lab, node, "tar -C /var/lib/rootfs -c . | podman import --quiet - box");
+  return changes;
+}
 
-/** Sets Podman up on a node, with the image `box`. `setUp` is for Podman 4 or 5. */
-export async function addPodman(lab: TestLab, node: TestNode, setUp = setUpPodman4): Promise<void> {
-  findProgram("podman");
-  await lab.ok("exec", node.name, "sh", "-ec", `${setUp}${startPodman}`);
+/** Starts Podman's API on a node, as podman.socket does. */
+export async function startPodmanApi(lab: TestLab, node: TestNode): Promise<void> {
+  await shell(
+    lab,
+    node,
+    `mkdir -p /run/podman; podman system service --time 0 > /run/podman.log 2>&1 &
+timeout 60 sh -c 'until podman --remote images; do sleep 0.1; done' > /dev/null 2>&1`,
+  );
 }

@@ -1,29 +1,64 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { podman5 } from "../peers/conda.ts";
-import { addPodman, setUpPodman5 } from "./engines.ts";
+import { startNameServer } from "./docker/docker-scene.ts";
+import { addPodman, podman4Release, podman5Release, shell, startPodmanApi } from "./engines.ts";
 import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
+const serve = "--stop-signal KILL box httpd -f -h /etc";
 
-clusterTest(
-  "containers of Podman 4, Podman 5 and weft find each other on an overlay network",
-  async ({ lab, nodes: [one, two, three] }) => {
-    await addPodman(lab, one);
-    await addPodman(lab, two, setUpPodman5(podman5()));
-    await one.ok("network", "create", "-d", "overlay", "app");
-    const serve = ["box", "httpd", "-f", "-h", "/etc"];
-    await lab.ok("exec", one.name, "podman", "run", "-d", "--name", "web", "--network", "app", ...serve);
-    const run = ["run", "--rm", "--network", "app"];
-    const fetch = ["wget", "-qO-", "http://web/passwd"];
-    await until("node2 knows the network", async () =>
-      (await lab.ok("exec", two.name, "podman", "network", "ls")).includes(" app "),
-    );
-    assert.match(await lab.ok("exec", two.name, "podman", ...run, "box", ...fetch), /^root:/);
-    assert.match(await lab.ok("exec", three.name, "weft", ...run, "busybox", ...fetch), /^root:/);
-    await lab.ok("exec", one.name, "podman", "rm", "--force", "--time", "0", "web");
-  },
-);
+// Each release has a node of its own, because Podman 5 cannot go back to Podman 4's files.
+for (const [at, release] of [podman4Release, podman5Release].entries())
+  clusterTest(
+    `weft engine add sets Podman ${release.major} up, and weft engine rm undoes it`,
+    async ({ lab, nodes }) => {
+      const [manager, , three] = nodes;
+      const node = nodes[at] ?? assert.fail();
+      const sh = (line: string) => shell(lab, node, line);
+      await manager.ok("network", "create", "-d", "overlay", "app");
+      assert.match(
+        await addPodman(lab, node, release),
+        /^linked .*\nwrote .*weft\.conf.*\nkeeps a file for each network in /,
+      );
+      console.log(await sh("podman --version"));
+      assert.equal(await node.ok("engine", "add", "podman"), "");
+      assert.match(await node.ok("engine", "ls"), new RegExp(`^podman +${release.major}\\S* +yes `, "m"));
+      await lab.ok("kill", node.name);
+      await lab.ok("start", node.name);
+      await until("Podman knows the network", async () => (await sh("podman network ls")).includes(" app "));
+
+      await startNameServer(three);
+      await startPodmanApi(lab, node);
+      await sh(`podman run -d --name web --label tier=front --network app -p 8080:80 ${serve}`);
+      assert.match(
+        await shell(lab, three, "weft run --rm --network app busybox wget -qO- http://web/passwd"),
+        /^root:/,
+      );
+      assert.match(await three.exec("busybox", "wget", "-qO-", `http://${node.ipv4}:8080/passwd`), /^root:/);
+      assert.match(await sh("podman exec web ifconfig eth0"), /Bcast:10\.\S+\.255/);
+      await until(
+        "weft has the label",
+        async () => (await node.client.sandbox("web")).Labels.tier === "front",
+      );
+
+      await sh(`podman run -d --name client --network app --dns ${three.ipv4} ${serve}`);
+      await until("the container asks its own server", async () =>
+        /192\.0\.2\.80/.test(await sh("podman exec client nslookup -type=a www.example.com || true")),
+      );
+      if (release.major >= 5) {
+        const both = "nslookup -type=a www.example.com; wget -qO- http://web/passwd";
+        assert.match(
+          await sh(`podman run --rm --network app:dns=${three.ipv4} box sh -c '${both}'`),
+          /192\.0\.2\.80[\s\S]*^root:/m,
+        );
+      }
+
+      assert.match(await node.refusal("engine", "rm", "podman"), /stop web, client first/);
+      await sh("podman rm --force web client");
+      assert.match(await node.ok("engine", "rm", "podman"), /^removed .*\nremoved .*weft\.conf$/);
+      assert.equal(await sh("ls /etc/cni/net.d /etc/containers/networks 2>&1 | grep app || true"), "");
+    },
+  );

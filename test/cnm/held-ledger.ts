@@ -4,6 +4,8 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../src/plan/ind
 const ranks: Readonly<Record<string, number>> = {
   "dns-listener": heldRanks.listener,
   "host-ports": heldRanks.listener,
+  "dns-redirect": heldRanks.view,
+  "engine-file": heldRanks.name,
   "dns-view": heldRanks.view,
   "dns-forward": heldRanks.view,
   "dns-name": heldRanks.name,

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type ControllerParts, nativeDriverNames } from "../../src/cnm/controller-options.ts";
 import { Controller, type ControllerEvent } from "../../src/cnm/index.ts";
+import { resolverTableHandler } from "../../src/cnm/names/held-resolver-table.ts";
 import { nameHandlers } from "../../src/cnm/names/resolver.ts";
 import { portHandler } from "../../src/cnm/published-ports/port-holder.ts";
 import { Paths } from "../../src/cnm/records/root-folder.ts";
@@ -74,6 +75,11 @@ export class World {
     this.#random = seededRandom(options.seed ?? "weft");
     this.paths = new Paths(base.root);
     this.hand = base.hand;
+  }
+
+  /** The path of the host's network namespace. */
+  get hostNetnsPath(): string {
+    return this.#base.hostNetnsPath;
   }
 
   /** The open controller. */
@@ -305,6 +311,7 @@ async function openLinux(
     facts,
     held: [
       ...nameHandlers(dns, ({ netns, port }) => openUdpAndTcp(pathOf(netns), [127, 0, 0, 11], port), pathOf),
+      resolverTableHandler(),
       portHandler(hostPorts, proxies),
     ],
     hostPorts,

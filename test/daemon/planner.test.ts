@@ -28,6 +28,7 @@ containerTest("a plan contains only the request, not restarts that are due", asy
     version: "test",
     config: defaultConfig,
     launcher: new Launcher({ root: "/weft-twin" }),
+    engines: async () => [],
     metrics: async () => "",
     cluster: { health: async () => undefined },
   };

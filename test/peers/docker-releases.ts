@@ -25,18 +25,27 @@ function unpacked(suite: string): DockerRelease {
 /** Docker 20.10, which the tests' set-up installs. */
 export const oldestDocker: DockerRelease = {
   suite: "bookworm",
-  folders: () => ["dockerd", "docker"].map((program) => path.dirname(findProgram(program))),
+  folders: () =>
+    ["../sbin", "../bin"].map((folder) => path.join(path.dirname(findProgram("dockerd")), folder)),
 };
+
+/** Docker 26. */
+export const trixieDocker = unpacked("trixie");
 
 /** Debian's testing release moves on, so its version of Docker does too. */
 export const newestDocker = unpacked("forky");
 
 /** The Engines that weft is tested with, the oldest first. */
-export const dockerReleases: readonly DockerRelease[] = [oldestDocker, unpacked("trixie"), newestDocker];
+export const dockerReleases: readonly DockerRelease[] = [oldestDocker, trixieDocker, newestDocker];
 
 /** Returns a PATH in which the release's programs come first. */
 export function pathWith(release: DockerRelease): string {
   return [...release.folders(), process.env.PATH].join(path.delimiter);
+}
+
+/** Returns the path of the newest release's `docker`. */
+export function newestDockerClient(): string {
+  return path.join(newestDocker.folders().at(-1) ?? "", "docker");
 }
 
 /** Returns the version of the release's Engine, such as `28.5.2`. */

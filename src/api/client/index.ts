@@ -1,4 +1,5 @@
 export { isWeftError, WeftError } from "../../core/index.ts";
+export { containerLabel } from "../container-label.ts";
 export { PlanningClient } from "./planning-client.ts";
 export {
   type ClientEventQuery,

@@ -1,6 +1,7 @@
 import type http from "node:http";
 import { WeftError } from "../../core/index.ts";
 import type {
+  AttachInput,
   Attachment,
   Cluster,
   ClusterInitInput,
@@ -10,9 +11,11 @@ import type {
   ClusterRestore,
   ClusterUpdate,
   Created,
+  Detach,
   DriftItem,
   Engine,
-  EngineInput,
+  EngineAdd,
+  EngineChanges,
   Event,
   ExecCall,
   ExecCreateInput,
@@ -33,6 +36,7 @@ import type {
   RepairReport,
   Sandbox,
   SandboxCreateInput,
+  SandboxEndpoint,
   SandboxProcess,
   SandboxSummary,
   Service,
@@ -358,12 +362,22 @@ export class WeftClient {
   }
 
   /** Lets a container engine use weft's networks. */
-  addEngine(engine: EngineInput): Promise<void> {
+  addEngine(engine: EngineAdd): Promise<EngineChanges> {
     return this.change("POST", "/v1/engines", engine);
   }
 
-  removeEngine(name: string): Promise<void> {
+  removeEngine(name: string): Promise<EngineChanges> {
     return this.change("DELETE", `/v1/engines/${encodeURIComponent(name)}`);
+  }
+
+  /** Connects a container of an engine to a network. Creates its sandbox first if it has none. */
+  attachContainer(request: AttachInput): Promise<SandboxEndpoint> {
+    return this.change("POST", "/v1/attachments", request);
+  }
+
+  /** Disconnects a container of an engine. Removes its sandbox with its last network. */
+  detachContainer(request: Detach): Promise<void> {
+    return this.change("POST", "/v1/attachments/detach", request);
   }
 
   drift(): Promise<readonly DriftItem[]> {

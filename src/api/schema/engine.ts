@@ -1,14 +1,69 @@
 import { z } from "zod";
+import { StringMap } from "./fields.ts";
+import { EndpointConfig } from "./network.ts";
+
+/** The container engines that weft can set up. */
+export const EngineName = z.enum(["docker", "podman"]);
+export type EngineName = z.infer<typeof EngineName>;
+
+/** The body of POST /v1/engines. */
+export const EngineAdd = z
+  .strictObject({
+    Name: EngineName,
+    Socket: z.string().optional().meta({
+      description:
+        "The path of the engine's Unix socket. Default: /var/run/docker.sock, or /run/podman/podman.sock.",
+    }),
+  })
+  .meta({ id: "EngineAdd" });
+export type EngineAdd = z.infer<typeof EngineAdd>;
+
+/** What weft has done to add or remove an engine. */
+export const EngineChanges = z
+  .strictObject({
+    Changes: z.array(z.string()).meta({ description: "What weft has changed outside of its own folders." }),
+    Warnings: z.array(z.string()),
+  })
+  .meta({ id: "EngineChanges" });
+export type EngineChanges = z.infer<typeof EngineChanges>;
 
 /** A container engine whose containers can use weft's networks. */
 export const Engine = z
   .strictObject({
-    Name: z.enum(["docker"]),
-    Socket: z
-      .string()
-      .default("/var/run/docker.sock")
-      .meta({ description: "The path of the engine's Unix socket." }),
+    Name: EngineName,
+    Socket: z.string().meta({ description: "The path of the engine's Unix socket." }),
+    Version: z.string().meta({ description: "Empty if the engine has not told it." }),
+    Tested: z.boolean().meta({ description: "Whether weft's tests run with this major version." }),
+    Problems: z.array(z.string()).meta({ description: "What does not work, and what to do about it." }),
   })
   .meta({ id: "Engine" });
 export type Engine = z.infer<typeof Engine>;
-export type EngineInput = z.input<typeof Engine>;
+
+/** One connection of an engine's container to a network; the body of POST /v1/attachments. */
+export const Attach = z
+  .strictObject({
+    Container: z.string().min(1).meta({ description: "The engine's id of the container." }),
+    Netns: z.string().min(1).meta({ description: "The path of the container's network namespace." }),
+    Endpoint: EndpointConfig,
+    Name: z
+      .string()
+      .meta({ description: "This and the fields below count at the container's first network." }),
+    Hostname: z.string().default(""),
+    Labels: StringMap.default({}),
+    Ports: z.array(z.string()).default([]).meta({ description: "In the format of `weft run --publish`." }),
+    Dns: z.array(z.string()).default([]),
+    DnsSearch: z.array(z.string()).default([]),
+    DnsOptions: z.array(z.string()).default([]),
+  })
+  .meta({ id: "Attach" });
+export type Attach = z.infer<typeof Attach>;
+export type AttachInput = z.input<typeof Attach>;
+
+/** The body of POST /v1/attachments/detach. */
+export const Detach = z
+  .strictObject({
+    Container: z.string().meta({ description: "The engine's id of the container." }),
+    Interface: z.string().meta({ description: "The name of the interface in the container." }),
+  })
+  .meta({ id: "Detach" });
+export type Detach = z.infer<typeof Detach>;

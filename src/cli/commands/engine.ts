@@ -1,31 +1,40 @@
 import { Argument, type Command } from "commander";
-import type { Engine } from "../../api/index.ts";
+import type { Engine, EngineChanges, EngineName } from "../../api/index.ts";
 import type { Context } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
 /** `weft engine …`. */
 export function engineCommand(command: Command, context: Context): void {
+  const report = async ({ Changes, Warnings }: EngineChanges) => {
+    await context.print(Changes.map((line) => `${line}\n`).join(""));
+    await context.printWarnings(Warnings);
+  };
   command
     .command("add")
     .description("Let the containers of an engine use weft's networks")
-    .addArgument(new Argument("<engine>", "docker").choices(["docker"]))
-    .option("--socket <path>", "The engine's socket (default: /var/run/docker.sock)")
+    .addArgument(new Argument("<engine>", "docker or podman").choices(["docker", "podman"]))
+    .option(
+      "--socket <path>",
+      "The engine's socket (default: /var/run/docker.sock, or /run/podman/podman.sock)",
+    )
     .addHelpText("after", addHelp)
-    .action((_name: string, { socket }: { readonly socket?: string }) =>
-      context.client.addEngine({ Name: "docker", ...(socket !== undefined && { Socket: socket }) }),
+    .action(async (Name: EngineName, { socket }: { readonly socket?: string }) =>
+      report(await context.client.addEngine({ Name, ...(socket !== undefined && { Socket: socket }) })),
     );
   command
     .command("rm")
     .alias("remove")
     .description("Remove weft's networks from an engine")
     .argument("<engine>")
-    .action((name: string) => context.client.removeEngine(name));
+    .action(async (name: string) => report(await context.client.removeEngine(name)));
   addFormatOption(command.command("ls").alias("list"))
     .description("List the engines that use weft's networks")
     .action(async (options: { readonly format?: string }) => {
       const render = listingRenderer(listing, options);
-      await context.print(render(await context.client.engines(), context.environment.now()));
+      const engines = await context.client.engines();
+      await context.print(render(engines, context.environment.now()));
+      await context.printWarnings(engines.flatMap(({ Problems }) => Problems));
     });
 }
 
@@ -36,12 +45,14 @@ All networks of weft then appear in the list of the engine:
   weft network create app
   docker run -d --name web --network app nginx
 
-Podman and other engines with CNI plugins need weft-cni instead.`;
+For Podman, weft writes a file with settings, and says which.`;
 
 const listing: Listing<Engine> = {
   columns: [
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    { name: "Version", header: "VERSION", value: ({ Version }) => Version || "unknown" },
+    { name: "Tested", header: "TESTED", value: ({ Tested }) => (Tested ? "yes" : "no") },
     { name: "Socket", header: "SOCKET", value: ({ Socket }) => Socket },
   ],
-  shown: ["Name", "Socket"],
+  shown: ["Name", "Version", "Tested", "Socket"],
 };

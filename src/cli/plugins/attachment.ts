@@ -1,10 +1,5 @@
 import { isIP } from "node:net";
-import { isWeftError, type WeftClient } from "../../api/client/index.ts";
-import type { EndpointConfig, Sandbox, SandboxCreateInput, SandboxEndpoint } from "../../api/index.ts";
-import { ExitError } from "../failures.ts";
-
-/** The label with the engine's id of the container. */
-export const containerLabel = "engine.container-id";
+import type { AttachInput, EndpointConfig, SandboxEndpoint } from "../../api/index.ts";
 
 /** The address of weft's resolver in each container. */
 export const resolver = "127.0.0.11";
@@ -20,72 +15,16 @@ export interface Attachment {
 }
 
 /** What an engine says about a container, whichever network it connects. */
-export interface ContainerConfig
-  extends Pick<SandboxCreateInput, "Name" | "Hostname" | "Dns" | "DnsSearch" | "DnsOptions"> {
-  /** The published ports, in the format of `weft run --publish`. */
-  readonly Ports: string[];
-}
+export type ContainerConfig = Omit<AttachInput, "Container" | "Netns" | "Endpoint">;
 
-/** Connects a container to a network. The container has a sandbox already if it is on another network. */
-export async function attach(
-  client: WeftClient,
+/** Returns the request that connects a container to a network. */
+export function attachRequest(
   { container, ifname, netns }: Attachment,
   config: ContainerConfig,
-  { Network, ...given }: EndpointConfig,
-): Promise<SandboxEndpoint> {
-  const endpoint = { ...given, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
-  let sandbox = await sandboxOf(client, container);
-  // After a reboot, engines use the id again without having removed the container.
-  if (sandbox !== undefined && sandbox.Config.Netns !== netns) {
-    await client.removeSandbox(sandbox.Id, { force: true });
-    sandbox = undefined;
-  }
-  if (sandbox === undefined) {
-    const Networks = [{ Network, ...endpoint }];
-    const Labels = { [containerLabel]: container };
-    const { Id } = await client.createSandbox({ ...config, Labels, Netns: netns, Networks });
-    return endpointOf(await client.sandbox(Id), ifname);
-  }
-  const { Ports } = sandbox.Config;
-  const late = config.Ports.find((port) => !Ports.includes(port));
-  if (late !== undefined)
-    throw new ExitError(1, `cannot publish port ${late}: name it for the container's first network`);
-  await client.connect(Network, { ...endpoint, Sandbox: sandbox.Id });
-  return endpointOf(await client.sandbox(sandbox.Id), ifname);
-}
-
-/** Disconnects a container from a network. After its last network, removes its sandbox. */
-export async function detach(client: WeftClient, container: string, ifname: string): Promise<void> {
-  const sandbox = await sandboxOf(client, container);
-  if (sandbox !== undefined) await disconnect(client, sandbox, ifname);
-}
-
-/** Like {@link detach}, for a sandbox that is known. */
-export async function disconnect(client: WeftClient, sandbox: Sandbox, ifname: string): Promise<void> {
-  const endpoints = Object.values(sandbox.Networks);
-  const endpoint = endpoints.find(({ Interface }) => Interface === ifname);
-  try {
-    if (endpoints.length === 0 || (endpoint !== undefined && endpoints.length === 1))
-      await client.removeSandbox(sandbox.Id, { force: true });
-    else if (endpoint !== undefined)
-      await client.disconnect(endpoint.NetworkID, { Sandbox: sandbox.Id, Force: true });
-  } catch (error) {
-    if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // another caller has removed it
-  }
-}
-
-/** Returns the sandbox of an engine's container, or undefined if it has none. */
-export async function sandboxOf(client: WeftClient, container: string): Promise<Sandbox | undefined> {
-  const filters = { label: [`${containerLabel}=${container}`] };
-  const [found] = await client.sandboxes(filters, { all: true });
-  return found === undefined ? undefined : client.sandbox(found.Id);
-}
-
-/** Returns the endpoint of an interface. Throws ExitError if the container has no such interface. */
-export function endpointOf({ Name, Networks }: Sandbox, ifname: string): SandboxEndpoint {
-  const endpoint = Object.values(Networks).find(({ Interface }) => Interface === ifname);
-  if (endpoint !== undefined) return endpoint;
-  throw new ExitError(1, `container ${Name} has no interface ${ifname}`);
+  endpoint: EndpointConfig,
+): AttachInput {
+  const Endpoint = { ...endpoint, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
+  return { ...config, Container: container, Netns: netns, Endpoint };
 }
 
 /** An address of an endpoint with its prefix length, and its gateway. */

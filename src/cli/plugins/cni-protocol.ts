@@ -45,6 +45,9 @@ export interface NetworkConfig {
       readonly options?: string[];
     };
   };
+  readonly args?: {
+    readonly cni?: { readonly labels?: readonly { readonly key: string; readonly value: string }[] };
+  };
   readonly prevResult?: CniResult;
   readonly "cni.dev/valid-attachments"?: readonly {
     readonly containerID: string;

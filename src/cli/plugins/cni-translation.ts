@@ -4,7 +4,7 @@ import type { CniAttachment, CniResult, NetworkConfig, PortMapping } from "./cni
 
 /** Returns what the engine says about the container. */
 export function containerConfig(
-  { runtimeConfig = {} }: NetworkConfig,
+  { runtimeConfig = {}, args: given }: NetworkConfig,
   { container, args }: CniAttachment,
 ): ContainerConfig {
   const { portMappings = [], dns: { servers = [], searches = [], options = [] } = {} } = runtimeConfig;
@@ -13,6 +13,14 @@ export function containerConfig(
   return {
     Name: pod === "" ? container : pod,
     Hostname: args.NERDCTL_CNI_DHCP_HOSTNAME ?? "",
+    Labels: {
+      ...Object.fromEntries((given?.cni?.labels ?? []).map(({ key, value }) => [key, value])),
+      // Kubernetes tells plugins no labels of a pod, but it gives these two to each of the pod's containers.
+      ...(args.K8S_POD_NAMESPACE !== undefined && {
+        "io.kubernetes.pod.name": args.K8S_POD_NAME ?? "",
+        "io.kubernetes.pod.namespace": args.K8S_POD_NAMESPACE,
+      }),
+    },
     Ports: portMappings
       .map(withSmallInitials)
       .filter(({ hostPort }) => hostPort !== 0) // Kubernetes also lists the ports that it does not publish

@@ -1,17 +1,9 @@
 import { existsSync } from "node:fs";
 import { text } from "node:stream/consumers";
-import { isWeftError, type WeftClient } from "../../api/client/index.ts";
+import { containerLabel, isWeftError, type WeftClient } from "../../api/client/index.ts";
 import type { Context } from "../context.ts";
 import { lineOf } from "../failures.ts";
-import {
-  addressesOf,
-  attach,
-  containerLabel,
-  detach,
-  disconnect,
-  endpointOf,
-  sandboxOf,
-} from "./attachment.ts";
+import { addressesOf, attachRequest } from "./attachment.ts";
 import {
   type CniAttachment,
   CniError,
@@ -51,7 +43,7 @@ async function perform(
       return add(config, readAttachment(env), client);
     case "DEL": {
       const { container, ifname } = readAttachment(env);
-      await detach(client, container, ifname);
+      await client.detachContainer({ Container: container, Interface: ifname });
       return undefined;
     }
     case "CHECK":
@@ -71,7 +63,9 @@ async function perform(
 async function add(config: NetworkConfig, attachment: CniAttachment, client: WeftClient): Promise<CniResult> {
   if (attachment.netns === "") throw new CniError(cniCodes.invalidEnvironment, "CNI_NETNS is not set");
   const container = containerConfig(config, attachment);
-  const endpoint = await attach(client, attachment, container, endpointRequest(config, attachment));
+  const endpoint = await client.attachContainer(
+    attachRequest(attachment, container, endpointRequest(config, attachment)),
+  );
   return resultOf(config, attachment, endpoint);
 }
 
@@ -81,11 +75,15 @@ async function check(
   { container, ifname }: CniAttachment,
   client: WeftClient,
 ): Promise<undefined> {
-  const sandbox = await sandboxOf(client, container);
-  if (sandbox === undefined)
+  const [found] = await client.sandboxes({ label: [`${containerLabel}=${container}`] }, { all: true });
+  if (found === undefined)
     throw new CniError(cniCodes.unknownContainer, `container ${container} is on no weft network`);
+  const sandbox = await client.sandbox(found.Id);
+  const endpoint = Object.values(sandbox.Networks).find(({ Interface }) => Interface === ifname);
+  if (endpoint === undefined)
+    throw new CniError(cniCodes.refused, `container ${sandbox.Name} has no interface ${ifname}`);
   const expected = prevResult?.ips?.map(({ address }) => address) ?? [];
-  for (const { address } of addressesOf(endpointOf(sandbox, ifname)))
+  for (const { address } of addressesOf(endpoint))
     if (!expected.includes(address))
       throw new CniError(
         cniCodes.refused,
@@ -109,10 +107,11 @@ async function collectGarbage(config: NetworkConfig, client: WeftClient): Promis
   for (const { Id } of await client.sandboxes(filters, { all: true })) {
     const sandbox = await client.sandbox(Id);
     const ifname = sandbox.Networks[config.name]?.Interface ?? "";
-    const isValid = valid.some(
-      (one) => one.containerID === sandbox.Config.Labels[containerLabel] && one.ifname === ifname,
-    );
-    if (!isValid && !existsSync(sandbox.Config.Netns)) await disconnect(client, sandbox, ifname);
+    const container = sandbox.Labels[containerLabel] ?? "";
+    const isValid = valid.some((one) => one.containerID === container && one.ifname === ifname);
+    // A container of Docker has no interface while it waits for its namespace.
+    if (!isValid && ifname !== "" && !existsSync(sandbox.Config.Netns))
+      await client.detachContainer({ Container: container, Interface: ifname });
   }
 }
 

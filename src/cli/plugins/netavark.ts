@@ -3,7 +3,7 @@ import { isWeftError, type WeftClient } from "../../api/client/index.ts";
 import type { SandboxEndpoint } from "../../api/index.ts";
 import type { Context } from "../context.ts";
 import { lineOf, UsageError } from "../failures.ts";
-import { addressesOf, attach, chosenAddresses, detach, publishedPort, resolver } from "./attachment.ts";
+import { addressesOf, attachRequest, chosenAddresses, publishedPort, resolver } from "./attachment.ts";
 
 /** A network as Podman describes it (https://github.com/containers/netavark/blob/main/plugin-API.md). */
 interface PodmanNetwork {
@@ -40,6 +40,8 @@ interface Setup {
     readonly aliases?: string[] | null;
     readonly static_ips?: readonly string[] | null;
     readonly static_mac?: string | null;
+    /** What Podman does not know of the options in `--network NAME:OPTION=VALUE`. */
+    readonly options?: Record<string, string> | null;
   };
 }
 
@@ -71,7 +73,7 @@ async function perform(
       return setup(message as Setup, netns, client);
     case "teardown": {
       const { container_id, network_options } = message as Setup;
-      await detach(client, container_id, network_options.interface_name);
+      await client.detachContainer({ Container: container_id, Interface: network_options.interface_name });
       return undefined;
     }
     default:
@@ -123,22 +125,24 @@ function refuseOtherSettings({ subnets, ...network }: PodmanNetwork): void {
 
 async function setup(message: Setup, netns: string, client: WeftClient): Promise<object> {
   const { container_id: container, container_name: Name, port_mappings, network, network_options } = message;
-  const { interface_name: ifname, aliases, static_ips, static_mac } = network_options;
+  const { interface_name: ifname, aliases, static_ips, static_mac, options } = network_options;
   const Ports = (port_mappings ?? []).flatMap(({ host_ip, host_port, container_port, protocol, range }) =>
     Array.from({ length: range }, (_, at) =>
       publishedPort(host_ip, host_port + at, container_port + at, protocol),
     ),
   );
-  const endpoint = await attach(
-    client,
+  // netavark does not pass Podman's --dns on to plugins.
+  const Dns = options?.dns === undefined ? [] : [options.dns];
+  const request = attachRequest(
     { container, ifname, netns },
-    { Name, Ports },
+    { Name, Ports, Dns },
     {
       Network: network.name,
       Aliases: aliases ?? [],
       ...chosenAddresses(static_ips ?? [], static_mac ?? undefined),
     },
   );
+  const endpoint = await client.attachContainer(request);
   return {
     dns_server_ips: [resolver],
     dns_search_domains: [],

@@ -190,9 +190,10 @@ async function attach(
     const ask = () => driver.join(driverNetwork(network), joining, view, options.signal);
     const answer = checkedJoinAnswer(driver, await callDriver(driver, "join", ask, options.signal));
     const interfaces = others.map((other) => other.endpoint.join?.ifname ?? "");
-    const ifname = driver.capabilities.needsAddresses
-      ? (options.interfaceName ?? freeInterfaceName(answer.interfacePrefix ?? "eth", new Set(interfaces)))
-      : "";
+    const ifname =
+      driver.capabilities.needsAddresses && options.handover === undefined
+        ? (options.interfaceName ?? freeInterfaceName(answer.interfacePrefix ?? "eth", new Set(interfaces)))
+        : "";
     join = { ...place, ifname, answer };
 
     const attached: EndpointRecord = { ...endpoint, state: "creating", join };
@@ -242,7 +243,7 @@ async function attach(
 function joinPlace(
   { tables }: Context,
   sandbox: Id,
-  { priority = 0, links = {} }: JoinOptions,
+  { priority = 0, links = {}, handover }: JoinOptions,
 ): Omit<JoinRecord, "ifname"> {
   const orders = tables.endpointsIn(sandbox).map(({ join }) => join?.order ?? 0);
   const list = Object.entries(links).map(([alias, name]) => ({ alias, name }));
@@ -251,6 +252,7 @@ function joinPlace(
     order: Math.max(0, ...orders) + 1,
     priority,
     ...(list.length === 0 ? {} : { links: list }),
+    ...(handover && { handover }),
   };
 }
 

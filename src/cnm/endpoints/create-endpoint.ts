@@ -1,4 +1,4 @@
-import { familyOf, type Id, newId, randomMac, WeftError } from "../../core/index.ts";
+import { familyOf, type Id, type MacAddress, newId, randomMac, WeftError } from "../../core/index.ts";
 import type { Driver, EndpointAnswer } from "../../drivers/index.ts";
 import { endpointLeases, writeLease } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
@@ -16,7 +16,7 @@ import { findIpamDriver } from "../find-driver.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { checkEndpoint, type EndpointOptions } from "./endpoint-options.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
-import { takeAddress, takeGateway } from "./take-address.ts";
+import { takeAddress, takeGateway, takeReserved } from "./take-address.ts";
 
 /**
  * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws INVALID_NAME,
@@ -66,9 +66,11 @@ export async function allocateEndpoint(
   const { linkLocal, wanted, macAddress } = checkEndpoint(context, network, name, options);
   const driver = driverOf(context, network.driver);
   await refuseBeyondLimit(context, network, driver);
-  const { capabilities } = await findIpamDriver(context, network.ipamDriver);
-  const needsMac = capabilities.requiresMacAddress || hasOwnMac(driver, network);
-  const id = newId(context.random);
+  await findIpamDriver(context, network.ipamDriver);
+  const id = options.id ?? newId(context.random);
+  if (context.tables.endpoints.get(id) !== undefined)
+    throw new WeftError("ENDPOINT_EXISTS", `endpoint ${id} already exists`);
+  const mac = macAddress ?? (await newMacAddress(context, network));
   context.tables.claimEndpointName(network, name, id);
   let record: EndpointRecord = {
     id,
@@ -77,7 +79,7 @@ export async function allocateEndpoint(
     state: "creating",
     addresses: [],
     ...(linkLocal.length === 0 ? {} : { linkLocal }),
-    macAddress: macAddress ?? (needsMac ? randomMac(context.random) : undefined),
+    macAddress: mac,
     aliases: [...(options.aliases ?? [])],
     options: { ...options.options },
   };
@@ -85,7 +87,9 @@ export async function allocateEndpoint(
     for (const [family, named] of wanted) {
       const wish = { ...options, named, macAddress: record.macAddress };
       const take = async () =>
-        takeGateway(context, network, named) ?? (await takeAddress(context, network, family, wish));
+        takeGateway(context, network, named) ??
+        takeReserved(context, network, named) ??
+        (await takeAddress(context, network, family, wish));
       const address = await allocateOrWait(context, take);
       if (address !== undefined) record = { ...record, addresses: [...record.addresses, address] };
     }
@@ -129,8 +133,16 @@ export async function completeEndpoint(
   }
 }
 
-function hasOwnMac(driver: Driver, network: NetworkRecord): boolean {
-  return driver.capabilities.needsAddresses && driver.decidesMac?.(driverNetwork(network)) !== true;
+/** Returns a random MAC address for an endpoint of the network, or undefined if the network's driver decides about it. */
+export async function newMacAddress(
+  context: Context,
+  network: NetworkRecord,
+): Promise<MacAddress | undefined> {
+  const driver = driverOf(context, network.driver);
+  const hasOwnMac =
+    driver.capabilities.needsAddresses && driver.decidesMac?.(driverNetwork(network)) !== true;
+  const { capabilities } = await findIpamDriver(context, network.ipamDriver);
+  return hasOwnMac || capabilities.requiresMacAddress ? randomMac(context.random) : undefined;
 }
 
 /**

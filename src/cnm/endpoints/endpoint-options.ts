@@ -2,6 +2,7 @@ import {
   addressPart,
   type Family,
   familyOf,
+  type Id,
   type InterfaceAddress,
   type IpAddress,
   interfaceAddress,
@@ -16,16 +17,20 @@ import {
 import type { Driver } from "../../drivers/index.ts";
 import { attachmentsOf, type Context, driverOf, throwIfAborted } from "../context.ts";
 import { checkInterfaceName, checkName } from "../names.ts";
-import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
+import type { EndpointRecord, Handover, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
 import { endpointOption, interfaceSysctls } from "../sandboxes/sysctl-options.ts";
 import { inUse } from "./take-address.ts";
 
 /** The options of a new endpoint. */
 export interface EndpointOptions {
+  /** Default: a random id. */
+  readonly id?: Id;
   /** The IPv4 address. Default: a free one. */
   readonly ipv4Address?: string;
   readonly ipv6Address?: string;
+  /** Whether the endpoint gets no address of a family for which none is named. */
+  readonly onlyNamedAddresses?: boolean;
   /** Addresses that weft chooses only if no other is free, because somebody will ask for them. */
   readonly avoidedAddresses?: readonly IpAddress[];
   /** Default: a random one. */
@@ -50,6 +55,8 @@ export interface JoinOptions {
    * by alias. The other container need not exist yet.
    */
   readonly links?: Readonly<Record<string, string>>;
+  /** Needed exactly if the sandbox has the option `handover`. */
+  readonly handover?: Handover;
   readonly signal?: AbortSignal;
 }
 
@@ -99,10 +106,7 @@ function refuseOnPredefined({ ipv4Address, ipv6Address, aliases = [] }: Endpoint
  * Returns the families for which an endpoint gets an address, each with the address that the user named, if any. Throws
  * INVALID_ADDRESS, INVALID_IPAM_CONFIG.
  */
-function wantedAddresses(
-  network: NetworkRecord,
-  options: { readonly ipv4Address?: string; readonly ipv6Address?: string },
-) {
+function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
   const wanted: [Family, IpAddress | undefined][] = [];
   const refuse = (family: Family, address: string) => {
     throw new WeftError(
@@ -115,7 +119,7 @@ function wantedAddresses(
   else if (ipv4Address !== undefined) refuse(4, ipv4Address);
   if (network.ipv6) wanted.push([6, ipv6Address === undefined ? undefined : parseIpv6(ipv6Address)]);
   else if (ipv6Address !== undefined) refuse(6, ipv6Address);
-  return wanted;
+  return options.onlyNamedAddresses === true ? wanted.filter(([, named]) => named !== undefined) : wanted;
 }
 
 /**
@@ -215,9 +219,9 @@ export function otherJoins(context: Context, { id }: SandboxRecord): readonly Ot
 export function checkJoin(
   context: Context,
   network: NetworkRecord,
-  sandbox: Pick<SandboxRecord, "containerId" | "hostNetns">,
+  sandbox: Pick<SandboxRecord, "containerId" | "hostNetns" | "handover">,
   others: readonly OtherJoin[],
-  { interfaceName: wanted, priority = 0, links = {}, signal }: JoinOptions,
+  { interfaceName: wanted, priority = 0, links = {}, handover, signal }: JoinOptions,
 ): void {
   throwIfAborted(signal);
   for (const [alias, name] of Object.entries(links)) {
@@ -230,6 +234,13 @@ export function checkJoin(
       "ENDPOINT_JOINED",
       `sandbox ${sandbox.containerId} is already attached to network ${network.name}`,
     );
+  }
+  if ((sandbox.handover === true) !== (handover !== undefined)) {
+    const words =
+      handover === undefined
+        ? `sandbox ${sandbox.containerId} gets its interfaces from Docker: use docker network connect`
+        : `sandbox ${sandbox.containerId} has no engine that could take a link`;
+    throw new WeftError("INVALID_OPTION", words);
   }
   if (capabilities.hostNetns !== sandbox.hostNetns) {
     const words = sandbox.hostNetns

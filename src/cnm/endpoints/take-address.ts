@@ -73,6 +73,24 @@ export async function takeAddress(
   );
 }
 
+/** Returns the key of an address in {@link Context.reservations}. */
+export function reservationKey(network: Pick<NetworkRecord, "id">, address: IpAddress): string {
+  return `${network.id} ${address}`;
+}
+
+/** Returns the named address if it is reserved, and ends the reservation. */
+export function takeReserved(
+  { reservations }: Pick<Context, "reservations">,
+  network: NetworkRecord,
+  named: IpAddress | undefined,
+): AddressRecord | undefined {
+  if (named === undefined) return undefined;
+  const key = reservationKey(network, named);
+  const reserved = reservations.get(key);
+  reservations.delete(key);
+  return reserved;
+}
+
 /** Takes any address of a pool that is not in `avoided`. IPAM drivers cannot be asked for that, so it tries. */
 async function takeAnyExcept(
   avoided: readonly IpAddress[],

@@ -13,6 +13,7 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.t
 import type { Attachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, resolverOptions, searchDomains } from "../sandboxes/sandbox-files.ts";
+import { heldResolverTable } from "./held-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
 /** The type of held objects for a resolver's sockets. */
@@ -86,9 +87,10 @@ export function resolverPlan(
     ...(ndots === undefined ? {} : { ndots }),
   };
   const within = [netnsIdentityOf(netns)]; // the same for all, so that they are replaced together
+  const table = sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
     { kind: "held", type: listenerType, id, spec: listener, within },
-    sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port),
+    sandbox.handover === true ? heldResolverTable(id, table, within) : table,
     { kind: "held", type: "dns-view", id, spec: view, within },
     { kind: "held", type: "dns-forward", id, spec: forwarding, within },
   ];
@@ -98,20 +100,17 @@ export function resolverPlan(
  * Returns the servers that a sandbox's resolver asks. The user's servers are asked from the sandbox's namespace. The
  * host's servers are asked from the host's namespace, where its loopback addresses work too. A sandbox without access to
  * the outside does not use them, because DNS queries would give it such access; Docker does the same (moby:
- * daemon/libnetwork/resolver.go, SetForwardingPolicy). In a Docker container, 127.0.0.11 as a server is Docker's own resolver.
+ * daemon/libnetwork/resolver.go, SetForwardingPolicy). An engine's own resolver knows the user's servers and the engine's networks, so
+ * it replaces all others.
  */
 function upstreamServers(
   sandbox: SandboxRecord,
   attachments: readonly Attachment[],
   netns: NetnsRef,
 ): readonly UpstreamServer[] {
-  const isEngines = (address: string) => address === resolverAddress && sandbox.externalNetns !== undefined;
-  if (sandbox.dns.length > 0)
-    return sandbox.dns.map((address) => ({
-      address,
-      netns,
-      ...(isEngines(address) && { source: parseIpv4(askingAddress) }),
-    }));
+  if (sandbox.handover === true)
+    return [{ address: parseIpv4(resolverAddress), netns, source: parseIpv4(askingAddress) }];
+  if (sandbox.dns.length > 0) return sandbox.dns.map((address) => ({ address, netns }));
   if (!attachments.some(({ network }) => !network.internal)) return [];
   return parseResolvConf(sandbox.hostResolvConf).nameservers.map((server) => ({
     ...server,

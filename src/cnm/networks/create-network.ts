@@ -1,4 +1,4 @@
-import { newId, WeftError } from "../../core/index.ts";
+import { type Family, newId, type Prefix, WeftError } from "../../core/index.ts";
 import { bridgeOption, type Driver } from "../../drivers/index.ts";
 import { nameserverPrefixes, parseResolvConf } from "../../facts/index.ts";
 import {
@@ -207,7 +207,6 @@ async function allocate(
     enableIpv6: draft.ipv6,
     subnets: options.ipam?.subnets ?? [],
   });
-  const nameservers = parseResolvConf(context.facts.resolvConf()).nameservers.map(({ address }) => address);
   return allocateOrWait(context, () =>
     allocateNetwork(
       ipam,
@@ -216,14 +215,31 @@ async function allocate(
         skipGateway: options.skipGateway,
         addressSpace: ipam.defaultAddressSpaces.local,
         options: draft.ipamOptions,
-        reserved: [
-          ...context.facts.hostSubnets().map(({ subnet }) => subnet),
-          ...nameserverPrefixes(nameservers),
-        ],
+        reserved: prefixesOfHost(context),
       },
       options.signal,
     ),
   );
+}
+
+/** Returns the prefixes that the host could no longer reach if a network had them. */
+function prefixesOfHost({ facts }: Context): readonly Prefix[] {
+  const nameservers = parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address);
+  return [...facts.hostSubnets().map(({ subnet }) => subnet), ...nameserverPrefixes(nameservers)];
+}
+
+/** Returns the subnet that the built-in IPAM driver would give next, if it may not overlap `except`. Throws POOLS_EXHAUSTED. */
+export async function freeSubnet(
+  context: Context,
+  family: Family,
+  except: readonly Prefix[],
+): Promise<Prefix> {
+  const ipam = ipamDriverOf(context, "default");
+  const exclude = [...prefixesOfHost(context), ...except];
+  const request = { addressSpace: ipam.defaultAddressSpaces.local, options: {}, exclude, family };
+  const { poolId, pool } = await allocateOrWait(context, () => ipam.requestPool(request));
+  await ipam.releasePool(poolId);
+  return pool;
 }
 
 function commit({ store, tables }: Context, network: NetworkRecord): Promise<void> {

@@ -1,5 +1,5 @@
-import { type Id, type Prefix, WeftError } from "../../core/index.ts";
-import type { ParentAnswer, Underlay } from "../../drivers/index.ts";
+import { type Family, type Id, type IpAddress, type Prefix, WeftError } from "../../core/index.ts";
+import type { ParentAnswer, Publishing, Underlay } from "../../drivers/index.ts";
 import { eraseLease, networkLeases, type PoolStatus, releaseNetwork } from "../../ipam/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import {
@@ -16,9 +16,11 @@ import { callDriver, driverNetwork } from "../driver-calls.ts";
 import { createEndpoint } from "../endpoints/create-endpoint.ts";
 import { Endpoint } from "../endpoints/endpoint.ts";
 import type { EndpointOptions } from "../endpoints/endpoint-options.ts";
+import { type Reservation, reserveAddress } from "../endpoints/reserve-address.ts";
 import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
+import type { EngineFolders } from "./engine-files.ts";
 
 /** The state of a network on the host. */
 export interface NetworkStatus {
@@ -75,12 +77,16 @@ export class Network {
     return driverOf(this.#context, record.driver).underlay?.(driverNetwork(record));
   }
 
+  /** Returns how weft publishes ports on the network, or undefined if it publishes none there. */
+  publishing(): Publishing | undefined {
+    const record = this.info();
+    return driverOf(this.#context, record.driver).publishing?.(driverNetwork(record));
+  }
+
   /** Whether the network can publish ports of its sandboxes. A plugin is told about them, and may do it itself. */
   get publishesPorts(): boolean {
-    const record = this.info();
-    const driver = driverOf(this.#context, record.driver);
-    if (driver.capabilities.imperative) return true;
-    const publishing = driver.publishing?.(driverNetwork(record));
+    if (driverOf(this.#context, this.driver).capabilities.imperative) return true;
+    const publishing = this.publishing();
     return publishing !== undefined && Object.values(publishing.mode).some((mode) => mode !== "none");
   }
 
@@ -105,6 +111,14 @@ export class Network {
     return new Endpoint(this.#context, record);
   }
 
+  /**
+   * Reserves an address for an endpoint that will name it: `named`, or any address of the family. Throws ADDRESS_IN_USE,
+   * NO_AVAILABLE_ADDRESSES, and other errors of IPAM.
+   */
+  reserveAddress(family: Family, named?: IpAddress): Promise<Reservation> {
+    return this.#context.operations.run(() => reserveAddress(this.#context, this.id, family, named));
+  }
+
   /** Returns the endpoint with this name, id or unique id prefix. Throws ENDPOINT_NOT_FOUND, AMBIGUOUS_ID. */
   endpoint(nameOrId: string): Endpoint {
     return new Endpoint(this.#context, this.#context.tables.findEndpoint(this.info(), nameOrId));
@@ -125,6 +139,23 @@ export class Network {
    */
   async delete(): Promise<void> {
     await this.#context.operations.run(() => deleteNetwork(this.#context, this), "network delete");
+  }
+}
+
+/** Plans all networks again, with their files for container engines in other folders. Throws FILE_EXISTS; then nothing has changed. */
+export async function moveEngineFiles(context: Context, folders: EngineFolders): Promise<void> {
+  const former = context.engineFolders;
+  context.engineFolders = folders;
+  try {
+    const networks = [...context.tables.networks.all()].filter(
+      ({ state, configOnly }) => state === "ready" && !configOnly,
+    );
+    await context.reconciler.change(
+      new Map(networks.map((one) => [networkOwner(one.id), networkPlan(context, one)])),
+    );
+  } catch (error) {
+    context.engineFolders = former;
+    throw error;
   }
 }
 

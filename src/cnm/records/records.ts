@@ -62,11 +62,21 @@ export interface LinkRecord {
   readonly name: string;
 }
 
+/**
+ * The terms on which weft hands an endpoint's link to a container engine. The engine moves the link into the sandbox, names it, and
+ * gives it its addresses and default routes.
+ */
+export interface Handover {
+  /** Whether weft adds the IPv6 default route, because the engine does not. */
+  readonly ipv6Route: boolean;
+}
+
 /** The connection of an endpoint to a sandbox. */
 export interface JoinRecord {
   readonly sandbox: Id;
-  /** The name of the interface in the sandbox. */
+  /** The name of the interface in the sandbox. After a handover, it is empty unless the interface is up in the sandbox. */
   readonly ifname: string;
+  readonly handover?: Handover | undefined;
   /** The number of this join, counted per sandbox. The sandbox's hosts file lists the endpoints in this order. */
   readonly order: number;
   /** The endpoint with the highest priority provides the sandbox's default gateway. */
@@ -154,6 +164,11 @@ export interface SandboxRecord {
   readonly externalNetns?: string | undefined;
   /** The identity of `externalNetns`. No other namespace ever has it, not even after a reboot. */
   readonly externalIdentity?: string | undefined;
+  /**
+   * Set if a container engine takes the links of all endpoints by a {@link Handover}, and has a resolver of its own in the
+   * namespace. The engine may create `externalNetns` later. Until then, there is no `externalIdentity`.
+   */
+  readonly handover?: true | undefined;
   /** Whether the network namespace belongs to another user namespace than the host's: weft's, or that of `externalNetns`. */
   readonly userNamespace?: boolean | undefined;
   /** Sysctls of the sandbox's network namespace, by their paths below /proc/sys. */

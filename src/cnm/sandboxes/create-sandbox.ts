@@ -46,6 +46,11 @@ export interface SandboxOptions {
   /** Path of an existing network namespace, such as `/proc/PID/ns/net`. Default: weft creates one. */
   readonly netnsPath?: string;
   /**
+   * Whether a container engine takes the links of all endpoints, and has a resolver of its own. The engine may create the namespace
+   * at `netnsPath` later. weft does nothing in the namespace before `Sandbox.followEngine()` has found it.
+   */
+  readonly handover?: boolean;
+  /**
    * Whether the new network namespace belongs to a user namespace of its own, which maps every id to itself. A process in
    * it can have CAP_NET_ADMIN without power over the host's network. ioctl NS_GET_USERNS on the sandbox's key opens it.
    */
@@ -110,11 +115,11 @@ export async function createSandbox(
  * their nftables table in the namespace for the new sandbox's. Throws SANDBOX_EXISTS if they cannot be removed, and
  * KERNEL if the namespace does not exist.
  */
-async function waitForFormerSandboxes(
+export async function waitForFormerSandboxes(
   { background, facts, tables }: Context,
-  { id, netnsPath }: Pick<SandboxOptions, "id" | "netnsPath">,
+  { id, netnsPath, handover }: Pick<SandboxOptions, "id" | "netnsPath" | "handover">,
 ): Promise<void> {
-  const identity = netnsPath === undefined ? undefined : facts.netnsIdentity(netnsPath);
+  const identity = netnsPath === undefined || handover === true ? undefined : facts.netnsIdentity(netnsPath);
   const former = id === undefined ? undefined : tables.sandboxes.get(id);
   const inNamespace =
     identity === undefined
@@ -208,18 +213,30 @@ function draftSandbox(context: Context, containerId: string, options: SandboxOpt
     domainName,
     hostNetns,
     externalNetns: netnsPath,
-    externalIdentity: netnsPath === undefined ? undefined : unusedNetns(context, netnsPath),
-    ...(hasUserNamespace(context, options) && { userNamespace: true }),
+    ...(options.handover === true ? { handover: true, ipv6: false } : netnsFacts(context, options, sysctls)),
     sysctls,
     extraHosts,
     dns: (options.dns ?? []).map(parseAddress),
     dnsSearch: [...(options.dnsSearch ?? [])],
     dnsOptions: [...(options.dnsOptions ?? [])],
     hostResolvConf: context.facts.resolvConf(),
-    ipv6: hasIpv6Loopback(context, options, sysctls),
     ports: wantedPorts(options),
     bindings: [],
     dnsPort: resolverPort,
+  };
+}
+
+/** Returns what a sandbox's record says about its namespace. Throws SANDBOX_EXISTS and KERNEL for a namespace given by path. */
+export function netnsFacts(
+  context: Context,
+  options: SandboxOptions,
+  sysctls: Sysctls,
+): Pick<SandboxRecord, "externalIdentity" | "userNamespace" | "ipv6"> {
+  const { netnsPath } = options;
+  return {
+    externalIdentity: netnsPath === undefined ? undefined : unusedNetns(context, netnsPath),
+    ...(hasUserNamespace(context, options) && { userNamespace: true }),
+    ipv6: hasIpv6Loopback(context, options, sysctls),
   };
 }
 
@@ -228,7 +245,14 @@ function hasUserNamespace({ facts }: Context, { netnsPath, userNamespace = false
 }
 
 /** Throws INVALID_OPTION if the options for a sandbox's namespaces contradict each other. */
-function checkNamespaces({ hostNetns = false, netnsPath, userNamespace = false }: SandboxOptions): void {
+function checkNamespaces({
+  hostNetns = false,
+  netnsPath,
+  userNamespace = false,
+  handover,
+}: SandboxOptions): void {
+  if (handover === true && netnsPath === undefined)
+    throw new WeftError("INVALID_OPTION", "a handover needs the path of the engine's network namespace");
   if (hostNetns && netnsPath !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",

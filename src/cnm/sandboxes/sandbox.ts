@@ -1,11 +1,10 @@
-import { type Id, isWeftError } from "../../core/index.ts";
+import { type Id, isWeftError, parseAddress } from "../../core/index.ts";
 import type { Wanted } from "../../plan/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
 import {
   attachmentsOf,
   type Context,
   endpointOwner,
-  networkOwner,
   removedAfter,
   sandboxOf,
   sandboxOwner,
@@ -21,6 +20,8 @@ import { reachablePorts } from "../plans.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { followBackends } from "../services/follow-backends.ts";
 import { asServing, clientPlans } from "../services/service-plans.ts";
+import { changeSandbox, renameSandbox, withAllLocks } from "./change-sandbox.ts";
+import { followEngine, releaseInterface } from "./follow-engine.ts";
 
 /** A file that the container runtime mounts into the container. */
 export interface SandboxFile {
@@ -35,22 +36,27 @@ export interface SandboxFile {
  */
 export class Sandbox {
   readonly id: Id;
-  readonly containerId: string;
   /** The path of the sandbox's network namespace. */
   readonly key: string;
   /** The hosts, resolv.conf and hostname files. */
   readonly files: readonly SandboxFile[];
   readonly #context: Context;
+  readonly #firstName: string;
 
   constructor(context: Context, { id, containerId, hostNetns }: SandboxRecord, hostNetnsPath: string) {
     this.#context = context;
     this.id = id;
-    this.containerId = containerId;
+    this.#firstName = containerId;
     this.key = hostNetns ? hostNetnsPath : context.paths.netns(id);
     this.files = (["hosts", "resolv.conf", "hostname"] as const).map((name) => ({
       source: context.paths.file(id, name),
       target: `/etc/${name}` as const,
     }));
+  }
+
+  /** The name of the container. */
+  get containerId(): string {
+    return this.#context.tables.sandboxes.get(this.id)?.containerId ?? this.#firstName;
   }
 
   /** Returns the sandbox's record. Throws SANDBOX_NOT_FOUND. */
@@ -78,6 +84,34 @@ export class Sandbox {
       "sandbox connect",
     );
     return new Endpoint(this.#context, record);
+  }
+
+  /** Gives the sandbox and its endpoints another name. Throws INVALID_NAME, SANDBOX_EXISTS, ENDPOINT_EXISTS. */
+  rename(containerId: string): Promise<void> {
+    return this.#context.operations.run(() => renameSandbox(this.#context, this.id, containerId));
+  }
+
+  /** Replaces the name servers of the sandbox. Throws INVALID_ADDRESS. */
+  setDns(servers: readonly string[]): Promise<void> {
+    const context = this.#context;
+    return context.operations.run(() =>
+      withAllLocks(context, this.id, (endpoints) =>
+        changeSandbox(context, { ...this.info(), dns: servers.map(parseAddress) }, endpoints),
+      ),
+    );
+  }
+
+  /**
+   * For a sandbox with the option `handover`: does what the engine's progress has made possible. Call it until it returns true. Then
+   * all interfaces are in the namespace. Throws SANDBOX_NOT_FOUND and the kernel's errors.
+   */
+  followEngine(): Promise<boolean> {
+    return this.#context.operations.run(() => followEngine(this.#context, this.id));
+  }
+
+  /** For a sandbox with the option `handover`: call it before the engine takes an endpoint's interface out of the namespace. */
+  releaseInterface(endpoint: Id): Promise<void> {
+    return this.#context.operations.run(() => releaseInterface(this.#context, this.id, endpoint));
   }
 
   /** Returns the sandbox's endpoints in the order in which they joined. */
@@ -171,34 +205,6 @@ export async function recordDeletion(
     tables.freeEndpointName(endpoint.network, endpoint.name);
   }
   return leaving;
-}
-
-/**
- * Runs `work` with the locks of the sandbox's networks, taken in the order of their ids, and then the sandbox's own
- * lock.
- */
-function withAllLocks(
-  context: Context,
-  id: Id,
-  work: (endpoints: readonly EndpointRecord[]) => Promise<void>,
-): Promise<void> {
-  const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
-  const inner = () =>
-    context.locks.run(sandboxOwner(id), async () => {
-      const endpoints = context.tables.endpointsIn(id);
-      const unlocked = endpoints.some(({ network }) => !networks.includes(network));
-      if (unlocked) return "again";
-      await work(endpoints);
-      return "done";
-    });
-  const take = (rest: readonly Id[]): Promise<"done" | "again"> => {
-    const [network, ...others] = rest;
-    return network === undefined ? inner() : context.locks.run(networkOwner(network), () => take(others));
-  };
-  // If the sandbox has joined another network meanwhile, starts again with that network's lock too.
-  return take(networks).then((outcome) =>
-    outcome === "again" ? withAllLocks(context, id, work) : undefined,
-  );
 }
 
 /**

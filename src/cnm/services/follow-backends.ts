@@ -1,7 +1,7 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { familyOf, type IpAddress, inSlices } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
-import { type Context, takeDown } from "../context.ts";
+import { awaitsNetns, type Context, takeDown } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { protocolNumbers } from "./mesh.ts";
 import {
@@ -104,7 +104,10 @@ function flowsTo(context: Context, { network, vips, ports }: VirtualService, tas
   const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;
   const vip = vips.find((one) => familyOf(one) === flows.family);
   if (vip === undefined) return [];
-  const sandboxes = endpointsOn(context, network).flatMap((endpoint) => connectedSandbox(endpoint) ?? []);
+  const sandboxes = endpointsOn(context, network)
+    .flatMap((endpoint) => connectedSandbox(endpoint) ?? [])
+    .flatMap((id) => context.tables.sandboxes.get(id) ?? [])
+    .filter((sandbox) => !awaitsNetns(sandbox));
   return [
     ...ports.map(({ protocol, hostPort }) => ({
       ...flows,
@@ -112,6 +115,6 @@ function flowsTo(context: Context, { network, vips, ports }: VirtualService, tas
       protocol: protocolNumbers[protocol],
       originalPort: hostPort,
     })),
-    ...sandboxes.map((sandbox) => ({ ...flows, netns: context.paths.netns(sandbox), originalAddress: vip })),
+    ...sandboxes.map(({ id }) => ({ ...flows, netns: context.paths.netns(id), originalAddress: vip })),
   ];
 }

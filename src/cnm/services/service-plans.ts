@@ -8,7 +8,7 @@ import {
 import { addressPart, type Id, type IpAddress } from "../../core/index.ts";
 import type { KernelObject } from "../../kernel/index.ts";
 import type { OwnerId, Wanted } from "../../plan/index.ts";
-import { type Context, serviceOwner } from "../context.ts";
+import { awaitsNetns, type Context, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { meshPlan } from "./mesh.ts";
@@ -166,10 +166,10 @@ function clientPlan(
 ): readonly Wanted[] {
   const connected = connectedSandbox(client);
   const sandbox = connected && tables.sandboxes.get(connected);
-  if (sandbox === undefined || vips.length === 0) return [];
+  if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
   const { join } = client;
-  const isMeshTask = ports.length > 0 && join?.backend?.service === id;
+  const isMeshTask = ports.length > 0 && join?.backend?.service === id && join.ifname !== "";
   // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
   // old tasks may still run after an update.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;

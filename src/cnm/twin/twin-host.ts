@@ -9,6 +9,7 @@ import type {
   HostSubnet,
   KernelTable,
   Platform,
+  SandboxLink,
   WayOut,
   WireLink,
 } from "../../facts/index.ts";
@@ -198,6 +199,10 @@ export class DryRunFacts implements HostFacts {
 
   netnsIdentity(path: string): string {
     return this.#real.netnsIdentity(path);
+  }
+
+  sandboxLinks(path: string): readonly SandboxLink[] | undefined {
+    return this.#real.sandboxLinks(path);
   }
 
   hasOwnUserNamespace(path: string): boolean {

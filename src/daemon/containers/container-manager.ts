@@ -15,7 +15,7 @@ import { parseSignal } from "../../runtime/index.ts";
 import type { DaemonConfig } from "../config.ts";
 import type { NewEvent } from "../event-log.ts";
 import { CommandLifecycle, type CommandRunner } from "./command-lifecycle.ts";
-import { ContainerNetworks } from "./container-networks.ts";
+import { ContainerNetworks, type Description } from "./container-networks.ts";
 import { type ContainerRecord, refuseEnded, requireCommand } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import {
@@ -25,7 +25,7 @@ import {
   warningsFor,
   withDefaults,
 } from "./container-request.ts";
-import { OpenSandboxes } from "./open-sandboxes.ts";
+import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
 
 /** The parts of a daemon that {@link ContainerManager} uses. */
 export interface ContainerManagerInit {
@@ -73,7 +73,10 @@ export class ContainerManager implements ContainerOperations {
    * Creates a container. With `start`, its command runs when this resolves. After an error, the container does not
    * exist.
    */
-  async createSandbox(request: SandboxCreate, { start }: { readonly start: boolean }): Promise<Created> {
+  async createSandbox(
+    request: SandboxCreate,
+    { start, handover }: { readonly start: boolean; readonly handover?: HandoverOptions | undefined },
+  ): Promise<Created> {
     const { registry, random, clock, controller } = this.#init;
     if (request.Name !== "") checkName("sandbox", request.Name);
     const name = request.Name === "" ? registry.freeName(random) : request.Name;
@@ -100,7 +103,7 @@ export class ContainerManager implements ContainerOperations {
     ];
     registry.claim(name, id);
     try {
-      await this.#lock.run(id, () => this.#createNow(draft, start));
+      await this.#lock.run(id, () => this.#createNow(draft, start, handover));
     } catch (error) {
       registry.unclaim(name, id);
       throw error;
@@ -241,15 +244,15 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Connects a container to another network. */
-  connect(reference: string, endpoint: EndpointConfig): Promise<void> {
+  connect(reference: string, endpoint: EndpointConfig, handover?: HandoverOptions): Promise<void> {
     return this.#locked(reference, async (record) => {
-      this.#emit("connect", record, { network: await this.#networks.connect(record, endpoint) });
+      this.#emit("connect", record, { network: await this.#networks.connect(record, endpoint, handover) });
     });
   }
 
-  /** Replaces the additional names that a container has in one of its networks. Throws ENDPOINT_NOT_FOUND. */
-  setAliases(reference: string, network: string, aliases: readonly string[]): Promise<void> {
-    return this.#locked(reference, (record) => this.#networks.setAliases(record, network, aliases));
+  /** Gives an engine's container its name, labels and aliases. Throws SANDBOX_EXISTS and INVALID_NAME. */
+  describe(reference: string, description: Description): Promise<void> {
+    return this.#locked(reference, (record) => this.#networks.describe(record, description));
   }
 
   /**
@@ -309,13 +312,17 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  async #createNow(draft: ContainerRecord, start: boolean): Promise<void> {
+  async #createNow(
+    draft: ContainerRecord,
+    start: boolean,
+    handover: HandoverOptions | undefined,
+  ): Promise<void> {
     const { registry } = this.#init;
     if (draft.config.Command !== undefined && !start) {
       this.#openSandboxes.check(draft);
       return registry.put(draft);
     }
-    await this.#openSandboxes.open(draft);
+    await this.#openSandboxes.open(draft, handover);
     try {
       if (draft.config.Command === undefined) await registry.put(draft);
       else await this.#commands.start(draft);

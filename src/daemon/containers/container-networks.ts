@@ -1,10 +1,21 @@
 import type { EndpointConfig } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { deepEqual, WeftError } from "../../core/index.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
-import { endpointOptions, type OpenSandboxes } from "./open-sandboxes.ts";
+import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
+
+/** What an engine says about one of its containers after it has connected it. */
+export interface Description {
+  /** Default: the present name. */
+  readonly name?: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** The name servers for names that weft does not know. Default: the present ones. */
+  readonly dns?: readonly string[];
+  /** The container's additional names, by the name of the network. Other networks keep theirs. */
+  readonly aliases?: Readonly<Record<string, readonly string[]>>;
+}
 
 /**
  * Connects and disconnects containers, in their records and in the controller. The caller holds the container's lock.
@@ -24,7 +35,11 @@ export class ContainerNetworks {
    * Connects a container to another network and returns the network's name. Throws ENDPOINT_EXISTS, INVALID_OPTION, and
    * the controller's errors.
    */
-  async connect(record: ContainerRecord, endpoint: EndpointConfig): Promise<string> {
+  async connect(
+    record: ContainerRecord,
+    endpoint: EndpointConfig,
+    handover?: HandoverOptions,
+  ): Promise<string> {
     const network = this.#controller.network(endpoint.Network);
     if (parseNetworkMode(record.config.NetworkMode).mode === "shared") {
       throw new WeftError(
@@ -49,7 +64,11 @@ export class ContainerNetworks {
       this.#openSandboxes.check({ ...record, networks: checked });
     }
     const avoidedAddresses = this.#registry.addressesOfClosed();
-    const joined = await sandbox?.connect(network, { ...endpointOptions(endpoint), avoidedAddresses });
+    const joined = await sandbox?.connect(network, {
+      ...endpointOptions(endpoint),
+      avoidedAddresses,
+      ...handover,
+    });
     try {
       await this.#registry.put({ ...this.#registry.require(record.id), networks });
     } catch (error) {
@@ -59,23 +78,37 @@ export class ContainerNetworks {
     return network.name;
   }
 
-  /** Replaces the container's additional names in a network. Throws ENDPOINT_NOT_FOUND. */
-  async setAliases(record: ContainerRecord, network: string, aliases: readonly string[]): Promise<void> {
-    const { id } = this.#controller.network(network);
-    const endpoint = this.#openSandboxes
-      .get(record.id)
-      ?.endpoints()
-      .find(({ networkId }) => networkId === id);
-    if (endpoint === undefined)
-      throw new WeftError(
-        "ENDPOINT_NOT_FOUND",
-        `sandbox ${record.name} is not connected to network ${network}`,
-      );
-    await endpoint.setAliases(aliases);
-    const networks = record.networks.map((one) =>
-      one.Network === network ? { ...one, Aliases: [...aliases] } : one,
-    );
-    await this.#registry.put({ ...record, networks });
+  /** Gives a container without a command what its engine says about it. Throws SANDBOX_EXISTS and INVALID_NAME. */
+  async describe(
+    record: ContainerRecord,
+    { name = record.name, labels, dns, aliases = {} }: Description,
+  ): Promise<void> {
+    const { id } = record;
+    const sandbox = this.#openSandboxes.get(id);
+    const described: ContainerRecord = {
+      ...record,
+      name,
+      config: { ...record.config, Labels: { ...labels }, Dns: [...(dns ?? record.config.Dns)] },
+      networks: record.networks.map((one) => ({
+        ...one,
+        Aliases: [...(aliases[one.Network] ?? one.Aliases ?? [])],
+      })),
+    };
+    const isRenamed = name !== record.name;
+    if (isRenamed) this.#registry.claim(name, id);
+    try {
+      for (const endpoint of sandbox?.endpoints() ?? []) {
+        const own = aliases[this.#controller.network(endpoint.networkId).name];
+        if (own !== undefined) await endpoint.setAliases(own);
+      }
+      if (dns !== undefined) await sandbox?.setDns(dns);
+      await sandbox?.rename(name);
+      if (!deepEqual(described, record)) await this.#registry.put(described);
+    } catch (error) {
+      if (isRenamed) this.#registry.unclaim(name, id);
+      throw error;
+    }
+    if (isRenamed) this.#registry.unclaim(record.name, id);
   }
 
   /**

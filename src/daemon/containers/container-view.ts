@@ -64,7 +64,8 @@ function stateView(record: ContainerRecord): SandboxState {
   };
 }
 
-function endpointView(endpoint: EndpointRecord, sandbox: ContainerRecord): SandboxEndpoint {
+/** Returns the description of an endpoint of a container. */
+export function endpointView(endpoint: EndpointRecord, sandbox: ContainerRecord): SandboxEndpoint {
   const { join } = endpoint;
   const gateways = join?.answer?.gateways ?? [];
   const four = addressOf(endpoint, 4);

@@ -12,6 +12,11 @@ import { type ContainerRecord, isOpen } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
+/** The options of an endpoint whose link an engine takes. Such an endpoint is never opened again, so no container's record has them. */
+export type HandoverOptions = Required<
+  Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyNamedAddresses">
+>;
+
 /** The sandboxes in the controller that belong to open containers. They have the namespaces, files and endpoints. */
 export class OpenSandboxes {
   readonly #controller: Controller;
@@ -42,10 +47,10 @@ export class OpenSandboxes {
 
   /** Finds the sandboxes that an earlier daemon opened. Returns those that belong to no container. */
   restore(): readonly ModelSandbox[] {
-    const left = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.containerId, sandbox]));
+    const left = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.id, sandbox]));
     for (const record of this.#registry.all()) {
-      const sandbox = left.get(record.name);
-      left.delete(record.name);
+      const sandbox = left.get(record.id);
+      left.delete(record.id);
       if (sandbox !== undefined) this.#open.set(record.id, sandbox);
       if (isOpen(record)) this.#restoreGuest(record);
     }
@@ -56,13 +61,22 @@ export class OpenSandboxes {
    * Opens the sandbox of a container if necessary. Returns the sandbox whose namespace the container uses. Throws the
    * controller's errors. The sandbox is closed then.
    */
-  async open(record: ContainerRecord): Promise<ModelSandbox> {
+  async open(record: ContainerRecord, handover?: HandoverOptions): Promise<ModelSandbox> {
     const owner = this.ownerOf(record);
     if (owner !== record) return this.#share(record, owner);
     let sandbox = this.#open.get(record.id);
     if (sandbox === undefined) {
       const options = sandboxOptions(this.#controller, record, this.#registry.addressesOfClosed());
-      sandbox = await this.#controller.createSandbox(record.name, options);
+      sandbox = await this.#controller.createSandbox(
+        record.name,
+        handover === undefined
+          ? options
+          : {
+              ...options,
+              handover: true,
+              endpoints: (options.endpoints ?? []).map((one) => ({ ...one, ...handover })),
+            },
+      );
       this.#open.set(record.id, sandbox);
     }
     return sandbox;

@@ -1,417 +1,190 @@
-import { statfsSync } from "node:fs";
-import { z } from "zod";
-import { type EndpointConfig, type HostService, SandboxCreate } from "../../api/index.ts";
-import type { Controller, Endpoint, Network, OwnRecords } from "../../cnm/index.ts";
+import { basename } from "node:path";
+import { Attach, type EndpointConfig } from "../../api/index.ts";
+import type { Controller, Network, Sandbox } from "../../cnm/index.ts";
 import {
-  addressPart,
-  addToAddress,
   type Clock,
   compact,
-  firstAddress,
+  familyOf,
+  type Id,
+  type IpAddress,
+  isIpv4,
+  isIpv6,
   isWeftError,
-  KeyedLock,
-  lengthOf,
-  newId,
-  parsePrefix,
-  type Random,
-  shortId,
+  parseAddress,
   WeftError,
 } from "../../core/index.ts";
-import { resolverAddress } from "../../dns/index.ts";
-import type { ContainerManager } from "../containers/container-manager.ts";
-import type { DaemonLog } from "../log.ts";
+import type { Attachments } from "../engines/attachments.ts";
+import type { DockerIpam } from "./docker-ipam.ts";
 import type { DockerNetworks } from "./docker-networks.ts";
-import type { EngineApi } from "./engine-api.ts";
-import {
-  type AddressRequest,
-  type EndpointMessage,
-  type EndpointRequest,
-  type JoinRequest,
-  portText,
-} from "./messages.ts";
+import { joinAnswer, prefixFor, publisherOf } from "./join-answer.ts";
+import { type EndpointRequest, type JoinRequest, portText, withoutLength } from "./messages.ts";
 
-/** What weft remembers of an endpoint of Docker's until Docker deletes it. */
-interface EndpointRecord {
-  readonly id: string;
-  /** The id of Docker's network. */
-  readonly engineNetwork: string;
-  /** The name of weft's network. */
-  readonly network: string;
-  readonly address: string;
-  readonly address6: string;
-  /** Empty unless the user chose one. */
-  readonly mac: string;
-  /** The path of the container's network namespace, once the endpoint has joined it. */
-  readonly netns?: string;
-  /** The ports to publish, in the format of `weft run --publish`. */
-  readonly ports?: readonly string[];
-}
+/** How often weft looks for a container's namespace and interfaces, in ms. Docker 27 and older do not say when they are there. */
+const interfaceLookMs = 5;
+/** For how long weft looks, in ms. */
+const interfaceLimitMs = 120_000;
 
-type JoinedRecord = EndpointRecord & Required<Pick<EndpointRecord, "netns" | "ports">>;
-
-function isJoined(record: EndpointRecord): record is JoinedRecord {
-  return record.netns !== undefined && record.ports !== undefined;
+/** An endpoint that Docker has created. Its Join follows at once, so weft does not record it. */
+interface CreatedEndpoint {
+  readonly network: Network;
+  readonly addresses: readonly IpAddress[];
+  readonly macAddress: string | undefined;
+  /** The user's beginning of the interface's name. */
+  readonly prefix: string | undefined;
+  readonly weftPublishes: boolean;
 }
 
 /** The parts of the daemon that {@link DockerEndpoints} uses. */
 export interface DockerEndpointsInit {
-  readonly controller: Pick<Controller, "networks">;
-  readonly networks: DockerNetworks;
-  readonly service: Pick<HostService, "networks" | "containers" | "host">;
-  readonly manager: Pick<ContainerManager, "setAliases">;
-  readonly records: OwnRecords;
-  readonly api: EngineApi;
+  readonly controller: Pick<Controller, "sandboxes">;
+  readonly attachments: Attachments;
+  readonly networks: Pick<DockerNetworks, "network">;
+  readonly ipam: Pick<DockerIpam, "reserve" | "release">;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly log: DaemonLog;
+  /** Ends the looks for interfaces. */
+  readonly signal: AbortSignal;
+  /** Called for errors for which Docker does not wait. */
+  readonly onError: (error: unknown) => void;
 }
 
-/** The label of a Docker container's sandbox, with the path of its network namespace. */
-const netnsLabel = "docker.sandbox-key";
-/** The type that statfs(2) returns for files of namespaces (NSFS_MAGIC in linux/magic.h). */
-const nsfsMagic = 0x6e736673;
-/** An endpoint's MAC address in Docker's messages. */
-const macOption = "com.docker.network.endpoint.macaddress";
-/** How often to look whether Docker has created a container's namespace, in ms, and for how long. */
-const lookEveryMs = 5;
-const lookForMs = 120_000;
-/** How long Docker may take to go on with a start after weft is back, in ms. Docker repeats a message for 15 s. */
-const resumeMs = 30_000;
+/** Returns the id by which weft knows a container of Docker. Docker tells plugins only the path of the container's namespace. */
+export function containerOf(sandboxKey: string): string {
+  return `docker-${basename(sandboxKey)}`;
+}
 
 /**
- * Connects Docker's containers to weft's networks. Docker gets no interface from weft: weft creates it in the container's
- * namespace, with the routes, ports and names that other containers of weft have.
+ * weft as Docker's network plugin, for endpoints. weft creates an endpoint's link and hands it to Docker. An endpoint has the same id
+ * in both.
  */
 export class DockerEndpoints {
   readonly #init: DockerEndpointsInit;
-  readonly #lock = new KeyedLock();
-  /** Ends the wait for the namespace of an endpoint. */
-  readonly #waiting = new Map<string, AbortController>();
+  readonly #created = new Map<Id, CreatedEndpoint>();
 
   constructor(init: DockerEndpointsInit) {
     this.#init = init;
   }
 
-  /**
-   * Takes an address before Docker creates the endpoint. An endpoint without a sandbox keeps it. Docker asks for the addresses
-   * of both families one by one, with the same MAC address.
-   */
-  async requestAddress({ PoolID, Address, Options }: AddressRequest) {
-    const subnet = parsePrefix(PoolID.split(" ")[1] ?? "");
-    const answer = (address: string) => ({ Address: `${address}/${lengthOf(subnet)}`, Data: {} });
-    if (Options.RequestAddressType === "com.docker.network.gateway")
-      return answer(Address === "" ? addToAddress(firstAddress(subnet), 1) : Address);
-    const network = await this.#init.networks.networkOfPool(PoolID);
-    const mac = Options[macOption];
-    const name = `docker-${typeof mac === "string" ? mac.replaceAll(":", "") : shortId(newId(this.#init.random))}`;
-    return this.#lock.run(name, async () => {
-      const isIpv6 = subnet.includes(":");
-      const held = network.endpoints().find((one) => one.name === name);
-      const found = held === undefined ? undefined : addressesOf(held)[isIpv6 ? "address6" : "address"];
-      if (found !== undefined && (Address === "" || found === Address)) return answer(found);
-      const other =
-        held === undefined
-          ? {}
-          : { ipv4Address: addressesOf(held).address, ipv6Address: addressesOf(held).address6 };
-      await held?.delete();
-      const chosen = Address === "" ? {} : isIpv6 ? { ipv6Address: Address } : { ipv4Address: Address };
-      const endpoint = await network.createEndpoint(name, compact({ ...other, ...chosen }));
-      return answer(addressesOf(endpoint)[isIpv6 ? "address6" : "address"] ?? "");
-    });
-  }
-
-  /** Gives an address back that no endpoint has used. The others end with their endpoints. */
-  async releaseAddress({ PoolID, Address }: AddressRequest): Promise<void> {
-    const network = await this.#init.networks.networkOfPool(PoolID);
-    await heldEndpoint(network, Address)?.delete();
-  }
-
-  async create({ NetworkID, EndpointID, Interface, Options }: EndpointRequest) {
-    const { name } = await this.#init.networks.network(NetworkID);
-    const { Address = "", AddressIPv6 = "", MacAddress = "" } = Interface ?? {};
-    // Docker chooses a new MAC address at each start. If the container got it, others would go on sending to the old one for a
-    // minute. weft's own belongs to the IP address.
-    const isChosen = macOption in Options;
-    await this.#put({
-      id: EndpointID,
-      engineNetwork: NetworkID,
-      network: name,
-      address: Address.replace(/\/.*/, ""),
-      address6: AddressIPv6.replace(/\/.*/, ""),
-      mac: isChosen ? MacAddress : "",
-    });
-    return { Interface: {} };
-  }
-
-  /**
-   * Connects the endpoint's container. A container that starts has no namespace yet, in Docker 27 and older: then weft connects
-   * it as soon as Docker has created the namespace, before the container's program runs.
-   */
-  async join({ EndpointID, SandboxKey, Options }: JoinRequest) {
-    const record = { ...this.#require(EndpointID), netns: SandboxKey, ports: Options.map(portText) };
-    await this.#put(record);
-    if (isNamespace(SandboxKey)) await this.#connect(record);
-    else void this.#connectLater(record);
-    return { DisableGatewayService: true };
-  }
-
-  /** Connects a container when its namespace is there. Logs errors, because nobody waits for it. */
-  async #connectLater(record: JoinedRecord): Promise<void> {
-    const { clock, log } = this.#init;
-    const waiting = new AbortController();
-    this.#waiting.set(record.id, waiting);
-    try {
-      const end = clock.monotonic() + lookForMs;
-      while (!isNamespace(record.netns)) {
-        await clock.sleep(lookEveryMs, waiting.signal);
-        if (clock.monotonic() > end) throw new Error(`Docker has not created ${record.netns}`);
-      }
-      await this.#connect(record);
-    } catch (error) {
-      if (!waiting.signal.aborted)
-        log.error({ component: "docker", endpoint: record.id, err: error }, "cannot connect a container");
-    } finally {
-      this.#waiting.delete(record.id);
+  /** Notes an endpoint, and answers its MAC address. Throws NETWORK_NOT_FOUND, INVALID_OPTION and ADDRESS_IN_USE. */
+  async create({ NetworkID, EndpointID, Interface, Options: { ifname, weftPublishes } }: EndpointRequest) {
+    const { networks, ipam } = this.#init;
+    const network = await networks.network(NetworkID);
+    const prefix = ifname === undefined ? undefined : prefixFor(ifname);
+    const addresses = [Interface.Address, Interface.AddressIPv6]
+      .filter((address) => address !== "")
+      .map((address) => parseAddress(withoutLength(address)));
+    const chosen = Interface.MacAddress === "" ? undefined : Interface.MacAddress;
+    let macAddress = chosen;
+    // They are reserved already, unless they come from Docker's own IPAM driver.
+    for (const address of addresses) {
+      const reservation = await ipam.reserve(network, familyOf(address), address);
+      macAddress ??= reservation.macAddress;
     }
+    this.#created.set(EndpointID, { network, addresses, macAddress, prefix, weftPublishes });
+    // Docker refuses an answer about something that it has chosen itself.
+    return { Interface: chosen === undefined ? { MacAddress: macAddress } : {} };
   }
 
-  /** Connects a container, unless it is connected already. */
-  #connect(record: JoinedRecord): Promise<void> {
-    const { service, networks } = this.#init;
-    const { engineNetwork, network, address, address6, mac, netns, ports } = record;
-    return this.#lock.run(netns, async () => {
-      if (this.#record(record.id) === undefined) return; // Docker has deleted the endpoint meanwhile
-      const existing = this.#sandboxIn(netns);
-      const others = existing === undefined ? {} : (await service.host.sandbox(existing)).Networks;
-      if (others[network] !== undefined) return;
-      const taken = Object.values(others).map(({ Interface }) => Interface);
-      const name = await this.#nameOf(record);
-      const endpoint: EndpointConfig = {
-        Network: network,
-        Aliases: [name],
-        DriverOpts: { "com.docker.network.endpoint.ifname": freeInterface(taken) },
-        ...(address !== "" && { IPv4Address: address }),
-        ...(address6 !== "" && { IPv6Address: address6 }),
-        ...(mac !== "" && { MacAddress: mac }),
-      };
-      await heldEndpoint(
-        await networks.network(engineNetwork),
-        address === "" ? address6 : address,
-      )?.delete();
-      if (existing !== undefined) await service.networks.connect(network, { ...endpoint, Sandbox: existing });
-      else await this.#createSandbox(name, netns, endpoint, ports);
-    });
-  }
-
-  async #createSandbox(
-    name: string,
-    netns: string,
-    endpoint: EndpointConfig,
-    ports: readonly string[],
-  ): Promise<void> {
-    const { service, random, log } = this.#init;
-    const { containers } = service;
-    const create = (Name: string, Ports = ports) =>
-      containers.createSandbox(
-        SandboxCreate.parse({
-          Name,
-          Netns: netns,
-          Labels: { [netnsLabel]: netns },
-          Networks: [endpoint],
-          Ports,
-          Dns: [resolverAddress],
-        }),
-        { start: false },
+  /** Connects a container, and answers with its link. Throws ENDPOINT_NOT_FOUND, INVALID_PORT, and the errors of an attachment. */
+  async join({ EndpointID: id, SandboxKey, Options }: JoinRequest) {
+    const { attachments, ipam } = this.#init;
+    const created = this.#created.get(id);
+    if (created === undefined)
+      throw new WeftError(
+        "ENDPOINT_NOT_FOUND",
+        "weft has restarted while Docker connected the container: try again",
       );
-    try {
-      await create(name);
-    } catch (error) {
-      if (isWeftError(error, "SANDBOX_EXISTS"))
-        await create(`${name}-${shortId(newId(random))}`); // a container of weft has the same name
-      else if (isWeftError(error, "PORT_IN_USE")) {
-        // Docker itself publishes the ports of a container that is also on one of Docker's own networks.
-        log.warn(
-          { component: "docker", container: name, err: error },
-          "weft does not publish the container's ports",
-        );
-        await create(name, []);
-      } else throw error;
-    }
-  }
-
-  /** Disconnects the endpoint's container. After its last network, removes its sandbox. */
-  leave({ EndpointID }: EndpointMessage): Promise<void> {
-    this.#waiting.get(EndpointID)?.abort();
-    return this.#disconnect(this.#record(EndpointID));
-  }
-
-  async #disconnect(record: EndpointRecord | undefined): Promise<void> {
-    const { netns, network } = record ?? {};
-    if (netns === undefined || network === undefined) return;
-    const { service } = this.#init;
-    await this.#lock.run(netns, async () => {
-      const sandbox = this.#sandboxIn(netns);
-      if (sandbox === undefined) return;
-      const { Networks } = await service.host.sandbox(sandbox);
-      if (Networks[network] === undefined && Object.keys(Networks).length > 0) return; // it has left already
-      if (Object.keys(Networks).some((name) => name !== network))
-        await service.networks.disconnect(network, { Sandbox: sandbox, Force: true });
-      else await service.containers.removeSandbox(sandbox, { force: true });
+    const { network, addresses } = created;
+    const publisher = publisherOf(network, Options, created.weftPublishes);
+    const Container = containerOf(SandboxKey);
+    const request = Attach.parse({
+      Container,
+      Name: Container,
+      Netns: SandboxKey,
+      Endpoint: endpointConfig(created),
+      Ports: publisher === "weft" ? Options.published.map(portText) : [],
     });
+    if (publisher === "docker" && (attachments.recordOf(Container)?.config.Ports.length ?? 0) > 0)
+      throw new WeftError(
+        "INVALID_PORT",
+        `Docker would publish the ports on network ${network.name}, but weft publishes them on another network of the container: connect it to only one of the two`,
+      );
+    const handover = { ipv6Route: publisher === "docker" };
+    const endpoint = await attachments.attach(request, { id, handover, onlyNamedAddresses: true });
+    this.#created.delete(id);
+    for (const address of addresses) await ipam.release(network, address);
+    const sandbox = this.#sandboxWith(id);
+    // Docker 28 has the namespace already. After an error here it deletes the endpoint, and the start fails.
+    if (sandbox !== undefined && !(await sandbox.followEngine())) void this.#follow(sandbox);
+    return joinAnswer(endpoint.record(), publisher, created.prefix);
   }
 
-  /** Forgets the endpoint before it disconnects the container, so that {@link catchUp} cannot connect it again. */
-  async delete({ EndpointID }: Pick<EndpointMessage, "EndpointID">): Promise<void> {
-    this.#waiting.get(EndpointID)?.abort();
-    const record = this.#record(EndpointID);
-    await this.#init.records.transact((transaction) => transaction.delete(`endpoint/${EndpointID}`));
-    await this.#disconnect(record);
+  /** Docker 28 asks for an endpoint's details after it has set up the interface, and holds the program back until the answer. */
+  async info(id: Id) {
+    await this.#sandboxWith(id)?.followEngine();
+    return { Value: {} };
   }
 
-  /**
-   * Gives a running container's endpoints the names that the container has in Docker. Docker tells them only after the start, and
-   * they may change later.
-   */
-  async learnNames(container: string): Promise<void> {
-    const { service, api, manager } = this.#init;
-    const { Name, NetworkSettings } = await api.get(`/containers/${container}/json`, Inspected);
-    await this.#lock.run(NetworkSettings.SandboxKey, async () => {
-      const sandbox = this.#sandboxIn(NetworkSettings.SandboxKey);
-      if (sandbox === undefined) return;
-      const own = (await service.host.sandbox(sandbox)).Networks;
-      for (const [network, { Aliases }] of Object.entries(NetworkSettings.Networks))
-        if (own[network] !== undefined)
-          await manager.setAliases(sandbox, network, [Name.slice(1), ...(Aliases ?? [])]);
-    });
+  /** Docker now moves the link back to the host. The link has to stay for that, so the endpoint does too. */
+  async leave(id: Id): Promise<void> {
+    await this.#sandboxWith(id)?.releaseInterface(id);
   }
 
-  /**
-   * Makes up for what happened while weft or Docker was not there, because Docker says nothing twice: removes the sandboxes of
-   * containers that have ended, connects containers that have started, and learns their names. Throws ENGINE.
-   */
-  async catchUp(): Promise<void> {
-    const { service, api } = this.#init;
-    // Docker lists an endpoint before it sends Join. So a later list has each of these, unless Docker has deleted it.
-    const joined = this.#records().filter(isJoined);
-    const listed = await this.#listedEndpoints(joined);
-    for (const { id } of joined) if (!listed.has(id)) await this.delete({ EndpointID: id });
-    for (const { Id } of service.host.sandboxes({ label: [netnsLabel] }, { all: true })) {
-      const { Netns } = (await service.host.sandbox(Id)).Config;
-      if (!isNamespace(Netns)) await service.containers.removeSandbox(Id, { force: true });
-    }
-    for (const record of joined.filter(({ id }) => listed.has(id)))
-      if (isNamespace(record.netns)) await this.#connect(record);
-      else if (!this.#waiting.has(record.id)) void this.#connectLater(record);
-    for (const { Id } of await api.get("/containers/json", Ids)) await this.learnNames(Id);
+  async delete(id: Id): Promise<void> {
+    const { attachments, ipam } = this.#init;
+    const created = this.#created.get(id);
+    this.#created.delete(id);
+    if (created !== undefined)
+      for (const address of created.addresses) await ipam.release(created.network, address);
+    const netns = this.#sandboxWith(id)?.info().externalNetns;
+    if (netns !== undefined) await attachments.detach(containerOf(netns), (endpoint) => endpoint.id === id);
   }
 
-  /** Returns the ids of the endpoints that Docker has on the networks of these records. */
-  async #listedEndpoints(records: readonly EndpointRecord[]): Promise<ReadonlySet<string>> {
-    const { api } = this.#init;
-    const listed = new Set<string>();
-    for (const { Id } of await api.get("/networks", Ids)) {
-      if (!records.some(({ engineNetwork }) => engineNetwork === Id)) continue;
-      const { Containers } = await api.get(`/networks/${Id}`, Members);
-      for (const { EndpointID } of Object.values(Containers)) listed.add(EndpointID);
-    }
-    return listed;
+  /** Returns the ids of the endpoints that Docker's containers have. */
+  ids(): readonly Id[] {
+    return this.#sandboxes().flatMap((sandbox) => sandbox.endpoints().map(({ id }) => id));
   }
 
-  /**
-   * Frees the addresses of starts that a crash of Docker or weft has cut short, because Docker never gives them back. Nothing
-   * tells such a start from one that goes on, so this waits {@link resumeMs} first. Throws if `signal` ends the wait.
-   */
-  async freeAbandoned(signal: AbortSignal): Promise<void> {
-    const { controller, clock } = this.#init;
-    const records = () => this.#records().filter((one) => !isJoined(one) || !isNamespace(one.netns));
-    const holders = () => controller.networks().flatMap((network) => network.endpoints().filter(isHolder));
-    const unfinished = new Set([...records(), ...holders()].map(({ id }) => id));
-    if (unfinished.size === 0) return;
-    await clock.sleep(resumeMs, signal);
-    for (const { id } of records()) if (unfinished.has(id)) await this.delete({ EndpointID: id });
-    for (const holder of holders()) if (unfinished.has(holder.id)) await holder.delete();
+  /** Goes on with the containers that were starting when weft ended. */
+  resume(): void {
+    for (const sandbox of this.#sandboxes())
+      if (sandbox.endpoints().some((endpoint) => endpoint.record().join?.ifname === ""))
+        void this.#follow(sandbox);
   }
 
-  /** Returns the container's name. Docker does not send the name, but its API tells it during the start. */
-  async #nameOf({ id, engineNetwork }: EndpointRecord): Promise<string> {
-    const { api, log } = this.#init;
+  /** Looks at a sandbox until all its interfaces are there. Never rejects. */
+  async #follow(sandbox: Sandbox): Promise<void> {
+    const { clock, signal, onError } = this.#init;
+    const end = clock.monotonic() + interfaceLimitMs;
     try {
-      const { Containers } = await api.get(`/networks/${engineNetwork}`, Members);
-      const found = Object.values(Containers).find((one) => one.EndpointID === id);
-      if (found !== undefined) return found.Name;
+      do {
+        await clock.sleep(interfaceLookMs, signal);
+        if (clock.monotonic() > end)
+          throw new WeftError(
+            "ENGINE",
+            `Docker has not moved the links of ${sandbox.containerId} into its namespace`,
+          );
+      } while (!(await sandbox.followEngine()));
     } catch (error) {
-      log.warn({ component: "docker", err: error }, "cannot read a container's name yet"); // Docker itself is starting
+      if (!signal.aborted && !isWeftError(error, "SANDBOX_NOT_FOUND")) onError(error); // the container may have ended
     }
-    return `docker-${id.slice(0, 12)}`;
   }
 
-  /** Returns the id of the sandbox for a container's namespace, if there is one. */
-  #sandboxIn(netns: string): string | undefined {
-    const [found] = this.#init.service.host.sandboxes({ label: [`${netnsLabel}=${netns}`] }, { all: true });
-    return found?.Id;
+  #sandboxes(): readonly Sandbox[] {
+    return this.#init.controller.sandboxes().filter((sandbox) => sandbox.info().handover === true);
   }
 
-  #record(endpoint: string): EndpointRecord | undefined {
-    return this.#init.records.get(`endpoint/${endpoint}`) as EndpointRecord | undefined; // #put() wrote it
-  }
-
-  #records(): readonly EndpointRecord[] {
-    return Array.from(this.#init.records.range("endpoint/"), ({ value }) => value as EndpointRecord); // #put() wrote it
-  }
-
-  #require(endpoint: string): EndpointRecord {
-    const record = this.#record(endpoint);
-    if (record === undefined)
-      throw new WeftError("ENDPOINT_NOT_FOUND", `weft does not know the endpoint ${endpoint}`);
-    return record;
-  }
-
-  async #put(record: EndpointRecord): Promise<void> {
-    await this.#init.records.transact((transaction) => transaction.put(`endpoint/${record.id}`, record));
+  #sandboxWith(endpoint: Id): Sandbox | undefined {
+    return this.#sandboxes().find((sandbox) => sandbox.endpoints().some(({ id }) => id === endpoint));
   }
 }
 
-const Ids = z.array(z.object({ Id: z.string() }));
-const Members = z.object({
-  Containers: z.record(z.string(), z.object({ Name: z.string(), EndpointID: z.string() })),
-});
-const Inspected = z.object({
-  Name: z.string(),
-  NetworkSettings: z.object({
-    SandboxKey: z.string(),
-    Networks: z.record(z.string(), z.object({ Aliases: z.array(z.string()).nullish() })),
-  }),
-});
-
-/** Returns a name for a container's next interface. Docker calls its own interfaces eth0, eth1 and so on. */
-function freeInterface(taken: readonly string[]): string {
-  for (let number = 0; ; number++) if (!taken.includes(`weft${number}`)) return `weft${number}`;
-}
-
-function isNamespace(path: string): boolean {
-  try {
-    return statfsSync(path).type === nsfsMagic;
-  } catch {
-    return false;
-  }
-}
-
-function addressesOf(endpoint: Endpoint): { readonly address?: string; readonly address6?: string } {
-  const addresses = endpoint.record().addresses.map((one) => addressPart(one.address));
-  return compact({
-    address: addresses.find((one) => !one.includes(":")),
-    address6: addresses.find((one) => one.includes(":")),
-  });
-}
-
-/** Whether an endpoint only keeps addresses that Docker has asked for; see {@link DockerEndpoints.requestAddress}. */
-function isHolder(endpoint: Endpoint): boolean {
-  return endpoint.record().join === undefined && /^docker-[0-9a-f]{12}$/.test(endpoint.name);
-}
-
-/** Returns the endpoint without a sandbox that keeps an address. */
-function heldEndpoint(network: Network, address: string): Endpoint | undefined {
-  return network
-    .endpoints()
-    .find((one) => isHolder(one) && Object.values(addressesOf(one)).includes(address));
+function endpointConfig({ network, addresses, macAddress }: CreatedEndpoint): EndpointConfig {
+  return {
+    Network: network.id,
+    ...compact({
+      IPv4Address: addresses.find(isIpv4),
+      IPv6Address: addresses.find(isIpv6),
+      MacAddress: macAddress,
+    }),
+  };
 }

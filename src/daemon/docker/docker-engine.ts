@@ -1,67 +1,105 @@
-import { KeyedLock, messageOf } from "../../core/index.ts";
-import { DockerEndpoints, type DockerEndpointsInit } from "./docker-endpoints.ts";
-import { DockerNetworks, type DockerNetworksInit, driverName } from "./docker-networks.ts";
-import { EngineApi, type EngineEvent } from "./engine-api.ts";
-import {
-  AddressRequest,
-  EndpointMessage,
-  EndpointRequest,
-  JoinRequest,
-  NetworkMessage,
-  NetworkRequest,
-  PoolRequest,
-} from "./messages.ts";
-import { method, servePlugin } from "./plugin-server.ts";
+import { setMaxListeners } from "node:events";
+import { z } from "zod";
+import type { Controller, OwnRecords } from "../../cnm/index.ts";
+import { type Clock, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
+import type { Attachments } from "../engines/attachments.ts";
+import { EngineApi, type EngineEvent } from "../engines/engine-api.ts";
+import type { DaemonLog } from "../log.ts";
+import type { HostNetworks } from "../networks/host-networks.ts";
+import { describeContainer } from "./describe-container.ts";
+import { DockerEndpoints } from "./docker-endpoints.ts";
+import { DockerIpam } from "./docker-ipam.ts";
+import { DockerNetworks, EngineNetwork } from "./docker-networks.ts";
+import { pluginMethods } from "./docker-plugin.ts";
+import { servePlugin } from "./plugin-server.ts";
+import { driverName, removeNetworks, syncNetworks } from "./sync-networks.ts";
 
 /** The parts of the daemon that {@link DockerEngine} uses. */
-export type DockerEngineInit = Omit<DockerEndpointsInit & DockerNetworksInit, "api" | "networks">;
+export interface DockerEngineInit {
+  readonly controller: Controller;
+  readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
+  readonly attachments: Attachments;
+  readonly records: OwnRecords;
+  readonly clock: Clock;
+  readonly log: DaemonLog;
+  /** Where Docker looks for weft's plugin. Default: its usual place (docs.docker.com/engine/extend/plugin_api). */
+  readonly pluginSocket?: string;
+}
 
-/** Where Docker looks for plugins (docs.docker.com/engine/extend/plugin_api). */
-const pluginSocket = `/run/docker/plugins/${driverName}.sock`;
 /** How long weft waits until it asks again an Engine that does not answer, in ms. */
-const retryMs = 1000;
+const reconnectMs = 1000;
+/** How often weft looks whether its own networks have changed, in ms. They also come and go by other nodes of a cluster. */
+const networksLookMs = 1000;
+
+const Members = z.object({ Containers: z.record(z.string(), z.object({ EndpointID: z.string() })) });
 
 /**
  * A Docker Engine on this host whose containers can use weft's networks. weft is Docker's plugin for networks and addresses, and
  * follows the Engine's events.
  */
 export class DockerEngine {
+  readonly api: EngineApi;
   readonly #init: DockerEngineInit;
-  readonly #api: EngineApi;
   readonly #networks: DockerNetworks;
+  readonly #ipam: DockerIpam;
   readonly #endpoints: DockerEndpoints;
   readonly #lock = new KeyedLock();
   readonly #stop = new AbortController();
-  /** The ids of weft's networks when the Engine last had all of them. */
-  #told = "";
   #closePlugin = async () => {};
+  /** The ids of weft's networks at the last sync. */
+  #synced: string | undefined;
+  /** Why networks were missing after the last sync, by their names. */
+  #missing: ReadonlyMap<string, string> = new Map();
 
   constructor(init: DockerEngineInit, socketPath: string) {
     this.#init = init;
-    this.#api = new EngineApi(socketPath);
-    this.#networks = new DockerNetworks({ ...init, api: this.#api });
-    this.#endpoints = new DockerEndpoints({ ...init, api: this.#api, networks: this.#networks });
+    this.api = new EngineApi(socketPath);
+    this.#networks = new DockerNetworks(init);
+    setMaxListeners(0, this.#stop.signal); // each container that starts waits for it
+    const shared = { ...init, networks: this.#networks, signal: this.#stop.signal };
+    const onError = (error: unknown) => this.#report(error);
+    this.#ipam = new DockerIpam({ ...shared, onError });
+    this.#endpoints = new DockerEndpoints({ ...shared, ipam: this.#ipam, onError });
   }
 
   /** Serves the plugin, and follows the Engine until {@link close}. Throws SOCKET_IN_USE. */
   async start(): Promise<void> {
-    this.#closePlugin = await servePlugin(pluginSocket, this.#methods());
-    void this.#follow();
+    const { pluginSocket = `/run/docker/plugins/${driverName}.sock` } = this.#init;
+    this.#closePlugin = await servePlugin(
+      pluginSocket,
+      pluginMethods(this.#networks, this.#ipam, this.#endpoints),
+    );
+    this.#endpoints.resume();
+    void this.#followEngine();
     void this.#followNetworks();
   }
 
-  /** Makes the Engine's networks match weft's. Throws ENGINE if the Engine does not answer. */
-  sync(): Promise<void> {
-    return this.#lock.run("sync", async () => {
-      if (!this.#stop.signal.aborted) await this.#networks.sync();
-    });
+  /** Says which networks Docker or weft lacked after the last sync, and why. */
+  get problems(): readonly string[] {
+    return [...this.#missing.values()];
   }
 
-  /** Removes weft's networks from the Engine, and stops following it. Throws ENGINE while containers use them. */
-  removeNetworks(): Promise<void> {
-    return this.#lock.run("sync", async () => {
-      await this.#networks.removeAll();
+  /** Makes the Engine's networks match weft's. Throws ENGINE if the Engine does not answer, or refuses one of the networks `needed`. */
+  async sync(needed: readonly string[] = []): Promise<void> {
+    await this.#lock.run("networks", async () => {
+      if (this.#stop.signal.aborted) return;
+      const ids = this.#networkIds();
+      const missing = await syncNetworks({ ...this.#init, networks: this.#networks, api: this.api });
+      for (const problem of missing.values())
+        if (!this.problems.includes(problem)) this.#init.log.warn({ component: "docker" }, problem);
+      this.#missing = missing;
+      this.#synced = ids;
+    });
+    const [problem] = needed.flatMap((name) => this.#missing.get(name) ?? []);
+    if (problem !== undefined) throw new WeftError("ENGINE", problem);
+  }
+
+  /** Removes weft's networks from the Engine, and returns their names. Stops following it. Throws ENGINE while containers use them. */
+  removeNetworks(): Promise<readonly string[]> {
+    return this.#lock.run("networks", async () => {
+      const names = await removeNetworks(this.api);
       this.#stop.abort(); // the Engine's events of the removal would bring the networks back
+      return names;
     });
   }
 
@@ -70,113 +108,90 @@ export class DockerEngine {
     await this.#closePlugin();
   }
 
-  #methods() {
-    const [networks, endpoints] = [this.#networks, this.#endpoints];
-    return {
-      "Plugin.Activate": method(NetworkMessage.partial(), () => ({
-        Implements: ["NetworkDriver", "IpamDriver"],
-      })),
-      "NetworkDriver.GetCapabilities": method(NetworkMessage.partial(), () => ({
-        Scope: "local",
-        ConnectivityScope: "local",
-      })),
-      "NetworkDriver.CreateNetwork": method(NetworkRequest, (one) => networks.create(one)),
-      "NetworkDriver.DeleteNetwork": method(NetworkMessage, ({ NetworkID }) => networks.remove(NetworkID)),
-      "NetworkDriver.CreateEndpoint": method(EndpointRequest, (one) => endpoints.create(one)),
-      "NetworkDriver.DeleteEndpoint": method(EndpointMessage, (one) => endpoints.delete(one)),
-      "NetworkDriver.EndpointOperInfo": method(EndpointMessage, () => ({ Value: {} })),
-      "NetworkDriver.Join": method(JoinRequest, (one) => endpoints.join(one)),
-      "NetworkDriver.Leave": method(EndpointMessage, (one) => endpoints.leave(one)),
-      // The MAC address tells which requests for addresses belong together.
-      "IpamDriver.GetCapabilities": method(NetworkMessage.partial(), () => ({ RequiresMACAddress: true })),
-      "IpamDriver.GetDefaultAddressSpaces": method(NetworkMessage.partial(), () => ({
-        LocalDefaultAddressSpace: driverName,
-        GlobalDefaultAddressSpace: driverName,
-      })),
-      "IpamDriver.RequestPool": method(PoolRequest, (one) => networks.requestPool(one)),
-      "IpamDriver.RequestAddress": method(AddressRequest, (one) => endpoints.requestAddress(one)),
-      "IpamDriver.ReleaseAddress": method(AddressRequest, (one) => endpoints.releaseAddress(one)),
-    };
-  }
-
   /** Follows the Engine's events. After each start of the Engine, finds out what has changed meanwhile. */
-  async #follow(): Promise<void> {
+  async #followEngine(): Promise<void> {
     const { signal } = this.#stop;
-    let isSilent = false;
+    let reported = "";
     while (!signal.aborted) {
       const turn = new AbortController();
       const endTurn = () => turn.abort();
       signal.addEventListener("abort", endTurn);
       try {
-        const events = this.#api.events(turn.signal)[Symbol.asyncIterator]();
-        const first = events.next(); // the stream begins before the lists are read, so that nothing is missed
-        first.catch(() => {}); // it is awaited below
-        await this.#catchUp(turn.signal);
-        isSilent = false;
-        for (let one = await first; one.done !== true; one = await events.next()) void this.#heed(one.value);
+        // The stream begins before the lists are read, so that nothing is missed.
+        const events = await this.api.events(
+          ["start", "rename", "connect", "create", "destroy"],
+          turn.signal,
+        );
+        await this.#catchUp();
+        reported = "";
+        for await (const event of events) this.#heed(event).catch((error: unknown) => this.#report(error));
       } catch (error) {
-        if (!isSilent && !signal.aborted) this.#report(error);
-        isSilent = true;
+        if (messageOf(error) !== reported) this.#report(error);
+        reported = messageOf(error);
       } finally {
         signal.removeEventListener("abort", endTurn);
         endTurn(); // otherwise each failure would leave a stream open
       }
-      await this.#init.clock.sleep(retryMs, signal).catch(() => {}); // close() ends the wait
+      await this.#init.clock.sleep(reconnectMs, signal).catch(() => {}); // close() ends the wait
     }
   }
 
-  async #catchUp(signal: AbortSignal): Promise<void> {
-    // A network that Docker refuses must not stop the work for the others. #followNetworks() reports it and tries again.
-    await this.sync().catch(() => {
-      this.#told = "";
-    });
-    await this.#endpoints.catchUp();
-    this.#endpoints.freeAbandoned(signal).catch((error: unknown) => {
-      if (!signal.aborted) this.#report(error);
-    });
+  /** Makes up for what happened while weft or Docker was not there, because Docker says nothing twice. Throws ENGINE. */
+  async #catchUp(): Promise<void> {
+    await this.sync();
+    // Docker lists an endpoint before it sends Join. So a later list has each of these, unless Docker has deleted it.
+    const joined = this.#endpoints.ids();
+    const members = await this.#members();
+    for (const id of joined)
+      if (!members.some(({ endpoint }) => endpoint === id)) await this.#endpoints.delete(id);
+    for (const container of new Set(members.map(({ container }) => container)))
+      await this.#describe(container).catch((error: unknown) => this.#report(error));
   }
 
-  async #heed({ Type, Action, Actor }: EngineEvent): Promise<void> {
-    try {
-      if (Type === "container" && (Action === "start" || Action === "rename"))
-        await this.#endpoints.learnNames(Actor.ID);
-      if (Type === "network" && Action === "connect" && Actor.Attributes.type === driverName)
-        await this.#endpoints.learnNames(Actor.Attributes.container ?? "");
-      if (Type === "network" && Action === "create" && Actor.Attributes.type === driverName)
-        await this.#networks.network(Actor.ID);
-      if (Type === "network" && Action === "destroy" && Actor.Attributes.type === driverName)
-        await this.sync();
-    } catch (error) {
-      this.#report(error);
+  /** Returns Docker's ids of the containers and endpoints on weft's networks. */
+  async #members(): Promise<readonly { readonly container: string; readonly endpoint: string }[]> {
+    const members = [];
+    for (const { Id, Driver } of await this.api.get("/networks", z.array(EngineNetwork))) {
+      const network = Driver === driverName ? await this.api.find(`/networks/${Id}`, Members) : undefined;
+      for (const [container, { EndpointID }] of Object.entries(network?.Containers ?? {}))
+        members.push({ container, endpoint: EndpointID });
     }
+    return members;
   }
 
-  /** Tells the Engine of new networks of weft, and of removed ones. Networks also come and go by other nodes of a cluster. */
+  async #heed({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
+    const isWefts = Attributes.type === driverName;
+    if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
+    if (Type === "network" && Action === "connect" && isWefts)
+      await this.#describe(Attributes.container ?? "");
+    // The end of any network may free a name that weft waits for.
+    if (Type === "network" && (Action === "destroy" || (Action === "create" && isWefts))) await this.sync();
+  }
+
+  /** One at a time for each container, so that an old answer cannot replace a newer one. */
+  #describe(container: string): Promise<void> {
+    return this.#lock.run(container, () => describeContainer(this.api, this.#init.attachments, container));
+  }
+
+  /** Tells the Engine of new networks of weft, and of removed ones. */
   async #followNetworks(): Promise<void> {
-    const { clock, controller } = this.#init;
     const { signal } = this.#stop;
-    let reported = "";
     while (!signal.aborted) {
-      const now = controller
-        .networks()
-        .map(({ id }) => id)
-        .join(" ");
-      if (now !== this.#told)
-        await this.sync().then(
-          () => {
-            this.#told = now;
-            reported = "";
-          },
-          (error: unknown) => {
-            if (messageOf(error) !== reported && !signal.aborted) this.#report(error);
-            reported = messageOf(error);
-          },
-        );
-      await clock.sleep(retryMs, signal).catch(() => {}); // close() ends the wait
+      await this.#init.clock.sleep(networksLookMs, signal).catch(() => {}); // close() ends the wait
+      if (signal.aborted || this.#networkIds() === this.#synced) continue;
+      await this.sync().catch(() => {}); // #followEngine() reports an Engine that does not answer
     }
+  }
+
+  #networkIds(): string {
+    return this.#init.controller
+      .networks()
+      .map(({ id }) => id)
+      .join(" ");
   }
 
   #report(error: unknown): void {
-    this.#init.log.warn({ component: "docker", err: error }, "Docker's networks may not match weft's yet");
+    if (this.#stop.signal.aborted) return;
+    this.#init.log.warn({ component: "docker", err: error }, "weft cannot follow what Docker does");
   }
 }

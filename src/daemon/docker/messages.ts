@@ -1,43 +1,77 @@
+// The messages of Docker's network and IPAM plugins, as far as weft reads them (github.com/moby/moby, libnetwork/docs).
 import { z } from "zod";
+import { type Id, isId } from "../../core/index.ts";
 
-/** The messages of Docker's network and IPAM plugins, as far as weft reads them (github.com/moby/moby, libnetwork/docs). */
-
-const Options = z
-  .record(z.string(), z.unknown())
+/** Go sends null for an empty list or map. */
+const listOf = <T>(item: z.ZodType<T>) =>
+  z
+    .array(item)
+    .nullish()
+    .transform((list) => list ?? []);
+const Strings = z
+  .record(z.string(), z.string())
   .nullish()
-  .transform((options) => options ?? {});
-const Pools = z
-  .array(z.object({ Pool: z.string(), Gateway: z.string().default("") }))
-  .nullish()
-  .transform((pools) => pools ?? []);
+  .transform((strings) => strings ?? {});
 
 export const PoolRequest = z.object({
   Pool: z.string().default(""),
-  SubPool: z.string().default(""),
-  Options,
+  Options: Strings,
   V6: z.boolean().default(false),
 });
 export type PoolRequest = z.infer<typeof PoolRequest>;
 
-export const AddressRequest = z.object({ PoolID: z.string(), Address: z.string().default(""), Options });
+/** weft's id of a pool, which Docker keeps and sends back. `network` is absent if the user has created the network by Docker. */
+export const PoolId = z.object({ subnet: z.string(), network: z.string().optional() });
+export type PoolId = z.infer<typeof PoolId>;
+
+export const PoolMessage = z.object({
+  PoolID: z
+    .string()
+    .transform((text): unknown => JSON.parse(text))
+    .pipe(PoolId),
+});
+
+export const AddressRequest = PoolMessage.extend({ Address: z.string().default(""), Options: Strings });
 export type AddressRequest = z.infer<typeof AddressRequest>;
 
+/** Addresses have prefix lengths here. */
+const Pools = listOf(z.object({ Pool: z.string(), Gateway: z.string().default(""), AuxAddresses: Strings }));
+
 export const NetworkMessage = z.object({ NetworkID: z.string() });
-export const NetworkRequest = NetworkMessage.extend({ Options, IPv4Data: Pools, IPv6Data: Pools });
+export const NetworkRequest = NetworkMessage.extend({
+  Options: z.object({
+    "com.docker.network.generic": Strings,
+    "com.docker.network.internal": z.boolean().default(false),
+  }),
+  IPv4Data: Pools,
+  IPv6Data: Pools,
+});
 export type NetworkRequest = z.infer<typeof NetworkRequest>;
 
-export const EndpointMessage = NetworkMessage.extend({ EndpointID: z.string() });
-export type EndpointMessage = z.infer<typeof EndpointMessage>;
+export const EndpointMessage = z.object({
+  EndpointID: z.custom<Id>((id) => typeof id === "string" && isId(id), "expected 64 hexadecimal digits"),
+});
+
+/** The driver option of an endpoint by which weft publishes the container's ports instead of Docker. weft's tasks have it. */
+export const publishOption = "weft.publish";
 
 export const EndpointRequest = EndpointMessage.extend({
-  Interface: z
+  NetworkID: z.string(),
+  Interface: z.object({
+    Address: z.string().default(""),
+    AddressIPv6: z.string().default(""),
+    MacAddress: z.string().default(""),
+  }),
+  Options: z
     .object({
-      Address: z.string().default(""),
-      AddressIPv6: z.string().default(""),
-      MacAddress: z.string().default(""),
+      "com.docker.network.endpoint.ifname": z.string().optional(),
+      [publishOption]: z.enum(["true", "false"]).optional(),
     })
-    .nullish(),
-  Options,
+    .nullish()
+    .transform((options) => ({
+      ifname: options?.["com.docker.network.endpoint.ifname"],
+      weftPublishes: options?.[publishOption] === "true",
+    })),
 });
 export type EndpointRequest = z.infer<typeof EndpointRequest>;
 
@@ -49,29 +83,35 @@ const PortMapping = z.object({
   HostPort: z.number().default(0),
   HostPortEnd: z.number().default(0),
 });
+export type PortMapping = z.infer<typeof PortMapping>;
 
 export const JoinRequest = EndpointMessage.extend({
   SandboxKey: z.string(),
   Options: z
-    .object({ "com.docker.network.portmap": z.array(PortMapping).nullish() })
+    .object({
+      "com.docker.network.portmap": listOf(PortMapping),
+      "com.docker.network.endpoint.exposedports": listOf(z.unknown()),
+    })
     .nullish()
-    .transform((options) => options?.["com.docker.network.portmap"] ?? []),
+    .transform((options) => ({
+      published: options?.["com.docker.network.portmap"] ?? [],
+      exposes: (options?.["com.docker.network.endpoint.exposedports"].length ?? 0) > 0,
+    })),
 });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
 const protocols: Readonly<Record<number, string>> = { 6: "tcp", 17: "udp", 132: "sctp" };
 
 /** Returns a published port in the format of `weft run --publish`. Docker's port 0 means any. */
-export function portText({
-  Proto,
-  Port,
-  HostIP,
-  HostPort,
-  HostPortEnd,
-}: z.infer<typeof PortMapping>): string {
+export function portText({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
   const host = HostIP.includes(":") ? `[${HostIP}]:` : HostIP === "" ? "" : `${HostIP}:`;
   const range =
     HostPortEnd > HostPort ? `${HostPort}-${HostPortEnd}` : HostPort === 0 ? "" : String(HostPort);
   const hostPart = host === "" && range === "" ? "" : `${host}${range}:`;
   return `${hostPart}${Port}/${protocols[Proto] ?? Proto}`;
+}
+
+/** Returns an address without its prefix length. */
+export function withoutLength(address: string): string {
+  return address.replace(/\/.*/, "");
 }

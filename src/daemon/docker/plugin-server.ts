@@ -82,11 +82,17 @@ async function answer(
   response: ServerResponse,
 ): Promise<void> {
   const name = (request.url ?? "").slice(1);
+  const found = Object.hasOwn(methods, name) ? methods[name] : undefined;
+  if (found === undefined) {
+    // Docker takes this status to mean that the plugin is older than an optional method.
+    response
+      .writeHead(404, { "content-type": mediaType })
+      .end(JSON.stringify({ Err: `weft has no method ${name}` }));
+    return;
+  }
   let content: unknown;
   try {
-    const found = Object.hasOwn(methods, name) ? methods[name] : undefined;
-    content =
-      found === undefined ? {} : ((await found.answer((await read(request, found.schema)) as never)) ?? {}); // the schema's
+    content = (await found.answer((await read(request, found.schema)) as never)) ?? {}; // the schema's
   } catch (error) {
     const text =
       error instanceof z.ZodError ? `invalid message: ${z.prettifyError(error)}` : messageOf(error);

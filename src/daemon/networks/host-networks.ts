@@ -13,6 +13,7 @@ import type { Controller, Network, NetworkOptions, NetworkRecord } from "../../c
 import { type Clock, isWeftError, refuseShortId, WeftError } from "../../core/index.ts";
 import type { ContainerManager } from "../containers/container-manager.ts";
 import type { ContainerRegistry } from "../containers/container-registry.ts";
+import type { HandoverOptions } from "../containers/open-sandboxes.ts";
 import type { NewEvent } from "../event-log.ts";
 import {
   type FilterKeys,
@@ -137,11 +138,15 @@ export class HostNetworks implements NetworkOperations {
   }
 
   /** Connects a sandbox to a network. */
-  async connect(reference: string, { Sandbox, ...endpoint }: NetworkConnect): Promise<void> {
+  async connect(
+    reference: string,
+    { Sandbox, ...endpoint }: NetworkConnect,
+    handover?: HandoverOptions,
+  ): Promise<void> {
     const { controller, registry, manager } = this.#init;
     const network = controller.network(reference);
     const { id, name } = registry.find(Sandbox);
-    await manager.connect(id, { ...endpoint, Network: network.name });
+    await manager.connect(id, { ...endpoint, Network: network.name }, handover);
     this.#emit("connect", network, { sandbox: name });
   }
 
@@ -216,7 +221,7 @@ export function overlayRequest(request: NetworkCreate): OverlayRequest {
 }
 
 /** Returns the controller's options for a request to create a network. */
-function networkOptions(request: NetworkCreate): NetworkOptions {
+export function networkOptions(request: NetworkCreate): NetworkOptions {
   const { IPAM, ConfigFrom } = request;
   return {
     options: request.Options ?? {},

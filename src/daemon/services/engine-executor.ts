@@ -4,13 +4,11 @@ import type { HealthCheck } from "../../api/index.ts";
 import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import { EngineApi } from "../docker/engine-api.ts";
-import type { HostEngines } from "../docker/host-engines.ts";
+import { publishOption } from "../docker/messages.ts";
+import { EngineApi } from "../engines/engine-api.ts";
+import type { HostEngines } from "../engines/host-engines.ts";
 import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-
-/** Where `podman system service` listens for root (podman-system-service(1)). */
-const podmanSocket = "/run/podman/podman.sock";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
 const startPatienceMs = 300_000;
@@ -32,8 +30,8 @@ export class EngineExecutor implements Executor {
   }
 
   get #api(): EngineApi | undefined {
-    const [docker] = this.#engines.engines();
-    if (docker !== undefined) return new EngineApi(docker.Socket);
+    const { docker, podmanSocket } = this.#engines;
+    if (docker !== undefined) return docker.api;
     return existsSync(podmanSocket) ? new EngineApi(podmanSocket, "Podman") : undefined;
   }
 
@@ -48,18 +46,25 @@ export class EngineExecutor implements Executor {
         "ENGINE_NOT_FOUND",
         "the node has no engine for images: run weft engine add docker there, or systemctl enable --now podman.socket",
       );
-    await this.#engines.sync();
+    const { docker } = this.#engines;
+    const networks = task.sandbox.Networks.map(({ Network }) => Network);
+    await docker?.sync(networks);
     await pullIfMissing(api, task.image.Name, signal);
     // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
+    // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
+    const EndpointConfig = docker === undefined ? {} : { DriverOpts: { [publishOption]: "true" } };
+    const EndpointsConfig = Object.fromEntries(networks.slice(0, 1).map((name) => [name, EndpointConfig]));
+    const config = {
+      ...containerConfig(task, task.image),
+      ...(docker && { NetworkingConfig: { EndpointsConfig } }),
+    };
     const { Id } = Created.parse(
-      JSON.parse(
-        await api.post(`/containers/create?name=${task.name}`, containerConfig(task, task.image), patience),
-      ),
+      JSON.parse(await api.post(`/containers/create?name=${task.name}`, config, patience)),
     );
     try {
-      for (const { Network } of task.sandbox.Networks.slice(1))
-        await api.post(`/networks/${Network}/connect`, { Container: Id }, patience);
+      for (const network of networks.slice(1))
+        await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, patience);
       await api.post(`/containers/${Id}/start`, undefined, patience);
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
@@ -124,7 +129,7 @@ export class EngineExecutor implements Executor {
 
 /** Podman 4 tells of an image's health check only in its own API. */
 function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
-  if (api.socketPath === podmanSocket) return api.get(`/v4.0.0/libpod/images/${image}/json`, ImageHealth);
+  if (api.name === "Podman") return api.get(`/v4.0.0/libpod/images/${image}/json`, ImageHealth);
   return api.get(
     `/images/${image}/json`,
     z.object({ Config: ImageHealth.nullish() }).transform(({ Config }) => Config ?? undefined),

@@ -3,7 +3,7 @@ import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
 import type { ContainerManager } from "../containers/container-manager.ts";
-import { requireProcess } from "../containers/container-record.ts";
+import { type ContainerRecord, requireProcess } from "../containers/container-record.ts";
 import type { ContainerRegistry } from "../containers/container-registry.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
@@ -24,7 +24,12 @@ export class RuntimeExecutor implements Executor {
   }
 
   async tasks(): Promise<readonly string[]> {
-    return [...this.#init.registry.all()].flatMap(({ config }) => config.Labels[taskLabel] ?? []);
+    return this.#containers().flatMap(({ config }) => config.Labels[taskLabel] ?? []);
+  }
+
+  /** The sandbox of an engine's task has the task's label too, but no command. */
+  #containers(): readonly ContainerRecord[] {
+    return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
 
   async start(task: TaskRecord): Promise<void> {
@@ -37,8 +42,8 @@ export class RuntimeExecutor implements Executor {
   }
 
   async find(task: string): Promise<TaskContainer | undefined> {
-    const { manager, registry, launcher, host } = this.#init;
-    const record = [...registry.all()].find(({ config }) => config.Labels[taskLabel] === task);
+    const { manager, launcher, host } = this.#init;
+    const record = this.#containers().find(({ config }) => config.Labels[taskLabel] === task);
     if (record === undefined) return undefined;
     const { id } = record;
     return {

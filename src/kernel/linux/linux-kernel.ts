@@ -243,10 +243,10 @@ export class LinuxKernel implements Kernel {
     this.#deletions++;
     try {
       const { netns } = first;
-      const there = links.flatMap(({ name }) => {
+      const there = links.flatMap(({ name, handedOver = false }) => {
         const link = session.link(netns, name);
         // A link with this name and without weft's mark was created by somebody else.
-        return link !== undefined && isOwnLink(link) ? [link.index] : [];
+        return link !== undefined && (isOwnLink(link) || handedOver) ? [link.index] : [];
       });
       const socket = session.route(netns);
       const [only] = there;

@@ -1,4 +1,12 @@
-import { addressPart, familyOf, WeftError } from "../../core/index.ts";
+import {
+  familyOf,
+  type InterfaceAddress,
+  type IpAddress,
+  lastAddress,
+  lengthOf,
+  networkOf,
+  WeftError,
+} from "../../core/index.ts";
 import type { Operation } from "../kernel.ts";
 import { linkGroup, protocolNumber } from "../marks.ts";
 import type { NetlinkRequest } from "../netlink/message.ts";
@@ -163,15 +171,17 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
  */
 function onParent(
   session: Session,
-  { netns, name, mtu, mac, alias }: LinkObject,
+  { netns, name, mtu, mac, alias, handedOver }: LinkObject,
   spec: VlanSpec | MacvlanSpec | IpvlanSpec,
 ): readonly NetlinkRequest[] {
   const lower = session.index(hostNetns, spec.parent);
   const index = session.newIndex(netns, name);
   const place = netns === hostNetns ? {} : { netnsFd: session.netnsFd(netns) };
   const aliased = alias === undefined || netns !== hostNetns ? [] : [changeLink(index, { alias })];
+  // The group would move with the link. Under the engine's name for it, the link would look like a leftover.
+  const mark = handedOver ? {} : { group: linkGroup };
   return [
-    createLink({ name, kind: kindOnParent(spec), lower, index, mtu, mac, group: linkGroup, ...place }),
+    createLink({ name, kind: kindOnParent(spec), lower, index, mtu, mac, ...mark, ...place }),
     ...aliased,
   ];
 }
@@ -257,8 +267,13 @@ function removePort(session: Session, { netns, link, master }: PortObject): read
 }
 
 function address(session: Session, { netns, link, address: value }: AddressObject): LinkAddress {
-  const dad = familyOf(addressPart(value)) === 6 ? { flags: IFA_F_NODAD } : {};
-  return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...dad };
+  const ofFamily = familyOf(value) === 6 ? { flags: IFA_F_NODAD } : { broadcast: broadcastOf(value) };
+  return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...ofFamily };
+}
+
+/** Programs ask the interface for this address. A subnet with one or two addresses has none (RFC 3021). */
+function broadcastOf(address: InterfaceAddress): IpAddress | undefined {
+  return lengthOf(address) < 31 ? lastAddress(networkOf(address)) : undefined;
 }
 
 function route(session: Session, { netns, link, destination, gateway, metric }: RouteObject): Route {

@@ -4,6 +4,7 @@ import type { z } from "zod";
 import type { WeftClient } from "../../../src/api/client/index.ts";
 import { routes } from "../../../src/api/http/routes/index.ts";
 import {
+  Attach,
   Attachment,
   Cluster,
   ClusterKeys,
@@ -11,6 +12,7 @@ import {
   Created,
   DriftItem,
   Engine,
+  EngineChanges,
   Event,
   ExecCall,
   ExecCreate,
@@ -25,6 +27,7 @@ import {
   RepairReport,
   Sandbox,
   SandboxCreate,
+  SandboxEndpoint,
   SandboxProcess,
   SandboxSummary,
   Service,
@@ -60,6 +63,8 @@ const networkDefaults = {
   Attachable: false,
   ConfigOnly: false,
 };
+
+const attach = { Container: "ad42", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "front" } };
 
 const cases: readonly Case[] = [
   { operation: "ping", ask: (client) => client.ping() },
@@ -244,12 +249,25 @@ const cases: readonly Case[] = [
   {
     operation: "addEngine",
     ask: (client) => client.addEngine({ Name: "docker" }),
-    call: ["addEngine", { Name: "docker", Socket: "/var/run/docker.sock" }],
+    call: ["addEngine", { Name: "docker" }],
+    answer: EngineChanges,
   },
   {
     operation: "removeEngine",
     ask: (client) => client.removeEngine("docker"),
     call: ["removeEngine", "docker"],
+    answer: EngineChanges,
+  },
+  {
+    operation: "attachContainer",
+    ask: (client) => client.attachContainer(attach),
+    call: ["attachContainer", Attach.parse(attach)],
+    answer: SandboxEndpoint,
+  },
+  {
+    operation: "detachContainer",
+    ask: (client) => client.detachContainer({ Container: "ad42", Interface: "eth0" }),
+    call: ["detachContainer", { Container: "ad42", Interface: "eth0" }],
   },
   { operation: "rotateClusterCa", ask: (client) => client.rotateClusterCa(), call: ["rotateCa"] },
   {

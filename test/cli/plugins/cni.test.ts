@@ -3,12 +3,13 @@ import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
 import {
+  Attach,
+  containerLabel,
   type EndpointConfig,
   type Sandbox,
   SandboxCreate,
   type SandboxEndpoint,
 } from "../../../src/api/index.ts";
-import { containerLabel } from "../../../src/cli/plugins/attachment.ts";
 import { runPlugin } from "../../../src/cli/plugins/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { type AllOperations, sampleSandbox, sampleSummary } from "../../api/fake-service.ts";
@@ -40,6 +41,7 @@ const endpoint: SandboxEndpoint = {
 const sandbox: Sandbox = {
   ...sampleSandbox,
   Name: "web",
+  Labels: { [containerLabel]: container },
   Config: SandboxCreate.parse({
     Name: "web",
     Netns: netns,
@@ -48,9 +50,8 @@ const sandbox: Sandbox = {
   }),
   Networks: { app: endpoint },
 };
-const onTwo = { ...sandbox, Networks: { app: endpoint, back: { ...endpoint, Interface: "eth1" } } };
 
-const none: Partial<AllOperations> = { sandboxes: () => [], sandbox: async () => sandbox };
+const none: Partial<AllOperations> = { sandboxes: () => [], attachContainer: async () => endpoint };
 const there = (one: Sandbox): Partial<AllOperations> => ({
   sandboxes: () => [sampleSummary],
   sandbox: async () => one,
@@ -76,10 +77,10 @@ async function cni(
   return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
-/** The fields of the request for a sandbox, and those of its endpoint. */
-type Expected = Partial<SandboxCreate> & { readonly endpoint?: Partial<EndpointConfig> };
+/** The fields of the request, and those of its endpoint. */
+type Expected = Partial<Attach> & { readonly endpoint?: Partial<EndpointConfig> };
 
-/** What engines send for a new container, and the sandbox that weft creates for it. */
+/** What engines send for a new container, and what the plugin asks of weft. */
 const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof cni>[1]>, Expected]>> = {
   Podman: [
     {
@@ -109,8 +110,11 @@ const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof
   ],
   ctr: [{ env: { CNI_CONTAINERID: "default-t1", CNI_NETNS: "/proc/47/ns/net" } }, { Name: "default-t1" }],
   nerdctl: [
-    { env: { CNI_ARGS: "NERDCTL_CNI_DHCP_HOSTNAME=shop;IgnoreUnknown=1;IP=10.55.0.50" } },
-    { Name: container, Hostname: "shop", endpoint: { IPv4Address: "10.55.0.50" } },
+    {
+      env: { CNI_ARGS: "NERDCTL_CNI_DHCP_HOSTNAME=shop;IgnoreUnknown=1;IP=10.55.0.50" },
+      config: { args: { cni: { labels: [{ key: "tier", value: "front" }] } } },
+    },
+    { Name: container, Hostname: "shop", Labels: { tier: "front" }, endpoint: { IPv4Address: "10.55.0.50" } },
   ],
   Kubernetes: [
     {
@@ -131,6 +135,7 @@ const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof
     },
     {
       Name: "web-0.prod",
+      Labels: { "io.kubernetes.pod.name": "web-0", "io.kubernetes.pod.namespace": "prod" },
       Ports: ["8080:80/tcp"],
       Dns: ["10.96.0.10"],
       DnsSearch: ["prod.svc"],
@@ -141,24 +146,19 @@ const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof
 };
 
 for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries(additions))
-  test(`ADD of ${engine} creates a sandbox in the container's namespace`, async () => {
+  test(`ADD of ${engine} attaches the container`, async () => {
     const { status, changes } = await cni("ADD", request);
     assert.equal(status, 0);
     const { CNI_CONTAINERID: id, CNI_NETNS: Netns } = { ...environment, ...request.env };
-    const created = SandboxCreate.parse({
-      ...expected,
-      Netns,
-      Labels: { [containerLabel]: id },
-      Networks: [
-        {
-          Network: "app",
-          Aliases: [],
-          DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
-          ...own,
-        },
-      ],
-    });
-    assert.deepEqual(changes, [["createSandbox", created, { start: false }]]);
+    const Endpoint = {
+      Network: "app",
+      Aliases: [],
+      DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
+      ...own,
+    };
+    assert.deepEqual(changes, [
+      ["attachContainer", Attach.parse({ ...expected, Container: id, Netns, Endpoint })],
+    ]);
   });
 
 test("the result has the format of the configuration's version, after the results of earlier plugins", async () => {
@@ -184,35 +184,14 @@ test("the result has the format of the configuration's version, after the result
   });
 });
 
-test("a container keeps its sandbox on further networks, and gets a new one in a new namespace", async () => {
-  const Sandbox = sandbox.Id;
-  const DriverOpts = { "com.docker.network.endpoint.ifname": "eth1" };
-  const second = { env: { CNI_IFNAME: "eth1" }, config: { name: "back" }, service: there(onTwo) };
-  assert.deepEqual((await cni("ADD", second)).changes, [
-    ["connect", "back", { Aliases: [], DriverOpts, Sandbox }],
-  ]);
-  const { changes } = await cni("ADD", { env: { CNI_NETNS: "/run/netns/new" }, service: there(sandbox) });
-  assert.deepEqual(
-    changes.map(([name]) => name),
-    ["removeSandbox", "createSandbox"],
-  );
-});
+const detached = ["detachContainer", { Container: container, Interface: "eth0" }];
 
-test("DEL removes the connection, and the sandbox after its last one", async () => {
-  const removed = ["removeSandbox", sandbox.Id, { force: true }];
-  const cases = [
-    [none, []],
-    [there(sandbox), [removed]],
-    [there({ ...sandbox, Networks: {} }), [removed]],
-    [there({ ...sandbox, Networks: { back: { ...endpoint, Interface: "eth1" } } }), []],
-    [there(onTwo), [["disconnect", endpoint.NetworkID, { Sandbox: sandbox.Id, Force: true }]]],
-  ] as const;
-  for (const [service, changes] of cases)
-    assert.deepEqual(await cni("DEL", { service, env: { CNI_NETNS: "" } }), {
-      status: 0,
-      answer: undefined,
-      changes,
-    });
+test("DEL detaches the container, also without a namespace", async () => {
+  assert.deepEqual(await cni("DEL", { env: { CNI_NETNS: "" } }), {
+    status: 0,
+    answer: undefined,
+    changes: [detached],
+  });
 });
 
 test("GC removes the containers that the engine does not list and whose namespace is gone", async () => {
@@ -222,7 +201,9 @@ test("GC removes the containers that the engine does not list and whose namespac
     (await cni("GC", { service: there(one), config: { cniVersion: "1.1.0", ...config } })).changes;
   assert.deepEqual(await changesOf(sandbox, listed), []);
   assert.deepEqual(await changesOf(alive, {}), []);
-  assert.deepEqual(await changesOf(sandbox, {}), [["removeSandbox", sandbox.Id, { force: true }]]);
+  assert.deepEqual(await changesOf(sandbox, {}), [detached]);
+  const starting = { ...sandbox, Networks: { app: { ...endpoint, Interface: "" } } };
+  assert.deepEqual(await changesOf(starting, {}), []);
 });
 
 test("CHECK compares the container's addresses with those that ADD answered", async () => {
@@ -238,7 +219,7 @@ test("errors have the codes of the specification", async () => {
   const fails = (error: WeftError) => ({
     ...none,
     network: () => Promise.reject(error),
-    createSandbox: () => Promise.reject(error),
+    attachContainer: () => Promise.reject(error),
   });
   const full = fails(new WeftError("NO_AVAILABLE_ADDRESSES", "the pool is full"));
   const missing = fails(new WeftError("NETWORK_NOT_FOUND", "network app not found"));
@@ -252,22 +233,13 @@ test("errors have the codes of the specification", async () => {
     [11, /the pool is full/, "ADD", { service: full }],
     [50, /network app not found/, "STATUS", { service: missing }],
     [100, /network app not found/, "ADD", { service: missing }],
-    [
-      100,
-      /cannot publish port 81:80/,
-      "ADD",
-      {
-        service: there(sandbox),
-        config: { runtimeConfig: { portMappings: [{ hostPort: 81, containerPort: 80 }] } },
-      },
-    ],
   ] as const;
   for (const [code, message, command, use] of cases) {
     const { status, answer, changes } = await cni(command, use);
     assert.equal(status, 1);
     assert.match(answer.msg, message);
     assert.equal(answer.code, code, answer.msg);
-    assert.ok(changes.every(([name]) => name === "createSandbox"));
+    assert.ok(changes.every(([name]) => name === "attachContainer"));
   }
 });
 

@@ -2,11 +2,10 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
-import { NetworkCreate, type Sandbox, SandboxCreate } from "../../../src/api/index.ts";
-import { containerLabel } from "../../../src/cli/plugins/attachment.ts";
+import { Attach, NetworkCreate, type SandboxEndpoint } from "../../../src/api/index.ts";
 import { runPlugin } from "../../../src/cli/plugins/index.ts";
 import { WeftError, weftVersion } from "../../../src/core/index.ts";
-import { type AllOperations, sampleNetwork, sampleSandbox, sampleSummary } from "../../api/fake-service.ts";
+import { type AllOperations, sampleNetwork } from "../../api/fake-service.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { weft } from "../cli-fixture.ts";
 
@@ -44,26 +43,21 @@ const setup = {
   },
 };
 
-const sandbox: Sandbox = {
-  ...sampleSandbox,
-  Networks: {
-    app: {
-      NetworkID: "2e".repeat(32),
-      EndpointID: "3d".repeat(32),
-      Gateway: "10.55.0.1",
-      IPAddress: "10.55.0.50",
-      IPPrefixLen: 24,
-      IPv6Gateway: "",
-      GlobalIPv6Address: "fd00::32",
-      GlobalIPv6PrefixLen: 64,
-      MacAddress: "02:11:22:33:44:66",
-      Interface: "eth0",
-      Aliases: [],
-      DNSNames: [],
-      GwPriority: 0,
-      DriverOpts: {},
-    },
-  },
+const endpoint: SandboxEndpoint = {
+  NetworkID: "2e".repeat(32),
+  EndpointID: "3d".repeat(32),
+  Gateway: "10.55.0.1",
+  IPAddress: "10.55.0.50",
+  IPPrefixLen: 24,
+  IPv6Gateway: "",
+  GlobalIPv6Address: "fd00::32",
+  GlobalIPv6PrefixLen: 64,
+  MacAddress: "02:11:22:33:44:66",
+  Interface: "eth0",
+  Aliases: [],
+  DNSNames: [],
+  GwPriority: 0,
+  DriverOpts: {},
 };
 
 /** Sends a message of netavark's. Returns the answer, and the requests that change something. */
@@ -78,8 +72,8 @@ async function netavark(args: readonly string[], message: object, service: Parti
   return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
-test("setup creates a sandbox in the container's namespace, and teardown removes it", async () => {
-  const service = { sandboxes: () => [], sandbox: async () => sandbox };
+test("setup attaches the container, and teardown detaches it", async () => {
+  const service = { attachContainer: async () => endpoint };
   const { status, answer, changes } = await netavark(["setup", netns], setup, service);
   assert.equal(status, 0);
   assert.deepEqual(answer, {
@@ -92,27 +86,28 @@ test("setup creates a sandbox in the container's namespace, and teardown removes
       },
     },
   });
-  const created = SandboxCreate.parse({
+  const request = Attach.parse({
+    Container: container,
     Name: "web",
     Netns: netns,
-    Labels: { [containerLabel]: container },
     Ports: ["9000:9000/udp", "9001:9001/udp", "[::1]:8080:80/tcp"],
-    Networks: [
-      {
-        Network: "app",
-        Aliases: ["www", "ad42ad42ad42", "host-name"],
-        IPv4Address: "10.55.0.50",
-        DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
-      },
-    ],
+    Endpoint: {
+      Network: "app",
+      Aliases: ["www", "ad42ad42ad42", "host-name"],
+      IPv4Address: "10.55.0.50",
+      DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
+    },
   });
-  assert.deepEqual(changes, [["createSandbox", created, { start: false }]]);
+  assert.deepEqual(changes, [["attachContainer", request]]);
 
-  const there = { sandboxes: () => [sampleSummary], sandbox: async () => sandbox };
-  assert.deepEqual(await netavark(["teardown", netns], setup, there), {
+  const withDns = { ...setup, network_options: { ...setup.network_options, options: { dns: "192.0.2.53" } } };
+  assert.deepEqual((await netavark(["setup", netns], withDns, service)).changes, [
+    ["attachContainer", { ...request, Dns: ["192.0.2.53"] }],
+  ]);
+  assert.deepEqual(await netavark(["teardown", netns], setup, {}), {
     status: 0,
     answer: undefined,
-    changes: [["removeSandbox", sandbox.Id, { force: true }]],
+    changes: [["detachContainer", { Container: container, Interface: "eth0" }]],
   });
 });
 

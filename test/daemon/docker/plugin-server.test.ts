@@ -13,7 +13,7 @@ import { call } from "./plugin-call.ts";
 test("a plugin answers its methods, and survives everything else", async () => {
   const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
   const socketPath = join(folder, "plugins/weft.sock");
-  const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.map(portText) }));
+  const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.published.map(portText) }));
   const close = await servePlugin(socketPath, { "NetworkDriver.Join": ports });
   try {
     const mapping = { Proto: 6, Port: 80, HostPort: 0 };
@@ -24,17 +24,16 @@ test("a plugin answers its methods, and survives everything else", async () => {
     ];
     const join = {
       NetworkID: "n",
-      EndpointID: "e",
+      EndpointID: "e".repeat(64),
       SandboxKey: "/s",
       Options: { "com.docker.network.portmap": maps },
     };
     const joined = () => call(socketPath, "NetworkDriver.Join", JSON.stringify(join));
     assert.deepEqual(await joined(), { ports: ["80/tcp", "8080:80/tcp", "[::1]:53-60:80/udp"] });
-    assert.deepEqual(await call(socketPath, "NetworkDriver.DiscoverNew", "{}"), {});
-    assert.deepEqual(await call(socketPath, "constructor", "{}"), {});
+    assert.deepEqual(await call(socketPath, "constructor", "{}"), { Err: "weft has no method constructor" });
     for (const [body, error] of [
       ["{", /JSON/],
-      ["{}", /NetworkID/],
+      ["{}", /EndpointID/],
       [`"${"x".repeat(1_000_001)}"`, /larger than 1000000 bytes/],
     ] as const) {
       const { Err, Error: other } = (await call(socketPath, "NetworkDriver.Join", body)) as Record<

@@ -1,4 +1,4 @@
-import { Engine } from "../../schema/index.ts";
+import { Attach, Detach, Engine, EngineAdd, EngineChanges, SandboxEndpoint } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
 /** Routes for container engines. */
@@ -16,8 +16,8 @@ export const engineRoutes: readonly AnyRoute[] = [
     path: "/v1/engines",
     operation: "addEngine",
     summary: "Lets a container engine use weft's networks.",
-    body: Engine,
-    answer: { kind: "nothing" },
+    body: EngineAdd,
+    answer: { kind: "json", status: 200, schema: EngineChanges },
     notPlanned: true,
     run: ({ engines }, { body }) => engines.addEngine(body),
   }),
@@ -26,8 +26,28 @@ export const engineRoutes: readonly AnyRoute[] = [
     path: "/v1/engines/{engine}",
     operation: "removeEngine",
     summary: "Removes weft's networks from a container engine.",
-    answer: { kind: "nothing" },
+    answer: { kind: "json", status: 200, schema: EngineChanges },
     notPlanned: true,
     run: ({ engines }, { reference }) => engines.removeEngine(reference),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/attachments",
+    operation: "attachContainer",
+    summary: "Connects a container of an engine to a network, and creates its sandbox first if it has none.",
+    body: Attach,
+    answer: { kind: "json", status: 200, schema: SandboxEndpoint },
+    notPlanned: true,
+    run: ({ engines }, { body }) => engines.attachContainer(body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/attachments/detach",
+    operation: "detachContainer",
+    summary: "Disconnects a container of an engine, and removes its sandbox with its last network.",
+    body: Detach,
+    answer: { kind: "nothing" },
+    notPlanned: true,
+    run: ({ engines }, { body }) => engines.detachContainer(body),
   }),
 ];

@@ -1,5 +1,4 @@
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
-import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { finished } from "node:stream/promises";
 import { z } from "zod";
@@ -22,16 +21,27 @@ const patienceMs = 30_000;
 export class EngineApi {
   /** The path of the Engine's socket. */
   readonly socketPath: string;
-  readonly #name: string;
+  readonly name: "Docker" | "Podman";
 
   /** Refusals name the engine by `name`. Podman serves this API too. */
-  constructor(socketPath: string, name = "Docker") {
-    this.#name = name;
+  constructor(socketPath: string, name: EngineApi["name"] = "Docker") {
+    this.name = name;
     this.socketPath = socketPath;
   }
 
   async get<T>(path: string, schema: z.ZodType<T>): Promise<T> {
     return schema.parse(JSON.parse(await this.#call("GET", path)));
+  }
+
+  /** Like {@link get}, but returns undefined if the object does not exist. */
+  async find<T>(path: string, schema: z.ZodType<T>): Promise<T | undefined> {
+    const response = await this.open(path);
+    return response && schema.parse(JSON.parse(await text(response)));
+  }
+
+  /** Returns the engine's version, such as `28.5.2`. */
+  async version(): Promise<string> {
+    return (await this.get("/version", z.object({ Version: z.string() }))).Version;
   }
 
   /** Returns the text of the answer. `signal` replaces the usual time limit. */
@@ -49,12 +59,14 @@ export class EngineApi {
     await this.#call("DELETE", path);
   }
 
-  /** Yields the events of containers and networks until the Engine or `signal` ends the stream. */
-  async *events(signal: AbortSignal): AsyncIterable<EngineEvent> {
-    const filters = encodeURIComponent(JSON.stringify({ type: ["container", "network"] }));
+  /**
+   * Resolves when the engine has begun to send the events of containers and networks that have one of the `actions`. The stream
+   * ends with the engine or by `signal`.
+   */
+  async events(actions: readonly string[], signal: AbortSignal): Promise<AsyncIterable<EngineEvent>> {
+    const filters = encodeURIComponent(JSON.stringify({ type: ["container", "network"], event: actions }));
     const response = await this.#answerTo(this.#request("GET", `/events?filters=${filters}`, signal));
-    for await (const line of createInterface(response))
-      if (line !== "") yield EngineEvent.parse(JSON.parse(line));
+    return eventsIn(await this.#accepted(response, "GET /events"));
   }
 
   /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
@@ -85,7 +97,7 @@ export class EngineApi {
       call.once("response", resolve).end(body);
       call.on("error", (cause) =>
         reject(
-          new WeftError("ENGINE", `no Docker Engine answers at ${this.socketPath}: ${cause.message}`, {
+          new WeftError("ENGINE", `${this.name} does not answer at ${this.socketPath}: ${cause.message}`, {
             cause,
           }),
         ),
@@ -98,7 +110,20 @@ export class EngineApi {
     const answer = await text(response);
     const { data } = Refusal.safeParse(parsed(answer));
     const reason = data?.message ?? answer;
-    throw new WeftError("ENGINE", `${this.#name} refused ${request}: ${reason}`, { details: { reason } });
+    throw new WeftError("ENGINE", `${this.name} refused ${request}: ${reason}`, { details: { reason } });
+  }
+}
+
+async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> {
+  let rest = "";
+  try {
+    for await (const chunk of response.setEncoding("utf8")) {
+      const lines = `${rest}${chunk}`.split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) if (line !== "") yield EngineEvent.parse(JSON.parse(line));
+    }
+  } catch (error) {
+    if (error !== response.errored) throw error; // otherwise the engine has ended, and so has the stream
   }
 }
 

@@ -1,0 +1,97 @@
+import {
+  addressPart,
+  type Family,
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  type MacAddress,
+  newId,
+  WeftError,
+} from "../../core/index.ts";
+import { allocateOrWait, type Context, networkOf, networkOwner } from "../context.ts";
+import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
+import { probedLink, withUnusedAddresses } from "./address-conflicts.ts";
+import { newMacAddress } from "./create-endpoint.ts";
+import { releaseAddresses } from "./remove-endpoint.ts";
+import { reservationKey, takeAddress, takeGateway } from "./take-address.ts";
+
+/**
+ * An address that weft gives to no endpoint unless the endpoint names it. Such an endpoint ends the reservation. Reservations are not
+ * recorded, so a restart ends them too.
+ */
+export interface Reservation {
+  readonly address: InterfaceAddress;
+  /** The MAC address for the endpoint, because an IPAM driver may have tied the address to it. Absent if the driver chooses one. */
+  readonly macAddress: MacAddress | undefined;
+  /** Frees the address. Does nothing if the reservation has ended. */
+  release(): Promise<void>;
+}
+
+/**
+ * Reserves the address `named`, or any address of the family that no other machine on the network's link has. Throws the errors of
+ * {@link takeAddress}, ADDRESS_CONFLICT, and INVALID_IPAM_CONFIG if the IPAM driver gives no addresses.
+ */
+export async function reserveAddress(
+  context: Context,
+  networkId: Id,
+  family: Family,
+  named: IpAddress | undefined,
+): Promise<Reservation> {
+  const network = networkOf(context, networkId);
+  const macAddress = await newMacAddress(context, network);
+  const take = async () =>
+    takeGateway(context, network, named) ??
+    (await takeAddress(context, network, family, { named, macAddress }));
+  const taken = await context.locks.run(networkOwner(network.id), () => allocateOrWait(context, take));
+  if (taken === undefined)
+    throw new WeftError(
+      "INVALID_IPAM_CONFIG",
+      `the IPAM driver of network ${network.name} gives no addresses`,
+    );
+  const reserved =
+    named === undefined ? await unusedOnLink(context, network, family, taken, macAddress) : taken;
+
+  const { reservations } = context;
+  const key = reservationKey(network, addressPart(reserved.address));
+  reservations.set(key, reserved);
+  return {
+    address: reserved.address,
+    macAddress,
+    async release() {
+      if (reservations.get(key) !== reserved) return;
+      reservations.delete(key);
+      // The addresses of a deleted network were freed with its subnets.
+      if (context.tables.networks.get(network.id) !== undefined)
+        await releaseAddresses(context, network, [reserved]);
+    },
+  };
+}
+
+/** Returns `taken`, or the next free address if another machine has it. Releases `taken` unless it returns it. */
+async function unusedOnLink(
+  context: Context,
+  network: NetworkRecord,
+  family: Family,
+  taken: AddressRecord,
+  macAddress: MacAddress | undefined,
+): Promise<AddressRecord> {
+  const link = probedLink(context, network);
+  if (link === undefined) return taken;
+  const endpoint: EndpointRecord = {
+    id: newId(context.random),
+    network: network.id,
+    name: "a new endpoint",
+    state: "creating",
+    addresses: [taken],
+    macAddress,
+    aliases: [],
+    options: {},
+  };
+  try {
+    const { addresses } = await withUnusedAddresses(context, { network, link, endpoint, chosen: [family] });
+    return addresses[0] ?? taken;
+  } catch (error) {
+    await releaseAddresses(context, network, [taken]);
+    throw error;
+  }
+}

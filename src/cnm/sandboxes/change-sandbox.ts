@@ -1,0 +1,105 @@
+import type { Id } from "../../core/index.ts";
+import {
+  attachmentsOf,
+  type Context,
+  endpointOwner,
+  networkOf,
+  networkOwner,
+  sandboxOf,
+  sandboxOwner,
+} from "../context.ts";
+import { checkName } from "../names.ts";
+import { endpointPlan, sandboxPlan } from "../plans.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import { clientPlans } from "../services/service-plans.ts";
+
+/**
+ * Runs `work` with the locks of the sandbox's networks, taken in the order of their ids, and then the sandbox's own
+ * lock.
+ */
+export async function withAllLocks<T>(
+  context: Context,
+  id: Id,
+  work: (endpoints: readonly EndpointRecord[]) => Promise<T>,
+): Promise<T> {
+  const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
+  const inner = () =>
+    context.locks.run(sandboxOwner(id), async () => {
+      const endpoints = context.tables.endpointsIn(id);
+      const unlocked = endpoints.some(({ network }) => !networks.includes(network));
+      return unlocked ? undefined : { result: await work(endpoints) };
+    });
+  const take = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
+    network === undefined ? inner() : context.locks.run(networkOwner(network), () => take(others));
+  const done = await take(networks);
+  // If the sandbox has joined another network meanwhile, starts again with that network's lock too.
+  return done === undefined ? withAllLocks(context, id, work) : done.result;
+}
+
+/**
+ * Replaces the records of a sandbox and of all its endpoints, and makes the host match them. The caller holds all their locks. After an
+ * error, the former records hold again.
+ */
+export async function changeSandbox(
+  context: Context,
+  sandbox: SandboxRecord,
+  endpoints: readonly EndpointRecord[],
+): Promise<void> {
+  const { id } = sandbox;
+  const former = [sandboxOf(context, id), context.tables.endpointsIn(id)] as const;
+  await record(context, sandbox, endpoints);
+  try {
+    await context.reconciler.change(
+      new Map([
+        [sandboxOwner(id), sandboxPlan(context, sandbox, attachmentsOf(context, id))],
+        ...endpoints.map((one) => [endpointOwner(one.id), endpointPlan(context, one)] as const),
+        ...endpoints.flatMap((one) => clientPlans(context, one)),
+      ]),
+    );
+  } catch (error) {
+    await record(context, ...former);
+    throw error;
+  }
+}
+
+async function record(
+  { store, tables }: Context,
+  sandbox: SandboxRecord,
+  endpoints: readonly EndpointRecord[],
+): Promise<void> {
+  await store.transact((transaction) => {
+    tables.sandboxes.put(transaction, sandbox);
+    for (const endpoint of endpoints) tables.endpoints.put(transaction, endpoint);
+  });
+  tables.sandboxes.set(sandbox);
+  for (const endpoint of endpoints) tables.setEndpoint(endpoint);
+}
+
+/**
+ * Gives a sandbox and all its endpoints another name. Throws INVALID_NAME, SANDBOX_EXISTS, ENDPOINT_EXISTS and SANDBOX_NOT_FOUND; then
+ * nothing has changed.
+ */
+export async function renameSandbox(context: Context, id: Id, name: string): Promise<void> {
+  const { tables } = context;
+  checkName("container", name);
+  return withAllLocks(context, id, async (endpoints) => {
+    const sandbox = sandboxOf(context, id);
+    if (sandbox.containerId === name) return;
+    tables.claimContainer(name, id);
+    const claimed: EndpointRecord[] = [];
+    try {
+      for (const endpoint of endpoints.filter((one) => one.name !== name)) {
+        tables.claimEndpointName(networkOf(context, endpoint.network), name, endpoint.id);
+        claimed.push(endpoint);
+      }
+      const renamed = endpoints.map((endpoint) => ({ ...endpoint, name }));
+      await changeSandbox(context, { ...sandbox, containerId: name }, renamed);
+    } catch (error) {
+      tables.freeContainer(name, id);
+      for (const { network } of claimed) tables.freeEndpointName(network, name);
+      throw error;
+    }
+    tables.freeContainer(sandbox.containerId, id);
+    for (const endpoint of claimed) tables.freeEndpointName(endpoint.network, endpoint.name);
+  });
+}

@@ -1,0 +1,58 @@
+import { z } from "zod";
+import type { DockerEndpoints } from "./docker-endpoints.ts";
+import type { DockerIpam } from "./docker-ipam.ts";
+import type { DockerNetworks } from "./docker-networks.ts";
+import {
+  AddressRequest,
+  EndpointMessage,
+  EndpointRequest,
+  JoinRequest,
+  NetworkMessage,
+  NetworkRequest,
+  PoolMessage,
+  PoolRequest,
+} from "./messages.ts";
+import { method, type PluginMethod } from "./plugin-server.ts";
+import { driverName } from "./sync-networks.ts";
+
+/** A method with a constant answer. */
+const answers = (answer: object) => method(z.unknown(), () => answer);
+
+/**
+ * Returns the methods of weft's plugin for Docker. None of them asks Docker's API: Docker calls them also at its start, before
+ * its API answers.
+ */
+export function pluginMethods(
+  networks: DockerNetworks,
+  ipam: DockerIpam,
+  endpoints: DockerEndpoints,
+): Readonly<Record<string, PluginMethod>> {
+  return {
+    "Plugin.Activate": answers({ Implements: ["NetworkDriver", "IpamDriver"] }),
+
+    "IpamDriver.GetCapabilities": answers({ RequiresMACAddress: false }),
+    "IpamDriver.GetDefaultAddressSpaces": answers({
+      LocalDefaultAddressSpace: driverName,
+      GlobalDefaultAddressSpace: driverName,
+    }),
+    "IpamDriver.RequestPool": method(PoolRequest, (request) => ipam.requestPool(request)),
+    "IpamDriver.ReleasePool": method(PoolMessage, ({ PoolID }) => ipam.releasePool(PoolID)),
+    "IpamDriver.RequestAddress": method(AddressRequest, (request) => ipam.requestAddress(request)),
+    "IpamDriver.ReleaseAddress": method(AddressRequest, (request) => ipam.releaseAddress(request)),
+
+    "NetworkDriver.GetCapabilities": answers({ Scope: "local", ConnectivityScope: "local" }),
+    "NetworkDriver.CreateNetwork": method(NetworkRequest, (request) => networks.create(request)),
+    "NetworkDriver.DeleteNetwork": method(NetworkMessage, ({ NetworkID }) => networks.remove(NetworkID)),
+    "NetworkDriver.CreateEndpoint": method(EndpointRequest, (request) => endpoints.create(request)),
+    "NetworkDriver.Join": method(JoinRequest, (request) => endpoints.join(request)),
+    "NetworkDriver.EndpointOperInfo": method(EndpointMessage, ({ EndpointID }) => endpoints.info(EndpointID)),
+    "NetworkDriver.Leave": method(EndpointMessage, ({ EndpointID }) => endpoints.leave(EndpointID)),
+    "NetworkDriver.DeleteEndpoint": method(EndpointMessage, ({ EndpointID }) => endpoints.delete(EndpointID)),
+
+    // weft has no use for these.
+    "NetworkDriver.ProgramExternalConnectivity": answers({}),
+    "NetworkDriver.RevokeExternalConnectivity": answers({}),
+    "NetworkDriver.DiscoverNew": answers({}),
+    "NetworkDriver.DiscoverDelete": answers({}),
+  };
+}

@@ -1,0 +1,96 @@
+// One scenario on Docker's own bridge and on a network of weft. Docker's API has to give the same answers.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { repositoryFolder } from "../../fixture-file.ts";
+import { DockerApi } from "../../peers/docker-api.ts";
+import { type DockerScene, type DockerTests, serve } from "./docker-scene.ts";
+
+/** The answers that differ, each with the words by which docs/docker.md explains it. */
+const knownDifferences: readonly (readonly [RegExp, string])[] = [
+  [/^network\.(Driver|IPAM\.Driver)$/, "driver: weft"],
+  [
+    /^(published|all)\.(listed|inspected)\.(NetworkSettings\.)?Networks\.app\.(IPv6)?Gateway$/,
+    "has no `Gateway`",
+  ],
+  [/^(published|all)\.(interfaces|routes|stats)/, "a second interface"],
+  [/^exposed\.inspected\.Ports/, "list-exposed-ports"],
+  [/^exposed\.listed\.Ports/, "list-exposed-ports"],
+  [/\.hosts$/, "::ffff:"],
+];
+
+/** The options of the scenario's containers, by their names. */
+const containers = {
+  plain: "--network-alias www --hostname myhost",
+  chosen: "--ip 10.66.0.99 --ip6 fd66::99 --mac-address 02:11:22:33:44:55",
+  published: "-p 8080:80 -p 127.0.0.1:8053:53/udp",
+  all: "--expose 80 -P",
+  exposed: "--expose 80",
+};
+
+/** Runs the scenario on a network that `driver` chooses. Returns what Docker says, without ids and other random values. */
+async function observe({ sh, nodes: [one] }: DockerScene, driver: string): Promise<Map<string, string>> {
+  const api = new DockerApi(`/proc/${one.pid}/root/run/docker.sock`);
+  const subnets = "--subnet 10.66.0.0/24 --gateway 10.66.0.1 --ipv6 --subnet fd66::/64 --gateway fd66::1";
+  await sh(`docker network create ${driver} ${subnets} app`);
+  const seen: Record<string, unknown> = {};
+  for (const [name, options] of Object.entries(containers)) {
+    await sh(`docker run --detach --name ${name} --network app ${options} ${serve}`);
+    const [listed] =
+      await api.get<{ Ports: object[]; NetworkSettings: object }[]>("/containers/json?limit=1");
+    const { NetworkSettings } = await api.get<{ NetworkSettings: object }>(`/containers/${name}/json`);
+    const { networks } = await api.get<{ networks: object }>(`/containers/${name}/stats?stream=0&one-shot=1`);
+    const inside = (command: string) => sh(`docker exec ${name} ${command}`);
+    seen[name] = {
+      listed: {
+        Ports: listed?.Ports.map((port) => JSON.stringify(port)).sort(),
+        NetworkSettings: listed?.NetworkSettings,
+      },
+      inspected: NetworkSettings,
+      stats: Object.keys(networks).join(),
+      interfaces: await inside("ip -o address | grep -v fe80 | cut -d ' ' -f 2-9"),
+      routes: await inside("sh -c 'ip route; ip -6 route' | grep -v '^fe80\\|^multicast' | sort"),
+      hosts: await inside("cat /etc/hosts"),
+      resolver: await inside("grep -v '^#' /etc/resolv.conf"),
+    };
+  }
+  const { Containers, ...network } = await api.get<{ Containers: Record<string, { Name: string }> }>(
+    "/networks/app",
+  );
+  seen.network = {
+    ...network,
+    Created: "",
+    Containers: Object.fromEntries(Object.values(Containers).map((one) => [one.Name, one])),
+  };
+  api.close();
+  await sh(`docker rm --force ${Object.keys(containers).join(" ")}; docker network rm app`);
+  return new Map(leavesOf(seen, ""));
+}
+
+function leavesOf(value: unknown, place: string): (readonly [string, string])[] {
+  if (typeof value === "object" && value !== null && Object.keys(value).length > 0)
+    return Object.entries(value).flatMap(([key, inner]) =>
+      leavesOf(inner, place === "" ? key : `${place}.${key}`),
+    );
+  const text = (JSON.stringify(value) ?? "")
+    .replaceAll(/\b[0-9a-f]{64}\b|(?<=\b|\\t)[0-9a-f]{12}\b/g, "ID")
+    .replaceAll(/(?!02:11:22)\b([0-9a-f]{2}:){5}[0-9a-f]{2}/g, "MAC")
+    .replaceAll(/\b(32|49)\d{3}\b/g, "PORT");
+  return [[place, text]];
+}
+
+export const comparisonTests: DockerTests = {
+  async "its API says the same about a network of weft as about its own bridge"(scene) {
+    const own = await observe(scene, "--driver bridge");
+    const wefts = await observe(scene, "--driver weft --ipam-driver weft");
+    const unknown = [...new Set([...own.keys(), ...wefts.keys()])]
+      .filter((place) => own.get(place) !== wefts.get(place))
+      .filter((place) => !knownDifferences.some(([pattern]) => pattern.test(place)))
+      .map((place) => `${place}: ${own.get(place)} on Docker's bridge, ${wefts.get(place)} on weft's`);
+    assert.deepEqual(unknown, []);
+    assert.match(wefts.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
+    const page = readFileSync(path.join(repositoryFolder(), "docs/docker.md"), "utf8");
+    for (const [, words] of knownDifferences)
+      assert.ok(page.includes(words), `docs/docker.md lacks: ${words}`);
+  },
+};

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import path from "node:path";
+import { needsKernel } from "../../needs-kernel.ts";
+import { newestDocker } from "../../peers/docker-releases.ts";
+import { cacheFolder, keptFolder } from "../../vm/kept-folder.ts";
+import { runDockerTests } from "./docker-scene.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+/** It has more than a hundred packages, so it is no dependency of weft. */
+const testcontainers = "testcontainers@11";
+
+const program = `
+const { GenericContainer } = require("testcontainers");
+new GenericContainer("box").withNetworkMode("app").withCommand(["httpd", "-f", "-h", "/etc"]).withExposedPorts(80).start().then(async (web) => {
+  console.log(await (await fetch("http://" + web.getHost() + ":" + web.getMappedPort(80) + "/passwd")).text());
+  await web.stop();
+});`;
+
+runDockerTests(newestDocker, {
+  async "Testcontainers for Node gets a mapped port and connects"({ sh, createNetwork }) {
+    const folder = keptFolder(path.join(cacheFolder(), testcontainers), (empty) =>
+      execFileSync("npm", ["install", "--prefix", empty, "--ignore-scripts", "--silent", testcontainers]),
+    );
+    await createNetwork("app");
+    // Its helper for cleaning up is an image from the Internet.
+    const page = await sh(
+      `cd '${folder}'; TESTCONTAINERS_RYUK_DISABLED=true '${process.execPath}' -e '${program}'`,
+    );
+    assert.match(page, /^root:/);
+  },
+});

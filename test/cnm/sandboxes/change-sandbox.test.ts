@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type World, withTwin } from "../world.ts";
+
+const published = ({ held }: World) => JSON.stringify(held.all.filter(({ type }) => type === "dns-name"));
+
+test("a renamed sandbox has its new name everywhere, and frees the former one", () =>
+  withTwin(async (world) => {
+    const { controller } = world;
+    const endpoints = [{ network: await controller.createNetwork("bridge", "app") }];
+    const sandbox = await controller.createSandbox("web", { endpoints });
+    await sandbox.rename("site");
+    await sandbox.rename("site");
+    assert.deepEqual(
+      [sandbox.containerId, /"web"/.test(published(world)), /"site"/.test(published(world))],
+      ["site", false, true],
+    );
+    await controller.createSandbox("web", { endpoints });
+    assert.equal((await world.kill()).network("app").endpoint("site").record().join?.sandbox, sandbox.id);
+  }));
+
+test("a rename that fails changes nothing, and takes no name", () =>
+  withTwin(async (world) => {
+    const { controller } = world;
+    const [app, back] = [
+      await controller.createNetwork("bridge", "app"),
+      await controller.createNetwork("bridge", "back"),
+    ];
+    const sandbox = await controller.createSandbox("web", {
+      endpoints: [{ network: app }, { network: back }],
+    });
+    await controller.createSandbox("db");
+    await back.createEndpoint("cache");
+    const before = published(world);
+    await assert.rejects(sandbox.rename("no name"), { code: "INVALID_NAME" });
+    await assert.rejects(sandbox.rename("db"), { code: "SANDBOX_EXISTS" });
+    await assert.rejects(sandbox.rename("cache"), { code: "ENDPOINT_EXISTS" });
+    world.held.onAcquire = ({ spec }) => assert.doesNotMatch(JSON.stringify(spec), /"site"/);
+    await assert.rejects(sandbox.rename("site"));
+    world.held.onAcquire = () => {};
+    assert.deepEqual([sandbox.info().containerId, published(world)], ["web", before]);
+    for (const name of ["cache", "site"])
+      await controller.createSandbox(name, { endpoints: [{ network: app }] });
+  }));
