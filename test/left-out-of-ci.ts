@@ -1,5 +1,5 @@
-const download = "it needs Podman 5 or Kubernetes, which are a download of more than a gigabyte";
-const olderDocker = "it runs the tests of forky.full.test.ts with an older Docker";
+const download = "it needs Kubernetes, which is a download of more than a gigabyte";
+const olderEngine = "CI runs the same tests with the newest version of the engine";
 const emulatedCluster =
   "it needs a guest to itself for many minutes, and misses its time limits there if the machine is busy";
 
@@ -8,16 +8,17 @@ const emulatedCluster =
  * half an hour on two cores. `npm run test:full` runs these files too.
  */
 export const leftOutOfCi: Readonly<Record<string, string>> = {
-  "test/cluster/docker/bookworm.full.test.ts": olderDocker,
+  "test/cluster/docker/bookworm.full.test.ts": olderEngine,
+  "test/cluster/docker/bookworm-services.full.test.ts": olderEngine,
   "test/cluster/docker/testcontainers.full.test.ts":
     "it installs npm packages that weft's lock file does not pin",
-  "test/cluster/docker/trixie.full.test.ts": olderDocker,
+  "test/cluster/docker/trixie.full.test.ts": olderEngine,
+  "test/cluster/docker/trixie-services.full.test.ts": olderEngine,
   "test/cluster/encrypted.full.test.ts": emulatedCluster,
   "test/cluster/kubernetes.full.test.ts": download,
-  "test/cluster/podman.full.test.ts": download,
+  "test/cluster/podman4-services.full.test.ts": olderEngine,
   "test/cluster/upgrade.full.test.ts": "it needs git's history, which a clone for CI may lack",
   "test/cluster/wireguard.full.test.ts": emulatedCluster,
-  "test/e2e/daemon/podman.full.test.ts": download,
   "test/e2e/underlay/ipvlan.test.ts":
     "it takes four minutes in the guest, and shorter tests there cover the driver",
   "test/e2e/underlay/many-on-vlan.test.ts":

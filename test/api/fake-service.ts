@@ -1,4 +1,3 @@
-import assert from "node:assert/strict";
 import {
   type Attachment,
   type Cluster,
@@ -14,6 +13,7 @@ import {
   type Node,
   type Sandbox,
   SandboxCreate,
+  type SandboxEndpoint,
   type SandboxSummary,
   type Service,
   type ServiceOperations,
@@ -283,8 +283,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     ],
     addEngine: async () => ({ Changes: [], Warnings: [] }),
     removeEngine: async () => ({ Changes: [], Warnings: [] }),
-    attachContainer: async () =>
-      Object.values(sampleSandbox.Networks)[0] ?? assert.fail("the sample has a network"),
+    attachContainer: async () => sampleEndpoint,
     detachContainer: async () => {},
   };
   const all = recorded({ ...samples, ...own }, calls);
@@ -329,3 +328,21 @@ export async function everythingOf<T>(stream: AsyncIterable<T>): Promise<T[]> {
   for await (const item of stream) items.push(item);
   return items;
 }
+
+/** An endpoint with addresses of both families. */
+export const sampleEndpoint: SandboxEndpoint = {
+  NetworkID: "2e".repeat(32),
+  EndpointID: "3d".repeat(32),
+  Gateway: "10.55.0.1",
+  IPAddress: "10.55.0.50",
+  IPPrefixLen: 24,
+  IPv6Gateway: "fd00::1",
+  GlobalIPv6Address: "fd00::32",
+  GlobalIPv6PrefixLen: 64,
+  MacAddress: "02:11:22:33:44:66",
+  Interface: "eth0",
+  Aliases: [],
+  DNSNames: [],
+  GwPriority: 0,
+  DriverOpts: {},
+};

@@ -2,16 +2,41 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import type { TestLab } from "../lab/test-lab.ts";
-import { shell } from "./engines.ts";
+import { type DockerRelease, versionOf } from "../peers/docker-releases.ts";
+import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
 
 /** A container engine in a lab. */
 export interface TestEngine {
   readonly program: "docker" | "podman";
+  readonly version: string;
   /** The command that builds an image in Docker's format, which can hold a health check. */
   readonly build: string;
   /** Sets the engine up on a node, with the image `box`. */
   readonly add: (lab: TestLab, node: TestNode) => Promise<void>;
+}
+
+/** Returns a release of Docker as an engine for tasks. */
+export function dockerForServices(release: DockerRelease): TestEngine {
+  return {
+    program: "docker",
+    version: versionOf(release),
+    build: "DOCKER_BUILDKIT=0 docker build",
+    add: (lab, node) => addDocker(lab, node, release),
+  };
+}
+
+/** Returns a release of Podman as an engine for tasks. */
+export function podmanForServices(release: PodmanRelease): TestEngine {
+  return {
+    program: "podman",
+    version: String(release.major),
+    build: "podman build --format docker --pull-never",
+    async add(lab, node) {
+      await addPodman(lab, node, release);
+      await startPodmanApi(lab, node);
+    },
+  };
 }
 
 /** A web server whose page has the task's host name and the client's address. */
@@ -35,10 +60,10 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task says why it could not start": failedStarts,
   };
   for (const [name, work] of Object.entries(tests))
-    clusterTest(`${engine.program}: ${name}`, async (scene) => {
+    clusterTest(`${engine.program} ${engine.version}: ${name}`, async (scene) => {
       added ??= Promise.all(scene.nodes.map((node) => engine.add(scene.lab, node)));
       await added;
-      // The set-up of an engine may restart the daemons, and only nodes that answer get tasks.
+      // Only nodes that answer get tasks.
       await until("all nodes answer", async () =>
         (await scene.nodes[0].client.nodes()).every(({ Status }) => Status === "ready"),
       );

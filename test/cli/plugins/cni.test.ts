@@ -8,34 +8,21 @@ import {
   type EndpointConfig,
   type Sandbox,
   SandboxCreate,
-  type SandboxEndpoint,
 } from "../../../src/api/index.ts";
 import { runPlugin } from "../../../src/cli/plugins/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { type AllOperations, sampleSandbox, sampleSummary } from "../../api/fake-service.ts";
+import {
+  type AllOperations,
+  sampleEndpoint as endpoint,
+  sampleSandbox,
+  sampleSummary,
+} from "../../api/fake-service.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { weft } from "../cli-fixture.ts";
 
 const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
 const environment = { CNI_CONTAINERID: container, CNI_IFNAME: "eth0", CNI_NETNS: netns };
-
-const endpoint: SandboxEndpoint = {
-  NetworkID: "2e".repeat(32),
-  EndpointID: "3d".repeat(32),
-  Gateway: "10.55.0.1",
-  IPAddress: "10.55.0.50",
-  IPPrefixLen: 24,
-  IPv6Gateway: "fd00::1",
-  GlobalIPv6Address: "fd00::32",
-  GlobalIPv6PrefixLen: 64,
-  MacAddress: "02:11:22:33:44:66",
-  Interface: "eth0",
-  Aliases: [],
-  DNSNames: [],
-  GwPriority: 0,
-  DriverOpts: {},
-};
 
 /** The sandbox of the container, on the network `app`. */
 const sandbox: Sandbox = {

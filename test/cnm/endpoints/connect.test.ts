@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { computeAhead } from "../../../src/cnm/endpoints/connect.ts";
+import { runProgram } from "../../peers/programs.ts";
+import { withLinux } from "../world.ts";
 
 test("the value is computed once, in the next turn of the event loop, and can be read several times", async () => {
   let done = 0;
@@ -28,3 +30,12 @@ test("an error is thrown when the value is read", async () => {
   await setImmediate();
   assert.throws(refused, /refused/);
 });
+
+test("an interface has its subnet's broadcast address", () =>
+  withLinux(async ({ controller }) => {
+    const network = await controller.createNetwork("bridge", "app", {
+      ipam: { subnets: [{ subnet: "10.66.0.0/23" }] },
+    });
+    const { key } = await controller.createSandbox("web", { endpoints: [{ network }] });
+    assert.match(await runProgram(key, "ip", ["-4", "address", "show", "eth0"]), /brd 10\.66\.1\.255/);
+  }));

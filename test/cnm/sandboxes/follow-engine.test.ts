@@ -4,6 +4,7 @@ import { rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Endpoint, handedOverLink, type Network, type Sandbox } from "../../../src/cnm/index.ts";
+import { newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
 import { inNetnsAt } from "../../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import { findProgram } from "../../peers/programs.ts";
@@ -155,6 +156,30 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal(await sandbox.followEngine(), true);
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
     }));
+
+test("a task gets its VIPs with its namespace, and its rules for the routing mesh with its interface", () =>
+  withEngine(async (world, engine) => {
+    const { controller } = world;
+    const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });
+    const [sandbox, endpoint] = await engine.attach(network, false);
+    const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
+    const vips = [parseAddress("10.66.0.200")];
+    const service = newId(systemRandom);
+    await controller.setServices([
+      { id: service, network: network.id, name: "shop", aliases: [], vips, balance: "round-robin", ports },
+    ]);
+    await endpoint.setBackend({ service, weight: 1 });
+    const tables = async () => {
+      await sandbox.followEngine();
+      return [...new Set(engine.box.exec("nft", "list", "tables").match(/weft-\w+/g))].sort();
+    };
+    engine.createNetns();
+    assert.deepEqual(await tables(), ["weft-resolver", "weft-services"]);
+    engine.takeLink(endpoint);
+    engine.box.exec("ip", "link", "set", "eth0", "up");
+    assert.deepEqual(await tables(), ["weft-mesh", "weft-resolver", "weft-services"]);
+    assert.deepEqual(world.events, []);
+  }));
 
 test("a sandbox takes all its links by a handover, or none", () =>
   withTwin(async ({ controller }) => {

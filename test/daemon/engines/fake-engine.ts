@@ -25,6 +25,8 @@ export class FakeEngine {
   readonly containers = new Map<string, object>();
   /** All requests, such as `GET /networks`. */
   readonly requests: string[] = [];
+  /** The bodies of the requests that create and connect containers. */
+  readonly bodies: Record<string, unknown>[] = [];
   readonly #pluginSocket: string;
   readonly #server = createServer((request, response) => void this.#serve(request, response));
   readonly #streams = new Set<ServerResponse>();
@@ -93,6 +95,9 @@ export class FakeEngine {
     if (request === "GET /networks") return [...this.networks].map(([Id, network]) => ({ Id, ...network }));
     if (request === "GET /containers/json") return [];
     if (request === "POST /networks/create") return this.#create(JSON.parse(body));
+    if (request.startsWith("GET /images/") || request.endsWith("/start")) return {};
+    if (request === "POST /containers/create" || request.endsWith("/connect"))
+      return { Id: `c${this.bodies.push(JSON.parse(body))}` };
     if (request.startsWith("GET /containers/")) return this.containers.get(reference);
     if (request.startsWith("DELETE /networks/")) return this.#remove(id);
     const Containers = Object.fromEntries(

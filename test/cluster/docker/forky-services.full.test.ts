@@ -1,0 +1,7 @@
+import { needsKernel } from "../../needs-kernel.ts";
+import { newestDocker } from "../../peers/docker-releases.ts";
+import { dockerForServices, imageServiceTests } from "../image-services.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+imageServiceTests(dockerForServices(newestDocker));

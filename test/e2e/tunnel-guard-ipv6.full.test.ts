@@ -1,0 +1,6 @@
+import { needsKernel } from "../needs-kernel.ts";
+import { tunnelGuardTests } from "./tunnel-guard-tests.ts";
+
+needsKernel("vxlan", "nftables bridge", "macvlan");
+
+tunnelGuardTests("ipv6");

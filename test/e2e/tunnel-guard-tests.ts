@@ -1,0 +1,266 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MacAddress, parseMac } from "../../src/core/index.ts";
+import { nodeMac } from "../../src/drivers/index.ts";
+import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
+import type { TestNetns } from "../netns-fixture.ts";
+import {
+  frame,
+  icmp,
+  inTwo,
+  linkOf,
+  packet,
+  sendFrom,
+  udp,
+  vxlanPayload,
+  vxlanPort,
+} from "../packets/index.ts";
+import { type families, labelled } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import { computeChecksums, waysByChecksum } from "./checksum-ways.ts";
+import { withEars } from "./ears.ts";
+import { uplink } from "./lan.ts";
+import {
+  neighbourAddresses,
+  sandboxOf,
+  strangerAddresses,
+  strangerBridge,
+  strangerGateways,
+  strangerPort,
+  underlayOf,
+} from "./overlay-scene.ts";
+import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
+import { bySocket, nextSourcePort, reservedMacs, sendRaw, type Way, waysTo } from "./tunnel-ways.ts";
+import { until } from "./until.ts";
+
+/** A masqueraded connection of a sandbox could match a tunnel's tracked packets, and would get them. */
+function assertTunnelsUntracked({ hosts }: TunnelScene): void {
+  for (const { host } of hosts) {
+    const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
+    assert.deepEqual(
+      flows.filter(({ original }) => original.destinationPort === vxlanPort),
+      [],
+    );
+  }
+}
+
+/** Sends a frame to the link that holds a host's port, as a node could. Returns whether the host takes it. */
+function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScene): Promise<boolean> {
+  const { path } = two.host.netns;
+  const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
+  const node = { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay] };
+  const route = { source: neighbourAddresses.ipv6, target: underlayOf(2).ipv6 };
+  const message = udp(quietPort, quietPort, labelled("inside"));
+  const payload = vxlanPayload(
+    0,
+    frame({ from: linkOf(neighbour.path, "eth0").mac, to: mac }, packet(route, message)),
+  );
+  return withEars([path], async (hear) => {
+    sendFrom(neighbour.path, { ...node, port: vxlanPort, sourcePort: nextSourcePort() }, payload);
+    sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labelled("control")));
+    return (await hear("control")).has("inside");
+  });
+}
+
+/** Returns the ports at which the second host's firewall takes a neighbour's datagram. */
+function openPorts({ hosts: [, two], underlay, neighbour }: TunnelScene, ports: readonly number[]) {
+  return withEars([two.host.netns.path], async (hear) => {
+    for (const port of [...ports, quietPort])
+      sendFrom(neighbour.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labelled(`${port}`)));
+    const heard = await hear(`${quietPort}`);
+    return ports.filter((port) => heard.has(`${port}`));
+  });
+}
+
+/** Lets the third host route between the other two, as the hub of a VPN does. */
+function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene): void {
+  const via = underlayOf(3)[underlay];
+  one.host.netns.exec("ip", "route", "add", underlayOf(2)[underlay], "via", via);
+  two.host.netns.exec("ip", "route", "add", underlayOf(1)[underlay], "via", via);
+  three.host.netns.exec("nft", "add rule inet weft user iifname up2 oifname up2 accept");
+}
+
+/**
+ * Returns the ways of containers that forge only the first fragment of a packet between two nodes. The other node sends the last one.
+ * Any container there can make it do so, because NAT keeps a packet's id.
+ */
+function waysByFirstFragment({
+  hosts: [one, two],
+  underlay,
+  stranger,
+  foreigner,
+  neighbour,
+}: TunnelScene): readonly Way[] {
+  const macOn1 = (link: string) => linkOf(one.host.netns.path, link).mac;
+  const route = { source: underlayOf(2)[underlay], target: underlayOf(1)[underlay] };
+  const senders = [
+    ["a sandbox of another network", stranger.key, macOn1(strangerBridge)],
+    ["another engine's container", foreigner.path, macOn1(foreignBridge)],
+    ["a sandbox past its bridge", stranger.key, reservedMacs[14] ?? assert.fail()],
+    ["a sandbox of the other host", two.sandbox.key, nodeMac(1)],
+  ] as const;
+  let id = 0;
+  return senders.map(([who, netns, mac]) => ({
+    what: `${who} by a first fragment`,
+    host: 1,
+    send: async (payload) => {
+      const [first, last] = inTwo(packet(route, udp(nextSourcePort(), vxlanPort, payload)), 16);
+      const idAt = underlay === "ipv4" ? 4 : 46;
+      id++;
+      for (const fragment of [first, last]) {
+        if (underlay === "ipv4")
+          fragment.writeUInt16BE(withWord(fragment.readUInt16BE(10), fragment.readUInt16BE(idAt), id), 10);
+        fragment.writeUInt16BE(id, idAt);
+      }
+      await sendRaw(netns, mac, [first]);
+      await sendRaw(neighbour.path, macOn1(uplink), [last]);
+    },
+  }));
+}
+
+/** Returns the MAC addresses that a host has on the ports of its overlay's bridge. */
+function portMacsOf(host: TestNetns): readonly MacAddress[] {
+  const tunnels = host.exec("ip", "-oneline", "link", "show", "type", "vxlan");
+  const ports = host.exec(
+    "ip",
+    "-oneline",
+    "link",
+    "show",
+    "master",
+    /master (\S+)/.exec(tunnels)?.[1] ?? "",
+  );
+  return Array.from(ports.matchAll(/ether (\S+)/g), ([, mac = ""]) => parseMac(mac));
+}
+
+/** Returns the reserved MAC addresses by which a sandbox reaches its host under a neighbour's address. */
+function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene): Promise<readonly string[]> {
+  const route = { source: neighbourAddresses[underlay], target: underlayOf(1)[underlay] };
+  return withEars([host.netns.path], async (hear) => {
+    for (const mac of reservedMacs)
+      await sendRaw(stranger.key, mac, [packet(route, udp(strangerPort, quietPort, labelled(mac)))]);
+    sendFrom(
+      stranger.key,
+      { address: strangerGateways[underlay], port: quietPort },
+      Buffer.from(labelled("control")),
+    );
+    const heard = await hear("control");
+    return reservedMacs.filter((mac) => heard.has(mac));
+  });
+}
+
+/** Returns a checksum after one word has changed (RFC 1624 §3). */
+function withWord(checksum: number, former: number, word: number): number {
+  return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
+}
+
+/** Adds the tests of the guard for nodes that talk by one family. */
+export function tunnelGuardTests(underlay: (typeof families)[number]): void {
+  test(`no container adds a fragment to a packet between nodes over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // otherwise the bridge keeps fragments apart
+      const ways = waysByFirstFragment(scene);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
+      await untilOpen(scene, ways);
+    }));
+
+  test(`no sandbox makes a network card change its packet into a tunnel's, over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const [one, two] = scene.hosts;
+      computeChecksums(one.host.netns, uplink);
+      const ways = waysByChecksum(scene);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      one.host.netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
+      two.host.netns.exec("nft", "flush chain inet weft-overlay receiving");
+      await untilOpen(scene, ways);
+    }));
+
+  test(`no sandbox lowers the MTU between nodes over ${underlay}`, () =>
+    withTunnelScene(underlay, async ({ hosts: [{ host }], stranger, neighbour }) => {
+      const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
+      const tooBig = (source: string, target: string, mtu: number) => {
+        const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, ""));
+        const rest = Buffer.concat([Buffer.from([0, 0, mtu >> 8, mtu & 255]), quoted]);
+        return packet({ source, target }, underlay === "ipv4" ? icmp(4, 3, 4, rest) : icmp(6, 2, 0, rest));
+      };
+      const macOf = (link: string) => linkOf(host.netns.path, link).mac;
+      const route = () => host.netns.exec("ip", "route", "get", other);
+      await sendRaw(stranger.key, macOf(strangerBridge), [
+        tooBig(strangerAddresses[underlay], strangerGateways[underlay], 1300),
+      ]);
+      await sendRaw(neighbour.path, macOf(uplink), [tooBig(neighbourAddresses[underlay], own, 1400)]); // as a router would
+      await until("the route has an MTU", () => route().includes("mtu"));
+      assert.match(route(), /mtu 1400/);
+    }));
+
+  test(`no frame passes a host's rules by a MAC address that is not the bridge's, over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const {
+        hosts: [one, two],
+        neighbour,
+      } = scene;
+      const route = { source: sandboxOf(1)[underlay], target: neighbourAddresses[underlay] };
+      const send = (mac: MacAddress, label: string) =>
+        sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labelled(label)))]);
+      const ports = [one, two].flatMap(({ host }) => portMacsOf(host.netns));
+      assert.ok(ports.length >= 4);
+      for (const bridgeNetfilter of ["0", "1"] as const) {
+        for (const { host } of [one, two]) setBridgeNetfilter(host, bridgeNetfilter);
+        await withEars([neighbour.path], async (hear) => {
+          for (const mac of ports) await send(mac, `port ${mac}`);
+          await send(nodeMac(1), "control");
+          assert.deepEqual([...(await hear("control")).keys()], ["control"]);
+        });
+      }
+      // A host outside of a cluster has no guard.
+      const { netns } = one.host;
+      netns.exec("nft", "delete table inet weft-overlay");
+      assert.deepEqual(await macsPastBridge(scene), []);
+      netns.exec("nft", "flush chain inet weft raw");
+      assert.ok((await macsPastBridge(scene)).includes("01:80:c2:00:00:0f"));
+    }));
+
+  test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const ways = waysTo(scene, vxlanPort);
+      assert.deepEqual(await openAmong(scene, []), []);
+      assertTunnelsUntracked(scene);
+      for (const bridgeNetfilter of ["0", "1"] as const) {
+        for (const { host } of scene.hosts) setBridgeNetfilter(host, bridgeNetfilter);
+        assert.deepEqual(await openAmong(scene, ways), []);
+        await untilOthersReached(scene, vxlanPort);
+      }
+      assert.equal(await reachesHostByHolder(scene), false);
+      assert.deepEqual(await openPorts(scene, [4788, 4789, 4790, 4791]), [4788, 4791]);
+      // Without the guard the attacks succeed, so it was the guard that stopped them.
+      deleteTables(scene, "weft-overlay");
+      await untilOpen(
+        scene,
+        ways.filter(({ isClosedTwice }) => isClosedTwice !== true),
+      );
+      assert.equal(await reachesHostByHolder(scene), true);
+    }));
+
+  test(`a node routes the tunnels of others over ${underlay}, and takes nothing from a node that was removed or shares no network`, () =>
+    withTunnelScene(underlay, async (scene) => {
+      const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
+      const from = (sourcePort: number) =>
+        bySocket(`the third node from port ${sourcePort}`, 2, scene.neighbour.path, { ...third, sourcePort });
+      const ways = [768, 1023].map(from);
+      await untilOpen(scene, ways);
+      // After a boot, a node has no guard yet. Its users can bind only ports from 1024 on.
+      assert.deepEqual(await openAmong(scene, [767, 1024].map(from)), []);
+      routeThroughThird(scene);
+      assert.deepEqual(await openAmong(scene, []), []);
+      assertTunnelsUntracked(scene);
+      await scene.setNodes([1, 2]);
+      assert.deepEqual(await openAmong(scene, ways), []);
+      await scene.setNodes([1, 2, 3]);
+      await untilOpen(scene, ways);
+      const [, { host, network }] = scene.hosts;
+      const remotes = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third.source);
+      await host.controller.hear(remotes.map(({ id }) => ({ news: "end", id })));
+      assert.deepEqual(await openAmong(scene, ways), []);
+    }));
+}
