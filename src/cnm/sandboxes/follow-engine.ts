@@ -3,7 +3,7 @@ import type { SandboxLink } from "../../facts/index.ts";
 import { awaitsNetns, type Context, sandboxOf } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
-import { netnsFacts, waitForFormerSandboxes } from "./create-sandbox.ts";
+import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 
 /**
  * Finds out how far a container engine has come with a sandbox after a handover, and does weft's share. The resolver and the VIPs need
