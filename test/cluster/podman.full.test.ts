@@ -30,6 +30,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       await lab.ok("start", node.name);
       await until("Podman knows the network", async () => (await sh("podman network ls")).includes(" app "));
 
+      await three.end(); // the name server of the test before
       await startNameServer(three);
       await startPodmanApi(lab, node);
       await sh(`podman run -d --name web --label tier=front --network app -p 8080:80 ${serve}`);

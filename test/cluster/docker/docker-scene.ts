@@ -80,10 +80,10 @@ export const wait = "--stop-signal KILL box sleep 100000";
 
 const nameServerProgram = fileURLToPath(new URL("../../e2e/name-server-program.js", import.meta.url));
 
-/** Starts a name server at all addresses of a node. It says that every name is 192.0.2.80. It ends with the test. */
+/** Starts a name server at all addresses of a node. It says that every name is 192.0.2.80. `node.end()` ends it. */
 export async function startNameServer(node: TestNode): Promise<void> {
   const { stdout } = node.start(process.execPath, [nameServerProgram, "192.0.2.80"], {
     stdio: ["ignore", "pipe", "inherit"],
   });
-  await once(stdout ?? assert.fail(), "data");
+  await once(stdout ?? assert.fail(), "data", { signal: AbortSignal.timeout(60_000) });
 }
