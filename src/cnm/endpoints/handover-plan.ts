@@ -23,8 +23,11 @@ export function handoverPlan(
   const onHost = planAt(hostNetns, name).flatMap((wanted): Wanted[] => {
     const { object } = wanted;
     if (object.kind !== "link") return "link" in object && object.link === name ? [] : [wanted];
-    // A plugin's link is on the host already.
-    return object.spec.type === "moved" ? [] : [{ ...wanted, object: { ...object, handedOver: true } }];
+    const { spec } = object;
+    if (spec.type === "moved") return []; // a plugin's link is on the host already
+    // The plan also has links that all endpoints share, such as an overlay's bridge.
+    const isOwn = (spec.type === "veth" ? spec.peer.name : object.name) === name;
+    return [isOwn ? { ...wanted, object: { ...object, handedOver: true } } : wanted];
   });
   const ifname = endpoint.join?.ifname ?? "";
   if (ifname === "") return onHost;

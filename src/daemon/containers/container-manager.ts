@@ -180,6 +180,11 @@ export class ContainerManager implements ContainerOperations {
           `cannot remove sandbox ${record.name}: it is running: stop it first, or use force`,
         );
       }
+      if (this.#openSandboxes.get(id)?.info().handover === true && !force)
+        throw new WeftError(
+          "SANDBOX_RUNNING",
+          `cannot remove sandbox ${record.name}: Docker runs it: use docker rm, or force`,
+        );
       const [guest] = this.#openSandboxes.guestsOf(id);
       if (guest !== undefined && !force) {
         const user = registry.get(guest)?.name ?? shortId(guest); // it has no record before its command starts

@@ -16,7 +16,7 @@ import {
 import type { Attachments } from "../engines/attachments.ts";
 import type { DockerIpam } from "./docker-ipam.ts";
 import type { DockerNetworks } from "./docker-networks.ts";
-import { joinAnswer, prefixFor, publisherOf } from "./join-answer.ts";
+import { joinAnswer, prefixFor, publisherOf, refuseTwoPublishers } from "./join-answer.ts";
 import { type EndpointRequest, type JoinRequest, portText, withoutLength } from "./messages.ts";
 
 /** How often weft looks for a container's namespace and interfaces, in ms. Docker 27 and older do not say when they are there. */
@@ -103,11 +103,7 @@ export class DockerEndpoints {
       Endpoint: endpointConfig(created),
       Ports: publisher === "weft" ? Options.published.map(portText) : [],
     });
-    if (publisher === "docker" && (attachments.recordOf(Container)?.config.Ports.length ?? 0) > 0)
-      throw new WeftError(
-        "INVALID_PORT",
-        `Docker would publish the ports on network ${network.name}, but weft publishes them on another network of the container: connect it to only one of the two`,
-      );
+    refuseTwoPublishers(network, publisher, attachments.recordOf(Container)?.config.Ports);
     const handover = { ipv6Route: publisher === "docker" };
     const endpoint = await attachments.attach(request, { id, handover, onlyNamedAddresses: true });
     this.#created.delete(id);
@@ -135,8 +131,12 @@ export class DockerEndpoints {
     this.#created.delete(id);
     if (created !== undefined)
       for (const address of created.addresses) await ipam.release(created.network, address);
-    const netns = this.#sandboxWith(id)?.info().externalNetns;
-    if (netns !== undefined) await attachments.detach(containerOf(netns), (endpoint) => endpoint.id === id);
+    // A sandbox has no endpoint if the user has disconnected it by force. Nothing else would remove it.
+    const sandboxes = this.#sandboxes().filter(
+      (one) => one.endpoints().length === 0 || one.endpoints().some((endpoint) => endpoint.id === id),
+    );
+    for (const netns of sandboxes.map((one) => one.info().externalNetns ?? ""))
+      await attachments.detach(containerOf(netns), (endpoint) => endpoint.id === id);
   }
 
   /** Returns the ids of the endpoints that Docker's containers have. */

@@ -1,5 +1,4 @@
 import { setMaxListeners } from "node:events";
-import { z } from "zod";
 import type { Controller, OwnRecords } from "../../cnm/index.ts";
 import { type Clock, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import type { Attachments } from "../engines/attachments.ts";
@@ -9,10 +8,10 @@ import type { HostNetworks } from "../networks/host-networks.ts";
 import { describeContainer } from "./describe-container.ts";
 import { DockerEndpoints } from "./docker-endpoints.ts";
 import { DockerIpam } from "./docker-ipam.ts";
-import { DockerNetworks, EngineNetwork } from "./docker-networks.ts";
+import { DockerNetworks } from "./docker-networks.ts";
 import { pluginMethods } from "./docker-plugin.ts";
 import { servePlugin } from "./plugin-server.ts";
-import { driverName, removeNetworks, syncNetworks } from "./sync-networks.ts";
+import { driverName, listMembers, removeNetworks, syncNetworks } from "./sync-networks.ts";
 
 /** The parts of the daemon that {@link DockerEngine} uses. */
 export interface DockerEngineInit {
@@ -30,8 +29,6 @@ export interface DockerEngineInit {
 const reconnectMs = 1000;
 /** How often weft looks whether its own networks have changed, in ms. They also come and go by other nodes of a cluster. */
 const networksLookMs = 1000;
-
-const Members = z.object({ Containers: z.record(z.string(), z.object({ EndpointID: z.string() })) });
 
 /**
  * A Docker Engine on this host whose containers can use weft's networks. weft is Docker's plugin for networks and addresses, and
@@ -97,7 +94,7 @@ export class DockerEngine {
   /** Removes weft's networks from the Engine, and returns their names. Stops following it. Throws ENGINE while containers use them. */
   removeNetworks(): Promise<readonly string[]> {
     return this.#lock.run("networks", async () => {
-      const names = await removeNetworks(this.api);
+      const names = await removeNetworks({ api: this.api, networks: this.#networks });
       this.#stop.abort(); // the Engine's events of the removal would bring the networks back
       return names;
     });
@@ -141,22 +138,11 @@ export class DockerEngine {
     await this.sync();
     // Docker lists an endpoint before it sends Join. So a later list has each of these, unless Docker has deleted it.
     const joined = this.#endpoints.ids();
-    const members = await this.#members();
+    const members = await listMembers(this.api);
     for (const id of joined)
       if (!members.some(({ endpoint }) => endpoint === id)) await this.#endpoints.delete(id);
     for (const container of new Set(members.map(({ container }) => container)))
       await this.#describe(container).catch((error: unknown) => this.#report(error));
-  }
-
-  /** Returns Docker's ids of the containers and endpoints on weft's networks. */
-  async #members(): Promise<readonly { readonly container: string; readonly endpoint: string }[]> {
-    const members = [];
-    for (const { Id, Driver } of await this.api.get("/networks", z.array(EngineNetwork))) {
-      const network = Driver === driverName ? await this.api.find(`/networks/${Id}`, Members) : undefined;
-      for (const [container, { EndpointID }] of Object.entries(network?.Containers ?? {}))
-        members.push({ container, endpoint: EndpointID });
-    }
-    return members;
   }
 
   async #heed({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {

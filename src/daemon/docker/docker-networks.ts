@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { IpamConfig, NetworkCreate } from "../../api/index.ts";
 import type { Controller, Network, OwnRecords } from "../../cnm/index.ts";
-import { type Clock, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { type Clock, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { type HostNetworks, networkOptions } from "../networks/host-networks.ts";
 import { type NetworkRequest, withoutLength } from "./messages.ts";
 
@@ -43,6 +43,7 @@ export interface DockerNetworksInit {
 /** Knows which network of weft each of Docker's networks with the driver `weft` is. Docker has ids of its own for them. */
 export class DockerNetworks {
   readonly #init: DockerNetworksInit;
+  readonly #lock = new KeyedLock();
   /** Why weft could not create a network, by Docker's id. */
   readonly #failures = new Map<string, string>();
 
@@ -62,6 +63,11 @@ export class DockerNetworks {
         .createNetwork(request.Driver, request.Name, networkOptions(request))
         .finally(() => twin.close());
     }
+    // A crash of Docker may have cut an earlier creation with the same subnet short.
+    for (const [id, earlier] of (request.IPAM?.Config ?? []).flatMap(({ Subnet }) =>
+      this.#withSubnet(Subnet),
+    ))
+      if (earlier.network === undefined) await this.remove(id);
     await this.#put(message.NetworkID, { request });
   }
 
@@ -113,16 +119,16 @@ export class DockerNetworks {
 
   /** Like {@link network}, for a network that the user has created by Docker. Returns undefined if none has the subnet. */
   async withSubnet(subnet: string): Promise<Network | undefined> {
-    for (const { key, value } of this.#init.records.range("network/")) {
-      const { request } = value as NetworkRecord; // #put() wrote it
-      if (request?.IPAM?.Config?.some(({ Subnet }) => Subnet === subnet))
-        return this.network(key.slice("network/".length));
-    }
-    return undefined;
+    const [id] = this.#withSubnet(subnet).map(([id]) => id);
+    return id === undefined ? undefined : this.network(id);
   }
 
   /** Forgets a network that Docker removes. Removes weft's network too if the user has created it by Docker. */
-  async remove(id: string): Promise<void> {
+  remove(id: string): Promise<void> {
+    return this.#lock.run(id, () => this.#remove(id));
+  }
+
+  async #remove(id: string): Promise<void> {
     const { network, request } = this.#record(id) ?? {};
     this.#failures.delete(id);
     try {
@@ -136,10 +142,27 @@ export class DockerNetworks {
     }
   }
 
-  /** Returns the ids of weft's networks that the user has created by Docker. */
-  createdByDocker(): readonly string[] {
-    const records = Array.from(this.#init.records.range("network/"), ({ value }) => value as NetworkRecord); // #put() wrote it
-    return records.flatMap(({ network, request }) => (request === undefined ? [] : (network ?? [])));
+  /** Lets weft's network outlast Docker's. */
+  async keep(id: string): Promise<void> {
+    const network = this.weftId(id);
+    if (network !== undefined) await this.#put(id, { network });
+  }
+
+  /** Returns Docker's ids of the networks that weft has. Docker has listed each of them, so none is still being created. */
+  completed(): readonly string[] {
+    return this.#records().flatMap(([id, { network }]) => (network === undefined ? [] : [id]));
+  }
+
+  #withSubnet(subnet: string | undefined): readonly (readonly [string, NetworkRecord])[] {
+    return this.#records().filter(([, { request }]) =>
+      request?.IPAM?.Config?.some(({ Subnet }) => Subnet === subnet),
+    );
+  }
+
+  /** Returns the records with Docker's ids. */
+  #records(): readonly (readonly [string, NetworkRecord])[] {
+    const entries = [...this.#init.records.range("network/")];
+    return entries.map(({ key, value }) => [key.slice("network/".length), value as NetworkRecord]); // #put() wrote it
   }
 
   #record(id: string): NetworkRecord | undefined {

@@ -36,6 +36,22 @@ export function publisherOf(
 }
 
 /**
+ * Throws INVALID_PORT if the container's other networks have another publisher. `wefts` are the ports that weft publishes for them,
+ * or undefined at the container's first network. Docker connects networks in random order, and both orders get the same answer.
+ */
+export function refuseTwoPublishers(
+  { name }: Pick<Network, "name">,
+  publisher: Publisher,
+  wefts: readonly string[] | undefined,
+): void {
+  if (wefts === undefined || publisher === "nobody" || (publisher === "weft") === wefts.length > 0) return;
+  throw new WeftError(
+    "INVALID_PORT",
+    `cannot publish ports both on network ${name} and on the container's other networks, because one of them is routed: leave one out, or the ports`,
+  );
+}
+
+/**
  * Returns the letters with which Docker begins the name of an interface that should be called `ifname`. Docker adds the lowest free
  * number. Throws INVALID_OPTION for a name that cannot come out so.
  */

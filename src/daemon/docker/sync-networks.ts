@@ -1,6 +1,6 @@
 import { z } from "zod";
 import type { Controller, Network } from "../../cnm/index.ts";
-import { addressPart, isWeftError, messageOf } from "../../core/index.ts";
+import { addressPart, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import type { EngineApi } from "../engines/engine-api.ts";
 import { type DockerNetworks, EngineNetwork, networkOption } from "./docker-networks.ts";
 
@@ -32,13 +32,17 @@ export async function syncNetworks({
   const all = await api.get("/networks", z.array(EngineNetwork));
   const inDocker = all.filter(({ Driver }) => Driver === driverName);
 
+  // Docker removes a network also while weft is down. If weft's is still in use, it stays, and Docker gets it again below.
+  for (const id of networks.completed().filter((id) => !inDocker.some(({ Id }) => Id === id)))
+    await networks.remove(id).catch(() => {});
+
   for (const network of inDocker)
     await networks.complete(network).catch((error: unknown) => {
       problems.set(network.Name, `weft cannot create Docker's network ${network.Name}: ${messageOf(error)}`);
     });
 
   const inWeft = controller.networks();
-  const known = new Set(networks.createdByDocker());
+  const known = new Set<string>();
   for (const { Id, Name } of inDocker) {
     const id = networks.weftId(Id);
     if (id === undefined) continue;
@@ -64,11 +68,48 @@ export async function syncNetworks({
   return problems;
 }
 
-/** Removes the networks that weft has given to Docker, and returns their names. Throws ENGINE while containers use them. */
-export async function removeNetworks(api: EngineApi): Promise<readonly string[]> {
+/** A container's endpoint on a network, in Docker's API. */
+export interface Member {
+  readonly container: string;
+  readonly name: string;
+  readonly endpoint: string;
+}
+
+const Members = z.object({
+  Containers: z.record(z.string(), z.object({ Name: z.string(), EndpointID: z.string() })),
+});
+
+/** Returns Docker's containers on weft's networks, once for each network. Throws ENGINE. */
+export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
+  const members: Member[] = [];
+  for (const { Id, Driver } of await api.get("/networks", z.array(EngineNetwork))) {
+    const network = Driver === driverName ? await api.find(`/networks/${Id}`, Members) : undefined;
+    for (const [container, { Name, EndpointID }] of Object.entries(network?.Containers ?? {}))
+      members.push({ container, name: Name, endpoint: EndpointID });
+  }
+  return members;
+}
+
+/**
+ * Removes weft's networks from Docker, and returns their names. All of them stay in weft. Throws ENGINE while containers use one of them;
+ * then nothing has changed.
+ */
+export async function removeNetworks({
+  api,
+  networks,
+}: Omit<SyncParts, "controller">): Promise<readonly string[]> {
+  const users = new Set((await listMembers(api)).map(({ name }) => name));
+  if (users.size > 0)
+    throw new WeftError(
+      "ENGINE",
+      `containers of Docker use weft's networks: stop ${[...users].join(", ")} first`,
+    );
   const all = await api.get("/networks", z.array(EngineNetwork));
   const own = all.filter(({ Driver }) => Driver === driverName);
-  for (const { Id } of own) await api.delete(`/networks/${Id}`);
+  for (const { Id } of own) {
+    await networks.keep(Id);
+    await api.delete(`/networks/${Id}`);
+  }
   const bridge = all.find(({ Name, Labels }) => Name === gwbridge && Labels?.[gwbridgeLabel] !== undefined);
   // Swarm mode or another plugin may have begun to use it.
   const isRemoved =

@@ -159,7 +159,13 @@ export class HostNetworks implements NetworkOperations {
     let sandbox: string;
     let name: string;
     try {
-      sandbox = registry.find(Sandbox).name;
+      const record = registry.find(Sandbox);
+      sandbox = record.name;
+      if (manager.openSandboxes.get(record.id)?.info().handover === true && !Force)
+        throw new WeftError(
+          "INVALID_OPTION",
+          `sandbox ${sandbox} gets its interfaces from Docker: use docker network disconnect`,
+        );
       name = await manager.disconnect(sandbox, reference);
     } catch (error) {
       const isGone = isWeftError(error, "SANDBOX_NOT_FOUND") || isWeftError(error, "ENDPOINT_NOT_FOUND");

@@ -3,7 +3,7 @@ import { z } from "zod";
 import type { HealthCheck } from "../../api/index.ts";
 import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { isWeftError, WeftError } from "../../core/index.ts";
+import { isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import { publishOption } from "../docker/messages.ts";
 import { EngineApi } from "../engines/engine-api.ts";
 import type { HostEngines } from "../engines/host-engines.ts";
@@ -14,7 +14,9 @@ import type { Executor, TaskContainer } from "./executor.ts";
 const startPatienceMs = 300_000;
 
 const Created = z.object({ Id: z.string() });
-const Listed = z.array(z.object({ Id: z.string(), Labels: z.record(z.string(), z.string()) }));
+const Listed = z.array(
+  z.object({ Id: z.string(), Names: z.array(z.string()), Labels: z.record(z.string(), z.string()) }),
+);
 
 /**
  * Runs tasks from images: by the Docker Engine that was added to weft, or else by Podman. The engine connects the containers to weft's
@@ -108,9 +110,13 @@ export class EngineExecutor implements Executor {
     };
   }
 
+  /** A container also gets the labels of its image, which may be a copy of a task. But only a task's name ends with the task's id. */
   async #labelled(label: string): Promise<z.infer<typeof Listed>> {
     const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
-    return (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
+    const listed = (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
+    return listed.filter(({ Names, Labels: { [taskLabel]: task = "" } }) =>
+      Names.some((name) => isId(task) && name.endsWith(`.${shortId(task)}`)),
+    );
   }
 
   /** Finds the sandbox by its network namespace, because each engine names its sandboxes in another way. */

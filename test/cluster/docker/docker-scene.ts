@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { until } from "../../e2e/until.ts";
 import { type DockerRelease, versionOf } from "../../peers/docker-releases.ts";
 import { addDocker, removeDocker, shell } from "../engines.ts";
-import { type ClusterScene, clusterTests, type TestNode } from "../test-cluster.ts";
+import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "../test-cluster.ts";
 
 /** A lab whose first node has a Docker Engine. */
 export interface DockerScene extends ClusterScene {
@@ -30,7 +30,7 @@ export function runDockerTests(release: DockerRelease, tests: DockerTests): void
     clusterTest(`Docker ${version}: ${name}`, async (cluster) => {
       const { lab, nodes } = cluster;
       const [one] = nodes;
-      await shell(lab, one, ": > /etc/resolv.conf"); // an earlier test may have named its own server
+      await shell(lab, one, `echo nameserver ${outsideAddresses.ipv4} > /etc/resolv.conf`); // it refuses at once
       await addDocker(lab, one, release);
       try {
         await work(sceneOf(cluster, release, Number.parseInt(version, 10)));

@@ -23,6 +23,7 @@ export const lifeTests: DockerTests = {
     await sh(`${run} --name client ${wait}`, two);
     await eventually(page("client"), /^root:/, two);
     await eventually("docker exec client ping -6 -c 1 -W 1 web", /1 packets received/, two);
+    assert.match(await sh("weft run --rm --network app busybox wget -qO- http://web/passwd"), /^root:/);
     const shortId = await sh("docker ps --quiet");
     for (const name of ["www", "myhost", shortId])
       assert.match(

@@ -181,6 +181,22 @@ test("a task gets its VIPs with its namespace, and its rules for the routing mes
     assert.deepEqual(world.events, []);
   }));
 
+test("a container that leaves its last network can join the next one at once", () =>
+  withEngine(async (world, engine) => {
+    const network = await world.controller.createNetwork("bridge", "app");
+    engine.createNetns();
+    const [first] = await engine.attach(network, false);
+    await first.followEngine();
+    await first.delete();
+    const [second] = await engine.attach(network, false);
+    await second.followEngine();
+    await world.settle();
+    assert.deepEqual(
+      [engine.box.exec("nft", "list", "tables").trim(), await world.controller.drift()],
+      ["table ip weft-resolver", []],
+    );
+  }));
+
 test("a sandbox takes all its links by a handover, or none", () =>
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");

@@ -105,9 +105,12 @@ dockerTest(
     );
     await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
     await docker.connect({ network: "routed", published });
-    await assert.rejects(docker.connect({ published }), /weft publishes them on another network/);
+    await assert.rejects(docker.connect({ published }), /one of them is routed/);
     await docker.connect({ key: "b2", published });
-    await assert.rejects(docker.connect({ key: "b2", network: "routed", published }), /cannot publish port/);
+    await assert.rejects(
+      docker.connect({ key: "b2", network: "routed", published }),
+      /one of them is routed/,
+    );
   },
 );
 
@@ -209,5 +212,23 @@ dockerTest(
     );
     await host.crash();
     assert.deepEqual(host.containers.modelled(), ["web"]);
+  },
+);
+
+dockerTest(
+  "weft's own commands take a container off its network only by force, and leave nothing",
+  async (docker, host) => {
+    const { ids } = await docker.connect();
+    await assert.rejects(
+      host.containers.manager.removeSandbox("docker-a1", { force: false }),
+      /use docker rm/,
+    );
+    await assert.rejects(
+      host.networks.disconnect("app", { Sandbox: "docker-a1", Force: false }),
+      /use docker network disconnect/,
+    );
+    await host.networks.disconnect("app", { Sandbox: "docker-a1", Force: true });
+    await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
+    assert.deepEqual(host.containers.modelled(), []);
   },
 );

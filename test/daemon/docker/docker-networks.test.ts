@@ -164,3 +164,54 @@ dockerTest("an address is reserved until Docker gives it back, or for a minute",
   assert.equal(inUse(), before + 2);
   await host.until(() => inUse() === before + 1, { wake: true });
 });
+
+dockerTest("the engine goes whole or not at all, and its networks stay in weft", async (_docker, host) => {
+  await createByDocker(host, "mine");
+  await host.engines.docker?.sync();
+  host.engine.members.set("web", "e".repeat(64));
+  await assert.rejects(host.engines.removeEngine("docker"), /stop web first/);
+  assert.ok(!host.engine.requests.some((request) => request.startsWith("DELETE")));
+  host.engine.members.clear();
+  await host.engines.removeEngine("docker");
+  assert.deepEqual([namesInDocker(host), host.controller.network("mine").name], [[], "mine"]);
+});
+
+for (const isInUse of [false, true])
+  dockerTest(
+    `a network that Docker has removed while weft was down ${isInUse ? "comes back if weft uses it" : "ends"}`,
+    async (_docker, host) => {
+      await createByDocker(host, "mine");
+      await host.engines.docker?.sync();
+      if (isInUse) await host.controller.network("mine").createEndpoint("user");
+      host.engine.networks.delete(NetworkID);
+      await host.engines.docker?.sync();
+      const inWeft = host.controller.networks().some(({ name }) => name === "mine");
+      assert.deepEqual([inWeft, namesInDocker(host).includes("mine")], [isInUse, isInUse]);
+    },
+  );
+
+dockerTest(
+  "a creation that Docker has not finished does not hide the next one with its subnet",
+  async (_docker, host) => {
+    const unfinished = { NetworkID: "0".repeat(64), IPv4Data: [{ Pool: "10.77.0.0/16" }], Options: {} };
+    await host.engine.plugin("NetworkDriver.CreateNetwork", unfinished);
+    await host.engine.plugin("NetworkDriver.CreateNetwork", { ...unfinished, NetworkID });
+    host.engine.networks.set(NetworkID, { Name: "mine", Driver: "weft", IPAM: { Config: [] } });
+    await host.engines.docker?.sync();
+    const { PoolID } = await host.engine.plugin("IpamDriver.RequestPool", { Pool: "10.77.0.0/16" });
+    assert.equal((await host.engine.plugin("IpamDriver.RequestAddress", { PoolID })).Address, "10.77.0.2/16");
+  },
+);
+
+dockerTest("only stopped containers are connected to a network that comes back", async (docker, host) => {
+  const on = (Id: string, State: string) => ({
+    Id,
+    State,
+    NetworkSettings: { Networks: { back: { NetworkID } } },
+  });
+  host.engine.listed = [on("stopped", "exited"), on("running", "running")];
+  for (const id of ["stopped", "running"])
+    host.engine.containers.set(id, { NetworkSettings: { Networks: { back: { Aliases: [id] } } } });
+  await docker.createNetwork("back");
+  assert.deepEqual(host.engine.bodies, [{ Container: "stopped", EndpointConfig: { Aliases: ["stopped"] } }]);
+});

@@ -23,6 +23,8 @@ export class FakeEngine {
   readonly members = new Map<string, string>();
   /** The answers to GET /containers/ID/json, by id. */
   readonly containers = new Map<string, object>();
+  /** The answer to GET /containers/json. */
+  listed: readonly object[] = [];
   /** All requests, such as `GET /networks`. */
   readonly requests: string[] = [];
   /** The bodies of the requests that create and connect containers. */
@@ -93,15 +95,15 @@ export class FakeEngine {
     const id = this.networks.has(reference) ? reference : this.idOf(reference);
     if (request === "GET /version") return { Version: this.version };
     if (request === "GET /networks") return [...this.networks].map(([Id, network]) => ({ Id, ...network }));
-    if (request === "GET /containers/json") return [];
+    if (request === "GET /containers/json") return this.listed;
     if (request === "POST /networks/create") return this.#create(JSON.parse(body));
-    if (request.startsWith("GET /images/") || request.endsWith("/start")) return {};
+    if (request.startsWith("GET /images/") || /\/(start|disconnect)$/.test(request)) return {};
     if (request === "POST /containers/create" || request.endsWith("/connect"))
       return { Id: `c${this.bodies.push(JSON.parse(body))}` };
     if (request.startsWith("GET /containers/")) return this.containers.get(reference);
     if (request.startsWith("DELETE /networks/")) return this.#remove(id);
     const Containers = Object.fromEntries(
-      [...this.members].map(([container, EndpointID]) => [container, { EndpointID }]),
+      [...this.members].map(([container, EndpointID]) => [container, { Name: container, EndpointID }]),
     );
     return this.networks.has(id) ? { Id: id, ...this.networks.get(id), Containers } : undefined;
   }

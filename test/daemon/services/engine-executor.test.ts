@@ -48,3 +48,18 @@ dockerTest("the sandbox of an engine's task is no task of weft's own runtime", a
   const executor = new RuntimeExecutor({ registry, manager } as RuntimeExecutorInit); // it needs the rest only for a task that it finds
   assert.deepEqual([await executor.tasks(), await executor.find("t1")], [[], undefined]);
 });
+
+dockerTest("a user's container is no task, whatever labels it has", async (_docker, host) => {
+  const [own, copied] = ["a".repeat(64), "b".repeat(64)];
+  const container = (name: string, task: string) => ({
+    Id: name,
+    Names: [`/${name}`],
+    Labels: { [taskLabel]: task },
+  });
+  host.engine.listed = [
+    container("mine", copied),
+    container("odd.abc", "abc"),
+    container("web.1.aaaaaaaaaaaa", own),
+  ];
+  assert.deepEqual(await new EngineExecutor(host.engines, host.controller).tasks(), [own]);
+});
