@@ -5,6 +5,7 @@ import type { Agent } from "./agent.ts";
 import { agentPort } from "./agent-protocol.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
+import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
 /** The host's address on the other program's bridge, and that of the machine behind it. */
 const [gateway, behind] = ["172.30.0.1", "172.30.0.2"];
@@ -71,6 +72,25 @@ suite("beside a bridge of another program", { concurrency: true }, () => {
       assert.equal(await box.reach(gateway, "tcp", othersPort), gateway);
       await other.reach(gateway, "tcp", weftsPort);
       assert.equal(await box.unreached(behind), "timeout");
+    }));
+
+  test("weft closes the bridge of an old Docker that has set no policy, for sandboxes and for other machines", () =>
+    beside("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
+      await joinToHost(host);
+      routeTo(host, "172.30.0.0/24");
+      host.far.exec("ip", "route", "add", "default", "via", gateway);
+      const outside = await host.agent(host.outside);
+      sh("iptables -A FORWARD -o docker0 -j ACCEPT");
+      for (const client of [box, outside]) await client.reach(behind);
+      sh("iptables -I FORWARD -o docker0 -j DOCKER");
+      await until("weft knows the bridge", () => sh("nft list set inet weft dockers").includes('"docker0"'));
+      assert.deepEqual(await Promise.all([box, outside].map((client) => client.unreached(behind))), [
+        "timeout",
+        "timeout",
+      ]);
+      await box.reach(gateway, "tcp", othersPort);
+      await outside.reach(hostAddresses.ipv4, "tcp", othersPort);
+      await other.reach(outsideAddresses.ipv4);
     }));
 
   test("the table of Docker 29 gets no rule, and keeps an internal network closed", () =>

@@ -1,5 +1,5 @@
 import { deepEqual } from "../../core/index.ts";
-import { planUplinkBridges } from "../../drivers/index.ts";
+import { planDockerBridges, planUplinkBridges } from "../../drivers/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../plan/index.ts";
 import type { Context } from "../context.ts";
@@ -40,6 +40,7 @@ function uplinkBridgesOf({ facts, otherFirewalls }: Context): readonly string[] 
  * - an accept rule before each catch-all of another firewall for forwarded packets. Each rule has an owner of its own,
  *   because a chain can refuse changes.
  * - the host's own bridges to its network. These rules accept no new connection to any other bridge.
+ * - the bridges that an old Docker has left open.
  * - bridge-nf-call-iptables turned off, if no other firewall might need it. weft's own isolation does not.
  */
 export function firewallChange(context: Context): Changes {
@@ -53,6 +54,8 @@ export function firewallChange(context: Context): Changes {
     ]);
   }
   if (uplinkBridges.length > 0) change.set(`${hostOwners}uplink bridges`, planUplinkBridges(uplinkBridges));
+  const open = [...new Set(chains.flatMap(({ openDockerBridges = [] }) => openDockerBridges))];
+  if (open.length > 0) change.set(`${hostOwners}Docker's bridges`, planDockerBridges(open));
   const sysctls = idleBridgeNetfilter.map(
     (key): Wanted => ({ object: { kind: "sysctl", netns: hostNetns, key, value: "0" } }),
   );

@@ -1,6 +1,6 @@
 import { type Id, isWeftError, parseAddress } from "../../core/index.ts";
 import type { Wanted } from "../../plan/index.ts";
-import type { PortBinding } from "../../ports/index.ts";
+import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
 import {
   attachmentsOf,
   type Context,
@@ -92,11 +92,20 @@ export class Sandbox {
   }
 
   /** Replaces the name servers of the sandbox. Throws INVALID_ADDRESS. */
-  setDns(servers: readonly string[]): Promise<void> {
+  async setDns(servers: readonly string[]): Promise<void> {
+    await this.#change({ dns: servers.map(parseAddress) });
+  }
+
+  /** Gives ports to a sandbox none of whose networks publishes any. They are published with the next network. Throws INVALID_PORT. */
+  async setPorts(ports: readonly string[]): Promise<void> {
+    await this.#change({ ports: parsePortSpecs(ports) });
+  }
+
+  #change(fields: Partial<SandboxRecord>): Promise<void> {
     const context = this.#context;
     return context.operations.run(() =>
       withAllLocks(context, this.id, (endpoints) =>
-        changeSandbox(context, { ...this.info(), dns: servers.map(parseAddress) }, endpoints),
+        changeSandbox(context, { ...this.info(), ...fields }, endpoints),
       ),
     );
   }

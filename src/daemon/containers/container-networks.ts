@@ -13,6 +13,8 @@ export interface Description {
   readonly labels: Readonly<Record<string, string>>;
   /** The name servers for names that weft does not know. Default: the present ones. */
   readonly dns?: readonly string[];
+  /** The ports to publish, if none of the container's networks publishes any yet. Default: the present ones. */
+  readonly ports?: readonly string[];
   /** The container's additional names, by the name of the network. Other networks keep theirs. */
   readonly aliases?: Readonly<Record<string, readonly string[]>>;
 }
@@ -81,14 +83,19 @@ export class ContainerNetworks {
   /** Gives a container without a command what its engine says about it. Throws SANDBOX_EXISTS and INVALID_NAME. */
   async describe(
     record: ContainerRecord,
-    { name = record.name, labels, dns, aliases = {} }: Description,
+    { name = record.name, labels, dns, ports, aliases = {} }: Description,
   ): Promise<void> {
     const { id } = record;
     const sandbox = this.#openSandboxes.get(id);
     const described: ContainerRecord = {
       ...record,
       name,
-      config: { ...record.config, Labels: { ...labels }, Dns: [...(dns ?? record.config.Dns)] },
+      config: {
+        ...record.config,
+        Labels: { ...labels },
+        Dns: [...(dns ?? record.config.Dns)],
+        Ports: [...(ports ?? record.config.Ports)],
+      },
       networks: record.networks.map((one) => ({
         ...one,
         Aliases: [...(aliases[one.Network] ?? one.Aliases ?? [])],
@@ -102,6 +109,7 @@ export class ContainerNetworks {
         if (own !== undefined) await endpoint.setAliases(own);
       }
       if (dns !== undefined) await sandbox?.setDns(dns);
+      if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
       if (!deepEqual(described, record)) await this.#registry.put(described);
     } catch (error) {

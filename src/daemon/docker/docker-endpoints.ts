@@ -103,7 +103,7 @@ export class DockerEndpoints {
       Endpoint: endpointConfig(created),
       Ports: publisher === "weft" ? Options.published.map(portText) : [],
     });
-    refuseTwoPublishers(network, publisher, attachments.recordOf(Container)?.config.Ports);
+    refuseTwoPublishers(network, publisher, attachments.portsOf(Container));
     const handover = { ipv6Route: publisher === "docker" };
     const endpoint = await attachments.attach(request, { id, handover, onlyNamedAddresses: true });
     this.#created.delete(id);

@@ -37,7 +37,7 @@ export function publisherOf(
 
 /**
  * Throws INVALID_PORT if the container's other networks have another publisher. `wefts` are the ports that weft publishes for them,
- * or undefined at the container's first network. Docker connects networks in random order, and both orders get the same answer.
+ * or undefined if none of them publishes. Docker connects networks in random order, and both orders get the same answer.
  */
 export function refuseTwoPublishers(
   { name }: Pick<Network, "name">,

@@ -32,7 +32,7 @@ export class Attachments {
   attach({ Container, Endpoint, ...config }: Attach, handover?: HandoverOptions): Promise<Endpoint> {
     const { controller, registry, manager, networks } = this.#init;
     return this.#lock.run(Container, async () => {
-      let record = this.recordOf(Container);
+      let record = this.#recordOf(Container);
       // After a reboot, engines use the id again without having removed the container.
       if (record !== undefined && record.config.Netns !== config.Netns) {
         await manager.removeSandbox(record.id, { force: true });
@@ -43,7 +43,10 @@ export class Attachments {
         const request = SandboxCreate.parse({ ...config, Labels, Networks: [Endpoint] });
         record = registry.find((await manager.createSandbox(request, { start: false, handover })).Id);
       } else {
-        refuseLatePorts(record, config.Ports);
+        const published = this.portsOf(Container);
+        if (published !== undefined) refuseLatePorts(published, config.Ports);
+        else if (config.Ports.length > 0)
+          await manager.describe(record.id, { labels: record.config.Labels, ports: config.Ports });
         const { Network, ...options } = Endpoint;
         await networks.connect(Network, { ...options, Sandbox: record.id }, handover);
       }
@@ -61,7 +64,7 @@ export class Attachments {
   detach(container: string, isMeant: (endpoint: EndpointRecord) => boolean): Promise<void> {
     const { manager, networks } = this.#init;
     return this.#lock.run(container, async () => {
-      const record = this.recordOf(container);
+      const record = this.#recordOf(container);
       if (record === undefined) return;
       const endpoints = this.#endpointsOf(record);
       const meant = endpoints.find((endpoint) => isMeant(endpoint.record()));
@@ -79,7 +82,7 @@ export class Attachments {
   describe(container: string, description: Description): Promise<void> {
     const { manager } = this.#init;
     return this.#lock.run(container, async () => {
-      const record = this.recordOf(container);
+      const record = this.#recordOf(container);
       if (record === undefined) return;
       const labels = { ...description.labels, [containerLabel]: container };
       try {
@@ -95,8 +98,16 @@ export class Attachments {
     });
   }
 
-  /** Returns weft's record of a container, if it has a sandbox. */
-  recordOf(container: string): ContainerRecord | undefined {
+  /** Returns the ports that weft publishes for a container, or undefined if none of its networks can publish ports. */
+  portsOf(container: string): readonly string[] | undefined {
+    const record = this.#recordOf(container);
+    const canPublish = ({ networkId }: Endpoint) => this.#init.controller.network(networkId).publishesPorts;
+    return record !== undefined && this.#endpointsOf(record).some(canPublish)
+      ? record.config.Ports
+      : undefined;
+  }
+
+  #recordOf(container: string): ContainerRecord | undefined {
     for (const record of this.#init.registry.all())
       if (record.config.Labels[containerLabel] === container && record.config.Netns !== "") return record;
     return undefined;
@@ -107,9 +118,9 @@ export class Attachments {
   }
 }
 
-/** A sandbox's ports are fixed when it is created. Throws INVALID_PORT. */
-function refuseLatePorts({ config }: ContainerRecord, ports: readonly string[]): void {
-  const late = ports.find((port) => !config.Ports.includes(port));
+/** A sandbox's ports are fixed at its first network that can publish them. Throws INVALID_PORT. */
+function refuseLatePorts(published: readonly string[], ports: readonly string[]): void {
+  const late = ports.find((port) => !published.includes(port));
   if (late !== undefined)
     throw new WeftError(
       "INVALID_PORT",

@@ -39,6 +39,7 @@ export const outOfOurs = match(oifname, "in", set("ifs"));
 export const outOfOthers = match(oifname, "!=", set("ifs"));
 const fromOurs = match(iifname, "in", set("ifs"));
 export const fromOthers = match(iifname, "!=", set("ifs"));
+const toOpenDockerBridge = match(oifname, "in", set("dockers"));
 const fromInternal = match(iifname, "in", set("internal"));
 /**
  * Matches packets that came from the underlay, or that a bridge forwards from one port to another. On a bridge with a
@@ -109,6 +110,7 @@ const forward: nftables.ChainDefinition = {
     [outOfOurs, drop],
     // Only packets that begin a connection from a sandbox to another link are left, and no published port has led them there.
     [match(oifname, "==", dockerGatewayBridge), drop],
+    [toOpenDockerBridge, drop],
     // The bridge belongs to another program, and that program's firewall may protect it by its policy alone.
     [
       match(meta("oifkind"), "==", "bridge"),
@@ -221,10 +223,20 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
   },
   "to-others": {
     rules: rules("inet", [
+      [toOpenDockerBridge, jump("to-docker")],
       [match(meta("oifkind"), "==", "bridge"), match(oifname, "!=", set("guarded")), accept],
       [match(concat(iifname, meta("nfproto")), "in", set("routers")), accept],
       [verdictMap(meta("nfproto"), "foreign")],
       [accept],
+    ]),
+  },
+  // If weft had not turned forwarding on, Docker would have, and its policy would drop these packets.
+  "to-docker": {
+    rules: rules("inet", [
+      [isEstablished, goBack],
+      [isRelated, goBack],
+      [isNat, goBack],
+      [verdictMap(meta("nfproto"), "foreign")],
     ]),
   },
   // Machines on the underlay cannot use the host as a router either, but their answers to sandboxes pass.

@@ -55,6 +55,8 @@ const tableSets = {
    * accept rule.
    */
   uplinks: { key: ["ifname"] },
+  /** Bridges of Docker 27 or older that no policy of Docker's protects. */
+  dockers: { key: ["ifname"] },
   /** Links and families from which the host forwarded packets before weft turned forwarding on for the whole host. */
   routers: { key: ["ifname", "nf_proto"] },
   /**

@@ -180,6 +180,9 @@ export const networkTests: DockerTests = {
     assert.match(await fromOther(`${one.ipv4}:9100`), /^root:/);
     await assert.rejects(fromOther(second), /Terminated|143 !== 0/);
 
+    await sh(`docker run -d --name closed --network own ${serve}`);
+    await assert.rejects(fromOther(await sh(addressesOf("closed"))), /Terminated|143 !== 0/);
+
     await createNetwork("private", "-o", "com.docker.network.bridge.host_binding_ipv4=127.0.0.1");
     await assert.rejects(
       sh("docker run --rm --network private -p 9300:80 box true"),

@@ -232,3 +232,22 @@ dockerTest(
     assert.deepEqual(host.containers.modelled(), []);
   },
 );
+
+for (const networks of [
+  ["inner", "routed"],
+  ["routed", "inner"],
+])
+  dockerTest(
+    `weft publishes on a routed network if Docker connects ${networks.join(" before ")}`,
+    async (docker, host) => {
+      await docker.createNetwork("inner", { Internal: true });
+      await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
+      for (const network of networks) await docker.connect({ network, published });
+      assert.deepEqual(
+        onlySandbox(host)
+          .ports()
+          .map(({ port }) => port),
+        [80],
+      );
+    },
+  );
