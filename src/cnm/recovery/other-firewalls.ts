@@ -27,10 +27,13 @@ export function haveUplinksChanged(context: Context): boolean {
   return !deepEqual(uplinkBridgesOf(context), context.otherFirewalls.uplinkBridges);
 }
 
-/** The bridges matter only to a rule that accepts weft's mark. In iptables-legacy, the admin adds this rule. */
-function uplinkBridgesOf({ facts, otherFirewalls }: Context): readonly string[] {
-  const hasCatchAll = otherFirewalls.chains.some(({ acceptIn }) => acceptIn !== undefined);
-  return hasCatchAll || facts.usesLegacyIptables() ? facts.uplinkBridges() : [];
+/** The host's bridges to its network matter only to a rule that accepts weft's mark. In iptables-legacy, the admin adds this rule. */
+export function needsUplinks({ facts, otherFirewalls }: Context): boolean {
+  return otherFirewalls.chains.some(({ acceptIn }) => acceptIn !== undefined) || facts.usesLegacyIptables();
+}
+
+function uplinkBridgesOf(context: Context): readonly string[] {
+  return needsUplinks(context) ? context.facts.uplinkBridges() : [];
 }
 
 /**

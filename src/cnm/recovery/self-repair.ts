@@ -8,7 +8,7 @@ import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
-import { applyFirewallChange, detectFirewalls, haveUplinksChanged } from "./other-firewalls.ts";
+import { applyFirewallChange, detectFirewalls, haveUplinksChanged, needsUplinks } from "./other-firewalls.ts";
 
 /** The delay between a change and the repair, in ms. Programs usually make several changes at once. */
 const initialDelayMs = 50;
@@ -117,7 +117,7 @@ export class SelfRepair {
         this.#links.schedule();
         break;
       case "other links":
-        this.#uplinks.schedule();
+        if (needsUplinks(this.#context)) this.#uplinks.schedule();
         if (change.links.some((name) => this.#isWanted(linkIdentity(hostNetns, name))))
           this.#links.schedule();
         break;
