@@ -19,7 +19,9 @@ test("Docker can connect before the plugin runs, if systemd holds the socket", a
   const ended = once(child, "exit");
   try {
     await until("systemd listens", () => existsSync(socketPath));
-    assert.deepEqual(await call(socketPath, "NetworkDriver.Leave", "{}"), {});
+    assert.deepEqual(await call(socketPath, "NetworkDriver.Leave", "{}"), {
+      Err: "weft has no method NetworkDriver.Leave",
+    });
   } finally {
     child.kill();
     await ended;
