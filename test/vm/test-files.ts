@@ -4,9 +4,9 @@ import { type Need, needNames } from "../kernel-needs.ts";
 
 /** A file of tests. */
 export interface TestFile {
-  /** As people name it, `test/e2e/nat.test.ts`. */
+  /** As people name it, `test/e2e/boot.test.ts`. */
   readonly source: string;
-  /** What is run, `dist/test/e2e/nat.test.js`. */
+  /** What is run, `dist/test/e2e/boot.test.js`. */
   readonly compiled: string;
   /** What it says that it needs of the kernel. */
   readonly needs: readonly Need[];

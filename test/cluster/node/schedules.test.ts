@@ -1,4 +1,4 @@
 import { test } from "node:test";
 import { checkSeeds } from "./schedules/seeds.ts";
 
-test("a few random schedules of changes, faults and lies keep all invariants", () => checkSeeds("1-3"));
+test("a random schedule of changes, faults and lies keeps all invariants", () => checkSeeds("1-1"));

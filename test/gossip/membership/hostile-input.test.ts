@@ -1,233 +1,35 @@
-// Hostile packets and streams, with and without the cluster's key. Seeds make the runs repeatable.
+// Hostile packets and streams, with and without the cluster's key.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseAddress, unprintable } from "../../../src/core/index.ts";
-import { Keyring, type SocketAddress, type StreamEvents } from "../../../src/gossip/index.ts";
+import { unprintable } from "../../../src/core/index.ts";
+import { Keyring } from "../../../src/gossip/index.ts";
 import {
   bodyOf,
   compress,
-  type Envelope,
-  encodeAck,
   encodeAlive,
   encodeCompound,
   encodeError,
   encodeFailureReport,
   encodeIndirectPing,
-  encodeNack,
   encodePing,
-  encodePushPull,
-  encodeStreamUserMessage,
-  noSource,
   wrapPacket,
   wrapStreamMessage,
 } from "../../../src/gossip/wire/index.ts";
-import { type RandomBelow, seededBelow } from "../../seeded-random.ts";
-import { TestCluster, type TestNode } from "../cluster-fixture.ts";
+import { TestCluster } from "../cluster-fixture.ts";
 import { plainEnvelope } from "../wire/plain-envelope.ts";
-
-const key = Buffer.alloc(32, 5);
-const maxMembers = 300;
-const stranger: SocketAddress = { address: parseAddress("10.9.9.9"), port: 7946 };
-const versions = Uint8Array.of(1, 5, 2, 0, 0, 0);
-const source = { address: Buffer.of(10, 9, 9, 9), port: 7946, node: "n2" };
-const envelope: Envelope = { ...plainEnvelope, keyring: new Keyring([key]) };
-const foreignEnvelope: Envelope = { ...envelope, keyring: new Keyring([Buffer.alloc(32, 6)]) };
-
-const alive = (node: string, incarnation: number, last = 3) =>
-  encodeAlive({
-    incarnation,
-    node,
-    address: Buffer.of(10, 0, 0, last),
-    port: 7946,
-    meta: Buffer.alloc(40, 1),
-    versions,
-  });
-
-/** Valid messages of each type. */
-const honest: readonly Buffer[] = [
-  encodePing({ seqNo: 7, node: "n1", source }),
-  encodePing({ seqNo: 8, node: "", source: noSource }),
-  encodeIndirectPing({
-    seqNo: 9,
-    target: Buffer.of(10, 0, 0, 2),
-    port: 7946,
-    node: "n2",
-    nack: true,
-    source,
-  }),
-  encodeAck({ seqNo: 1, payload: Buffer.from("payload") }),
-  encodeNack(1),
-  encodeFailureReport("suspect", { incarnation: 1, node: "n2", from: "n3" }),
-  encodeFailureReport("dead", { incarnation: 1, node: "n3", from: "n3" }),
-  encodeFailureReport("suspect", { incarnation: 1, node: "n1", from: "n3" }),
-  alive("n2", 2, 2),
-  alive("stranger", 1),
-  Buffer.from("\x08a user's message"),
-  encodeCompound([alive("n4", 1), encodeAck({ seqNo: 3, payload: Buffer.alloc(0) })]),
-  compress(encodeCompound([alive("n5", 1), alive("n6", 1)])),
-];
-
-/** Valid messages for streams. */
-const honestStreams: readonly Buffer[] = [
-  encodePushPull({
-    join: true,
-    userState: Buffer.from("state"),
-    nodes: [1, 2, 3].map((n) => ({
-      node: `m${n}`,
-      incarnation: 1,
-      address: Buffer.of(10, 0, 1, n),
-      port: 7946,
-      meta: Buffer.alloc(0),
-      versions,
-      state: n,
-    })),
-  }),
-  encodePing({ seqNo: 4, node: "n1", source }),
-  encodeStreamUserMessage(Buffer.from("long".repeat(100))),
-];
-
-/** Returns the message with up to eight changed bytes, and sometimes truncated, extended, combined or compressed. */
-function mutated(message: Buffer, below: RandomBelow): Buffer {
-  let bytes: Buffer = Buffer.from(message);
-  for (let changes = below(9); changes > 0 && bytes.length > 0; changes--) {
-    const at = below(bytes.length);
-    bytes[at] = below(3) === 0 ? below(256) : (bytes[at] ?? 0) ^ (1 << below(8));
-  }
-  const shape = below(10);
-  if (shape === 0) bytes = bytes.subarray(0, below(bytes.length + 1));
-  if (shape === 1) bytes = Buffer.concat([bytes, Buffer.alloc(below(300), below(256))]);
-  if (shape === 2) bytes = Buffer.concat([bytes, one(honest, below).subarray(below(20))]);
-  if (shape === 3 && bytes.length < 60_000) bytes = encodeCompound([bytes, one(honest, below)]);
-  if (shape === 4) bytes = compress(bytes);
-  return bytes;
-}
-
-function one(list: readonly Buffer[], below: RandomBelow): Buffer {
-  return list[below(list.length)] ?? Buffer.alloc(0);
-}
-
-interface Scene {
-  readonly cluster: TestCluster;
-  readonly target: TestNode;
-  readonly below: RandomBelow;
-  /** Sends a packet to the target from an address that is not a member's. */
-  readonly packet: (packet: Buffer) => void;
-  /** Sends data to the target over a new stream, in two chunks. */
-  readonly stream: (bytes: Buffer) => void;
-}
-
-async function withScene(seed: number, work: (scene: Scene) => Promise<void> | void): Promise<void> {
-  const cluster = new TestCluster(seed, { delay: [1, 1] });
-  const below = seededBelow(seed);
-  const keyring = new Keyring([key]);
-  const attacker = cluster.network.transport(stranger);
-  const silent: StreamEvents = { data: () => {}, closed: () => {} };
-  attacker.start({ packet: () => {}, stream: (stream) => stream.listen(silent) });
-  try {
-    const [target] = await cluster.startMany(3, { keyring, maxMembers });
-    if (target === undefined) throw new Error("no node");
-    const { socketAddress } = target;
-    const packet = (bytes: Buffer) => attacker.send(socketAddress, bytes);
-    const stream = (bytes: Buffer) => {
-      attacker.dial(socketAddress, {
-        failed: () => {},
-        opened: (opened) => {
-          opened.listen(silent);
-          const cut = below(bytes.length + 1);
-          opened.write(bytes.subarray(0, cut));
-          opened.write(bytes.subarray(cut));
-        },
-      });
-    };
-    await work({ cluster, target, below, packet, stream });
-  } finally {
-    cluster.close();
-    await attacker.close();
-  }
-}
-
-const view = ({ membership }: TestNode) =>
-  membership
-    .allNodes()
-    .map(({ name, state, incarnation, address }) => `${name} ${state} ${incarnation} ${address}`);
-
-/** Checks that the target keeps its limits and still probes. */
-function assertWell({ target, cluster }: Scene): void {
-  const { membership } = target;
-  assert.ok(membership.allNodes().length <= maxMembers);
-  assert.ok(membership.queueLength <= maxMembers);
-  const before = membership.counters.packetsSent;
-  cluster.timers.advance(5000);
-  assert.ok(membership.counters.packetsSent > before, "it still probes");
-}
-
-const refusedBy = ({ membership }: TestNode) =>
-  Object.values(membership.counters.refused).reduce((a, b) => a + b, 0);
-
-test("100,000 mutated packets without the key change nothing and are counted", () =>
-  withScene(1, (scene) => {
-    const { cluster, target, below, packet } = scene;
-    const before = view(target);
-    const count = 100_000;
-    for (let i = 0; i < count; i++) {
-      const body = bodyOf(mutated(one(honest, below), below));
-      const plain = wrapPacket(plainEnvelope, body, below(2) === 0);
-      const sealed = wrapPacket(
-        below(2) === 0 ? envelope : foreignEnvelope,
-        bodyOf(one(honest, below)),
-        false,
-      );
-      // One flipped bit makes an encrypted packet as invalid as another key does.
-      const at = 1 + below(sealed.length - 1); // the first byte, the version, is not authenticated
-      sealed[at] = (sealed[at] ?? 0) ^ (1 << below(8));
-      packet(i % 2 === 0 ? plain : sealed);
-      if (i % 1000 === 0) cluster.timers.advance(20);
-    }
-    cluster.timers.advance(1000);
-    assert.deepEqual(view(target), before);
-    assert.deepEqual(target.received, []);
-    assert.equal(
-      target.membership.counters.refused.undecryptable,
-      count - target.membership.counters.refused.label,
-    );
-    assertWell(scene);
-  }));
-
-test("100,000 mutated messages that are encrypted correctly do not crash a node or fill its memory", () =>
-  withScene(2, (scene) => {
-    const { cluster, target, below, packet } = scene;
-    for (let i = 0; i < 100_000; i++) {
-      packet(wrapPacket(envelope, bodyOf(mutated(one(honest, below), below)), below(2) === 0));
-      if (i % 500 === 0) cluster.timers.advance(20);
-    }
-    cluster.timers.advance(1000);
-    const { refused } = target.membership.counters;
-    for (const why of ["malformed", "unknownType", "wrongNode", "conflict", "outOfRange"] as const)
-      assert.ok(refused[why] > 0, why);
-    assertWell(scene);
-  }));
-
-test("20,000 mutated streams do not crash a node or fill its memory", () =>
-  withScene(3, (scene) => {
-    const { cluster, target, below, stream } = scene;
-    for (let i = 0; i < 20_000; i++) {
-      const message = mutated(one(honestStreams, below), below);
-      const isSealed = i % 2 === 0;
-      const wrapped = wrapStreamMessage(
-        { ...(isSealed ? envelope : plainEnvelope), compress: below(3) === 0 },
-        message,
-        true,
-      );
-      stream(isSealed && below(4) === 0 ? mutated(wrapped, below) : wrapped);
-      if (i % 50 === 0) cluster.timers.advance(10);
-      if (i % 2000 === 0) cluster.timers.advance(11_000); // lets incomplete streams time out
-    }
-    cluster.timers.advance(30_000);
-    const { refused, streamsAccepted } = target.membership.counters;
-    assert.equal(streamsAccepted >= 20_000, true);
-    for (const why of ["undecryptable", "malformed"] as const) assert.ok(refused[why] > 0, why);
-    assertWell(scene);
-  }));
+import {
+  alive,
+  assertWell,
+  envelope,
+  key,
+  maxMembers,
+  refusedBy,
+  source,
+  stranger,
+  versions,
+  view,
+  withScene,
+} from "./hostile-scene.ts";
 
 test("floods of invented nodes, ping requests and false reports are limited and counted", () =>
   withScene(4, (scene) => {

@@ -1,0 +1,81 @@
+// Valid packets and streams with random changes, in large numbers.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bodyOf, wrapPacket, wrapStreamMessage } from "../../../src/gossip/wire/index.ts";
+import { plainEnvelope } from "../wire/plain-envelope.ts";
+import {
+  assertWell,
+  envelope,
+  foreignEnvelope,
+  honest,
+  honestStreams,
+  mutated,
+  one,
+  view,
+  withScene,
+} from "./hostile-scene.ts";
+
+test("100,000 mutated packets without the key change nothing and are counted", () =>
+  withScene(1, (scene) => {
+    const { cluster, target, below, packet } = scene;
+    const before = view(target);
+    const count = 100_000;
+    for (let i = 0; i < count; i++) {
+      const body = bodyOf(mutated(one(honest, below), below));
+      const plain = wrapPacket(plainEnvelope, body, below(2) === 0);
+      const sealed = wrapPacket(
+        below(2) === 0 ? envelope : foreignEnvelope,
+        bodyOf(one(honest, below)),
+        false,
+      );
+      // One flipped bit makes an encrypted packet as invalid as another key does.
+      const at = 1 + below(sealed.length - 1); // the first byte, the version, is not authenticated
+      sealed[at] = (sealed[at] ?? 0) ^ (1 << below(8));
+      packet(i % 2 === 0 ? plain : sealed);
+      if (i % 1000 === 0) cluster.timers.advance(20);
+    }
+    cluster.timers.advance(1000);
+    assert.deepEqual(view(target), before);
+    assert.deepEqual(target.received, []);
+    assert.equal(
+      target.membership.counters.refused.undecryptable,
+      count - target.membership.counters.refused.label,
+    );
+    assertWell(scene);
+  }));
+
+test("100,000 mutated messages that are encrypted correctly do not crash a node or fill its memory", () =>
+  withScene(2, (scene) => {
+    const { cluster, target, below, packet } = scene;
+    for (let i = 0; i < 100_000; i++) {
+      packet(wrapPacket(envelope, bodyOf(mutated(one(honest, below), below)), below(2) === 0));
+      if (i % 500 === 0) cluster.timers.advance(20);
+    }
+    cluster.timers.advance(1000);
+    const { refused } = target.membership.counters;
+    for (const why of ["malformed", "unknownType", "wrongNode", "conflict", "outOfRange"] as const)
+      assert.ok(refused[why] > 0, why);
+    assertWell(scene);
+  }));
+
+test("20,000 mutated streams do not crash a node or fill its memory", () =>
+  withScene(3, (scene) => {
+    const { cluster, target, below, stream } = scene;
+    for (let i = 0; i < 20_000; i++) {
+      const message = mutated(one(honestStreams, below), below);
+      const isSealed = i % 2 === 0;
+      const wrapped = wrapStreamMessage(
+        { ...(isSealed ? envelope : plainEnvelope), compress: below(3) === 0 },
+        message,
+        true,
+      );
+      stream(isSealed && below(4) === 0 ? mutated(wrapped, below) : wrapped);
+      if (i % 50 === 0) cluster.timers.advance(10);
+      if (i % 2000 === 0) cluster.timers.advance(11_000); // lets incomplete streams time out
+    }
+    cluster.timers.advance(30_000);
+    const { refused, streamsAccepted } = target.membership.counters;
+    assert.equal(streamsAccepted >= 20_000, true);
+    for (const why of ["undecryptable", "malformed"] as const) assert.ok(refused[why] > 0, why);
+    assertWell(scene);
+  }));
