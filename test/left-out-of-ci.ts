@@ -10,6 +10,7 @@ const emulatedCluster =
 export const leftOutOfCi: Readonly<Record<string, string>> = {
   "test/cluster/docker/bookworm.full.test.ts": olderEngine,
   "test/cluster/docker/bookworm-services.full.test.ts": olderEngine,
+  "test/cluster/docker/ipvlan.full.test.ts": emulatedCluster,
   "test/cluster/docker/testcontainers.full.test.ts":
     "it installs npm packages that weft's lock file does not pin",
   "test/cluster/docker/trixie.full.test.ts": olderEngine,

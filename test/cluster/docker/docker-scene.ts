@@ -44,7 +44,7 @@ export function runDockerTests(release: DockerRelease, tests: DockerTests): void
         }
         assert.equal(await one.ok("ps", "--all", "--quiet"), "");
         for (const { Name, Driver } of await one.client.networks())
-          if (Name !== "bridge" && (Driver === "bridge" || Driver === "macvlan"))
+          if (Name !== "bridge" && ["bridge", "macvlan", "ipvlan"].includes(Driver))
             await one.ok("network", "rm", Name);
       }
     });

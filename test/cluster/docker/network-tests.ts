@@ -1,10 +1,12 @@
 // Networks that the user creates by Docker or by weft, and the options of containers on them.
 import assert from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { until } from "../../e2e/until.ts";
 import { dockerCompose } from "../../peers/conda.ts";
 import { outsideAddresses } from "../test-cluster.ts";
 import { type DockerTests, serve, wait } from "./docker-scene.ts";
 
+const pluginProgram = fileURLToPath(new URL("../../peers/plugin-program.js", import.meta.url));
 const create = "docker network create --driver weft --ipam-driver weft";
 const addressesOf = (container: string) =>
   `docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}' ${container}`;
@@ -270,6 +272,28 @@ export const networkTests: DockerTests = {
     assert.match(await sh(fetch, two), /^root:/);
     await sh("docker network disconnect lan web");
     await eventually("ip -brief link show type macvlan; echo end", /^end$/);
+  },
+
+  async "a container on a network of another plugin gets that plugin's link, address and routes"({
+    nodes: [one],
+    sh,
+    createNetwork,
+    eventually,
+  }) {
+    await sh(`mkdir -p /run/other
+'${process.execPath}' '${pluginProgram}' /run/docker/plugins/other.sock /run/other > /run/other/log 2>&1 &
+echo $! > /run/other/pid`);
+    await eventually("cat /run/other/log", /^ready$/);
+    await createNetwork("theirs", "-d", "other", "--ipam-driver", "other", "-o", "route=10.99.0.0/16");
+    await sh(`docker run -d --name web --network theirs ${serve}`);
+    assert.match(await sh("docker exec web ip address"), /plug0@.*inet 10\.77\.0\.2\/24/s);
+    const routes = /^default via 10\.77\.0\.1 .*10\.99\.0\.0\/16 via 10\.77\.0\.1/s;
+    assert.match(await sh("docker exec web ip route"), routes);
+    await eventually("docker run --rm --network theirs box wget -qO- http://web/passwd", /^root:/);
+    await sh("docker rm -f web");
+    await eventually("ip -brief link show type veth | grep -v ^eth; echo end", /^end$/);
+    await one.ok("network", "rm", "theirs");
+    await sh("kill $(cat /run/other/pid)");
   },
 
   async "Compose runs a stack on weft's networks"({ nodes: [one, two], sh, createNetwork, eventually }) {

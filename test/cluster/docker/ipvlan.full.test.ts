@@ -1,0 +1,31 @@
+import assert from "node:assert/strict";
+import { needsKernel } from "../../needs-kernel.ts";
+import { newestDocker } from "../../peers/docker-releases.ts";
+import { runDockerTests, serve } from "./docker-scene.ts";
+
+needsKernel("vxlan", "nftables bridge", "ipvlan");
+
+runDockerTests(newestDocker, {
+  async "containers on an ipvlan network get their mode's default route, and find each other by name"({
+    nodes: [one],
+    sh,
+    createNetwork,
+    eventually,
+  }) {
+    // All ipvlan links of one parent have one mode, so the networks take turns.
+    for (const [mode, route] of [
+      ["l2", /^default via 10\.88\.0\.1 dev eth0/],
+      ["l3", /^default dev eth0/],
+    ] as const) {
+      const options = ["-o", "parent=eth0", "-o", `ipvlan_mode=${mode}`, "--subnet", "10.88.0.0/24"];
+      await createNetwork(mode, "-d", "ipvlan", ...options);
+      await sh(`docker run -d --name web --network ${mode} ${serve}`);
+      assert.match(await sh("docker exec web ip route"), route);
+      assert.doesNotMatch(await sh("docker exec web ip link"), /eth1/);
+      await eventually(`docker run --rm --network ${mode} box wget -qO- http://web/passwd`, /^root:/);
+      await sh("docker rm -f web");
+      await eventually("ip -brief link show type ipvlan; echo end", /^end$/);
+      await one.ok("network", "rm", mode);
+    }
+  },
+});
