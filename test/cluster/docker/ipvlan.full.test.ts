@@ -13,12 +13,12 @@ runDockerTests(newestDocker, {
     eventually,
   }) {
     // All ipvlan links of one parent have one mode, so the networks take turns.
-    for (const [mode, route] of [
-      ["l2", /^default via 10\.88\.0\.1 dev eth0/],
-      ["l3", /^default dev eth0/],
+    for (const [mode, gateway, route] of [
+      ["l2", ["--gateway", "10.88.0.1"], /^default via 10\.88\.0\.1 dev eth0/],
+      ["l3", [], /^default dev eth0/],
     ] as const) {
       const options = ["-o", "parent=eth0", "-o", `ipvlan_mode=${mode}`, "--subnet", "10.88.0.0/24"];
-      await createNetwork(mode, "-d", "ipvlan", ...options);
+      await createNetwork(mode, "-d", "ipvlan", ...options, ...gateway);
       await sh(`docker run -d --name web --network ${mode} ${serve}`);
       assert.match(await sh("docker exec web ip route"), route);
       assert.doesNotMatch(await sh("docker exec web ip link"), /eth1/);
