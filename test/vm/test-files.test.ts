@@ -62,7 +62,13 @@ test("tests of the kernel are those that make a namespace, themselves or by what
   const root = repositoryFolder();
   const files = findTestFiles(root, []);
   const kernel = new Set(kernelTests(root, files).map(({ source }) => source));
-  const some = ["e2e/nat", "facts/linux-facts", "facts/all-features", "runtime/launcher", "plan/rebuild"];
+  const some = [
+    "e2e/nat.full",
+    "facts/linux-facts",
+    "facts/all-features",
+    "runtime/launcher",
+    "plan/rebuild",
+  ];
   for (const name of some) assert.ok(kernel.has(`test/${name}.test.ts`), name);
   for (const name of ["core/mac", "ipam/ledger", "store/key", "vm/test-files"])
     assert.ok(!kernel.has(`test/${name}.test.ts`), name);
