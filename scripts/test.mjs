@@ -1,7 +1,7 @@
 // Runs the compiled tests:
 //   npm test                  the tests that take a few minutes together
 //   npm run test:full         all tests
-//   npm run test:full -- --rest   the tests that `npm test` leaves out, except those in test/left-out-of-ci.ts
+//   npm run test:full -- --group cluster,host   these groups of test/ci-groups.ts
 //   npm test -- dns plan      the test files that have one of these words in their path: test/dns/... and test/plan/...
 //   npm test -- --update scenarios   writes the scenario files anew; read the difference in review
 //   npm run test:vm           in a guest with Debian's kernel: the files that say what they need of a kernel
@@ -14,8 +14,8 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
+import { ciGroups } from "../dist/test/ci-groups.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
-import { leftOutOfCi } from "../dist/test/left-out-of-ci.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
@@ -39,7 +39,7 @@ function asked() {
       allowPositionals: true,
       options: {
         full: { type: "boolean", default: false },
-        rest: { type: "boolean", default: false },
+        group: { type: "string" },
         vm: { type: "boolean", default: false },
         all: { type: "boolean", default: false },
         update: { type: "boolean", default: false },
@@ -77,7 +77,7 @@ async function main() {
 function chosenFiles() {
   const files = findTestFiles(process.cwd(), words);
   if (files.length === 0) throw new Error(`no test file has ${words.join(" or ")} in its path`);
-  if (options.rest) return restFiles(files);
+  if (options.group !== undefined) return groupFiles(files, options.group.split(","));
   if (!options.vm) {
     if (options.full || words.length > 0) return divide(files, missingFeatures(files));
     const host = quick(files);
@@ -96,13 +96,13 @@ function quick(files) {
   return divide(short, missingFeatures(short)).host;
 }
 
-/** The files that CI runs after `npm test`. */
-function restFiles(files) {
-  const done = new Set(quick(files));
-  const rest = files.filter((file) => !done.has(file) && !(file.source in leftOutOfCi));
-  for (const { source } of files)
-    if (source in leftOutOfCi) console.log(`left out: ${source}: ${leftOutOfCi[source]}`);
-  return divide(rest, missingFeatures(rest));
+function groupFiles(files, groups) {
+  const sources = groups.flatMap((group) => {
+    if (Object.hasOwn(ciGroups, group)) return ciGroups[group];
+    throw new Error(`there is no group "${group}": use ${Object.keys(ciGroups).join(", ")}`);
+  });
+  const chosen = files.filter(({ source }) => sources.includes(source));
+  return divide(chosen, missingFeatures(chosen));
 }
 
 function guestFiles(files) {

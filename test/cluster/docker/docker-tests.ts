@@ -3,5 +3,5 @@ import type { DockerTests } from "./docker-scene.ts";
 import { lifeTests } from "./life-tests.ts";
 import { networkTests } from "./network-tests.ts";
 
-/** The tests that each release of Docker has to pass. */
+/** The tests that each release of Docker has to pass, besides `crashTests`. */
 export const dockerTests: DockerTests = { ...comparisonTests, ...networkTests, ...lifeTests };

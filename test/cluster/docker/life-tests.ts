@@ -112,7 +112,10 @@ export const lifeTests: DockerTests = {
     // Docker 28 crashes here if two interfaces have the same name on the host.
     await sh("docker stop web; docker start web; docker rm --force web; docker version");
   },
+};
 
+/** Each of these takes minutes. */
+export const crashTests: DockerTests = {
   async "20 containers on three networks are back after a crash of both daemons, and after a reboot"(scene) {
     const { lab, nodes, sh, eventually, createNetwork } = scene;
     const [one, two] = nodes;

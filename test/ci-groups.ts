@@ -1,0 +1,62 @@
+/**
+ * The long tests that CI runs after `npm test`, in groups. All of CI has to take less than 30 minutes on two cores, so a group has
+ * the widest tests of its subject. The other long tests run each night, by `npm run test:full`.
+ */
+export const ciGroups: Readonly<Record<string, readonly string[]>> = {
+  /** Several daemons in a lab. */
+  cluster: [
+    "test/cluster/faults.full.test.ts",
+    "test/cluster/life.full.test.ts",
+    "test/cluster/managers.full.test.ts",
+    "test/cluster/mesh.full.test.ts",
+    "test/cluster/names.full.test.ts",
+    "test/cluster/services.full.test.ts",
+    "test/cluster/stack.full.test.ts",
+    "test/cluster/traffic.full.test.ts",
+    "test/cluster/tunnel-guard.full.test.ts",
+    "test/e2e/serf-peers.full.test.ts",
+    "test/store/etcd-store.full.test.ts",
+  ],
+  /** The newest Docker and Podman. */
+  engines: [
+    "test/cluster/docker/forky-services.full.test.ts",
+    "test/cluster/docker/forky.full.test.ts",
+    "test/cluster/podman.full.test.ts",
+    "test/cluster/podman5-services.full.test.ts",
+    "test/e2e/daemon/cni.full.test.ts",
+    "test/e2e/other-firewalls.full.test.ts",
+  ],
+  /** One host, with real packets and attackers. */
+  host: [
+    "test/e2e/daemon/attacks-files.full.test.ts",
+    "test/e2e/daemon/attacks-net-admin.full.test.ts",
+    "test/e2e/daemon/attacks-runtime.full.test.ts",
+    "test/e2e/daemon/commands.full.test.ts",
+    "test/e2e/daemon/doctor.full.test.ts",
+    "test/e2e/daemon/refusals.full.test.ts",
+    "test/e2e/etcd-guard.full.test.ts",
+    "test/e2e/forwarding.full.test.ts",
+    "test/e2e/isolation.full.test.ts",
+    "test/e2e/names.full.test.ts",
+    "test/e2e/nat.full.test.ts",
+    "test/e2e/overlay.full.test.ts",
+    "test/e2e/restart.full.test.ts",
+    "test/e2e/taken-ports.full.test.ts",
+    "test/e2e/tunnel-guard.full.test.ts",
+  ],
+  /** What a new user gets: the lines of the documentation, and the packages. */
+  release: [
+    "test/package/deb.full.test.ts",
+    "test/package/npm.full.test.ts",
+    "test/readme/readme.full.test.ts",
+  ],
+  /** IPsec, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */
+  kernel: [
+    "test/e2e/encrypted-guard.test.ts",
+    "test/facts/all-features.test.ts",
+    "test/facts/host-vlan.test.ts",
+    "test/kernel/linux/ipsec.test.ts",
+    "test/kernel/linux/link-kinds.test.ts",
+    "test/plan/encrypted-overlay.test.ts",
+  ],
+};
