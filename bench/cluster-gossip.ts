@@ -5,13 +5,13 @@ import {
   Keyring,
   type MemberRecord,
   Membership,
-  MemoryNetwork,
   NetworkDb,
-  seededRandom,
   type Timers,
 } from "../src/gossip/index.ts";
 import { encodeMessage } from "../src/gossip/networkdb/wire/codec.ts";
 import { VirtualTime } from "../test/gossip/networkdb/virtual-time.ts";
+import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";
+import { seededRandom } from "../test/gossip/simulation/seeded-random.ts";
 import { quantile } from "./measure.ts";
 
 /** The name of this part of the bench. */

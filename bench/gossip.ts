@@ -99,7 +99,6 @@ function envelope(keyBytes: number): Envelope {
     keyring: new Keyring([Buffer.alloc(keyBytes, 1)]),
     verifyIncoming: true,
     verifyOutgoing: true,
-    compress: false,
     sealVersion: 1,
   };
 }

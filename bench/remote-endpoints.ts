@@ -9,9 +9,10 @@ import {
   parseIpv4,
 } from "../src/core/index.ts";
 import { type OverlayFacts, overlayOption } from "../src/drivers/index.ts";
-import { MemoryNetwork, systemRandom, systemTimers } from "../src/gossip/index.ts";
+import { systemRandom, systemTimers } from "../src/gossip/index.ts";
 import { plug } from "../test/e2e/lan.ts";
 import { withHost } from "../test/e2e/test-host.ts";
+import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";
 import { memoryInUse } from "./measure.ts";
 
 /** The name of this part of the bench. */

@@ -11,8 +11,6 @@ rmSync(outdir, { recursive: true, force: true });
 const entrances = {
   index: "src/index.ts",
   client: "src/api/client/index.ts",
-  gossip: "src/gossip/index.ts",
-  netlink: "src/kernel/netlink/index.ts",
 };
 /** Threads and child processes, by the names that `new URL("./NAME.js", import.meta.url)` gives them. */
 const programs = {

@@ -27,7 +27,7 @@ const order = [
   "core",
 ];
 /** Folders that only these may import. */
-const only = new Map([["gossip", ["cluster", "cli"]]]);
+const only = new Map([["gossip", ["cluster"]]]);
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..", "src");
 const breaches = [];

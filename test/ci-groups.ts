@@ -14,7 +14,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/cluster/stack.full.test.ts",
     "test/cluster/traffic.full.test.ts",
     "test/cluster/tunnel-guard.full.test.ts",
-    "test/e2e/serf-peers.full.test.ts",
+    "test/gossip/serf/serf.full.test.ts",
     "test/store/etcd-store.full.test.ts",
   ],
   /** The newest Docker and Podman. */

@@ -1,5 +1,5 @@
 import { randomBelow, randomFraction } from "../src/gossip/random.ts";
-import { seededRandom } from "../src/gossip/simulation/seeded-random.ts";
+import { seededRandom } from "./gossip/simulation/seeded-random.ts";
 
 /** Returns a random integer from 0 to `limit` - 1. */
 export type RandomBelow = (limit: number) => number;

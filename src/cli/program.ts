@@ -11,7 +11,6 @@ import { driftCommand } from "./commands/drift.ts";
 import { engineCommand } from "./commands/engine.ts";
 import { eventsCommand } from "./commands/events.ts";
 import { execCommand } from "./commands/exec.ts";
-import { gossipCommand } from "./commands/gossip.ts";
 import { infoCommand, metricsCommand, versionCommand } from "./commands/info.ts";
 import { inspectCommand } from "./commands/inspect.ts";
 import { labCommand } from "./commands/lab.ts";
@@ -106,7 +105,6 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "lab", summary: "Try weft on several hosts within this machine", configure: labCommand },
     { name: "version", summary: "Print the versions of weft and the daemon", configure: versionCommand },
     { name: "completion", summary: "Print a shell completion script", configure: completionCommand },
-    { name: "gossip", summary: "Run and query a gossip agent for debugging", configure: gossipCommand },
   ],
 };
 

@@ -197,7 +197,6 @@ export const errorCatalogue = {
   GOSSIP_TOO_LONG: entry("InvalidParameter", "The gossip message is too long."),
   GOSSIP_PROTOCOL: entry("Conflict", "The nodes have no gossip protocol version in common."),
   GOSSIP_UNREACHABLE: entry("Unavailable", "A gossip node refused the connection or did not answer in time."),
-  GOSSIP_NAME_IN_USE: entry("Conflict", "Another gossip agent already uses the control socket."),
   GOSSIP_ALREADY_STARTED: entry(
     "Conflict",
     "The gossip node or the network database was started before. Create a new one.",

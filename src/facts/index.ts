@@ -1,5 +1,4 @@
 export * from "./features.ts";
-export * from "./fixed-facts.ts";
 export type { ForeignChain } from "./foreign-chains.ts";
 export type { HostAddress } from "./host-addresses.ts";
 export * from "./host-facts.ts";

@@ -7,7 +7,7 @@ export interface Member {
   readonly address: IpAddress;
   /** The node uses this port for UDP and for TCP. */
   readonly port: number;
-  /** Data of the node's delegate, for example Serf's tags. At most 512 bytes. */
+  /** Data of the node's delegate. At most 512 bytes. */
   readonly meta: Uint8Array;
   readonly state: MemberState;
 }
@@ -16,8 +16,8 @@ export interface Member {
 export type MemberState = "alive" | "suspect" | "dead" | "left";
 
 /**
- * The part of membership that Serf and the network database (src/gossip/networkdb) use. `Membership` implements it.
- * Tests of those layers use a fake.
+ * The part of membership that the network database (src/gossip/networkdb) uses. `Membership` implements it.
+ * The database's tests use a fake.
  */
 export interface Cluster {
   /** Name of this node. */
@@ -38,7 +38,7 @@ export interface Cluster {
 }
 
 /**
- * The layer above membership: Serf or the network database. Membership asks the delegate for data to send, and tells it
+ * The layer above membership: the network database. Membership asks the delegate for data to send, and tells it
  * about received data and about other members. Events for this node itself are never reported. Corresponds to
  * memberlist's Delegate and EventDelegate.
  */

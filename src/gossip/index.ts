@@ -13,10 +13,6 @@ export {
   type TableEntry,
   type WatchFilter,
 } from "./networkdb/index.ts";
-export * from "./serf/index.ts";
-export * from "./simulation/memory-network.ts";
-export * from "./simulation/seeded-random.ts";
-export * from "./simulation/virtual-timers.ts";
 export * from "./transport/index.ts";
 export {
   Keyring,

@@ -53,7 +53,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["sandbox inspect w", "web-1"],
   [
     "plan ",
-    "network run exec ps logs port top inspect attach start stop restart kill wait rm sandbox cluster node service stack plan drift doctor events metrics up down daemon store info engine lab version completion gossip help",
+    "network run exec ps logs port top inspect attach start stop restart kill wait rm sandbox cluster node service stack plan drift doctor events metrics up down daemon store info engine lab version completion help",
   ],
   ["plan -", "--format --help"],
   ["plan network rm b", "back"],

@@ -4,7 +4,8 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
 import { nameserverFinding, tableFindings, wayOutFindings } from "../../src/daemon/reach-findings.ts";
-import { FixedFacts, type HostLink, type WayOut } from "../../src/facts/index.ts";
+import type { HostLink, WayOut } from "../../src/facts/index.ts";
+import { FixedFacts } from "../facts/fixed-facts.ts";
 
 const eth0: HostLink = {
   name: "eth0",

@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { parseMac } from "../../src/core/index.ts";
 import { type UnderlayNetwork, underlayFindings } from "../../src/daemon/underlay-findings.ts";
 import type { Underlay } from "../../src/drivers/index.ts";
-import { FixedFacts, platforms, type WireLink } from "../../src/facts/index.ts";
+import { platforms, type WireLink } from "../../src/facts/index.ts";
+import { FixedFacts } from "../facts/fixed-facts.ts";
 
 const plain: WireLink = {
   name: "eth0",

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
-import { FixedFacts, isForwarding, nameserverPrefixes } from "../../src/facts/index.ts";
+import { isForwarding, nameserverPrefixes } from "../../src/facts/index.ts";
+import { FixedFacts } from "./fixed-facts.ts";
 
 test("isForwarding() is true if the sysctl is not 0", () => {
   const facts = new FixedFacts();

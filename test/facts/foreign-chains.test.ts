@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FixedFacts, type ForeignChain, LinuxFacts } from "../../src/facts/index.ts";
+import { type ForeignChain, LinuxFacts } from "../../src/facts/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
+import { FixedFacts } from "./fixed-facts.ts";
 
 /** The chains that facts tell of, `ip filter FORWARD: drops`. */
 async function chainsOf(prepare: (host: TestNetns) => void): Promise<readonly string[]> {

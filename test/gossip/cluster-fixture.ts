@@ -4,12 +4,11 @@ import {
   type Member,
   Membership,
   type MembershipInit,
-  MemoryNetwork,
-  type NetworkConditions,
   type SocketAddress,
-  seededRandom,
-  VirtualTimers,
 } from "../../src/gossip/index.ts";
+import { MemoryNetwork, type NetworkConditions } from "./simulation/memory-network.ts";
+import { seededRandom } from "./simulation/seeded-random.ts";
+import { VirtualTimers } from "./simulation/virtual-timers.ts";
 
 /** Gossip nodes on a memory network and virtual time. One seed determines the whole run. */
 export class TestCluster {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
-import { lanProfile, Membership, MemoryNetwork, seededRandom } from "../../src/gossip/index.ts";
+import { lanProfile, Membership } from "../../src/gossip/index.ts";
 import { encodeMessage } from "../../src/gossip/networkdb/wire/codec.ts";
 import {
   bodyOf,
@@ -14,6 +14,8 @@ import {
 } from "../../src/gossip/wire/index.ts";
 import { bytes, clusterOf, seen } from "./networkdb/cluster-fixture.ts";
 import { VirtualTime } from "./networkdb/virtual-time.ts";
+import { MemoryNetwork } from "./simulation/memory-network.ts";
+import { seededRandom } from "./simulation/seeded-random.ts";
 import { plainEnvelope } from "./wire/plain-envelope.ts";
 
 /** Returns a function that lets 150 ms pass without running a timer. */

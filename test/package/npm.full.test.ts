@@ -17,12 +17,10 @@ import { repositoryFolder } from "../fixture-file.ts";
 const program = `
 import { Controller, type PublishedPort } from "weft";
 import { WeftClient } from "weft/client";
-import { Keyring } from "weft/gossip";
-import { NetlinkSocket } from "weft/netlink";
 
 const ports: readonly PublishedPort[] = [];
 const version: Promise<{ readonly Version: string }> = new WeftClient({ socketPath: "/nowhere" }).version();
-version.catch(() => console.log([Controller, Keyring, NetlinkSocket].map((one) => typeof one), ports));
+version.catch(() => console.log([Controller, WeftClient].map((one) => typeof one), ports));
 `;
 
 /** Lays out the npm package in a new project, with the packages that it depends on, as npm does. */
@@ -58,7 +56,7 @@ test("the npm package has the library, its types and the command", () => {
     const run = (file: string, ...args: readonly string[]) =>
       execFileSync(process.execPath, [file, ...args], { cwd: folder, encoding: "utf8" });
     run(path.join(repositoryFolder(), "node_modules/typescript/bin/tsc"), ...compile);
-    assert.equal(run("program.js"), "[ 'function', 'function', 'function' ] []\n");
+    assert.equal(run("program.js"), "[ 'function', 'function' ] []\n");
     assert.match(run("node_modules/weft/dist/bundle/main.cjs", "--version"), /^weft version \d/);
   } finally {
     rmSync(folder, { recursive: true });

@@ -28,8 +28,6 @@ export interface MembershipInit {
   readonly label?: string;
   /** Accepts only data without a label, because a proxy in front of this node removes the labels. Defaults to false. */
   readonly skipInboundLabelCheck?: boolean;
-  /** Compresses outgoing data, which saves bandwidth and costs CPU time. Defaults to false. */
-  readonly compress?: boolean;
   /** Version of memberlist's protocol that the node speaks, 1 to 5. Defaults to 2. */
   readonly protocol?: number;
   /** Versions of the delegate's protocol. Default to 0. */
@@ -75,7 +73,6 @@ export function envelopeOf(init: MembershipInit): Envelope {
     keyring: init.keyring,
     verifyIncoming: init.verifyIncoming ?? true,
     verifyOutgoing: init.verifyOutgoing ?? true,
-    compress: init.compress ?? false,
     sealVersion: init.protocol === 1 ? 0 : 1,
   };
 }

@@ -8,7 +8,6 @@ import {
   decodeIndirectPing,
   decodeNack,
   decodePing,
-  decompress,
   type Envelope,
   encodeAck,
   encodeNack,
@@ -40,11 +39,8 @@ export interface PacketReceiverParts {
   readonly source: PingSource;
 }
 
-/**
- * How deep a message is nested in its packet. Senders compress only whole packets and never nest compounds, so the
- * receiver refuses any other nesting.
- */
-type Depth = "packet" | "decompressed" | "part";
+/** Where a message is in its packet. Senders never nest compounds, so the receiver refuses that. */
+type Depth = "packet" | "part";
 
 /** Decodes incoming packets and handles their messages. Invalid packets are logged and counted; they never throw. */
 export class PacketReceiver {
@@ -111,12 +107,6 @@ export class PacketReceiver {
       case messageType.compound:
         this.#handleCompound(input, from, depth);
         return;
-      case messageType.compress: {
-        if (depth !== "packet")
-          throw new MalformedMessage("gossip message is compressed twice or inside a compound");
-        this.#handleMessage(new MsgpackReader(decompress(input, wireLimits.packet)), from, "decompressed");
-        return;
-      }
       default:
         this.#refuse("unknownType", from, `type ${type}`);
     }

@@ -18,8 +18,6 @@ export interface Envelope {
   readonly verifyIncoming: boolean;
   /** Encrypts outgoing data. False only while a running cluster is being encrypted. */
   readonly verifyOutgoing: boolean;
-  /** Compresses outgoing data. Compressed data of peers is always accepted. */
-  readonly compress: boolean;
   readonly sealVersion: SealVersion;
 }
 

@@ -1,4 +1,4 @@
-/** First byte of each message (memberlist: net.go, messageType). */
+/** First byte of each message (memberlist: net.go, messageType). weft does not read type 9, a compressed message. */
 export const messageType = {
   ping: 0,
   indirectPing: 1,
@@ -9,7 +9,6 @@ export const messageType = {
   pushPull: 6,
   compound: 7,
   user: 8,
-  compress: 9,
   encrypt: 10,
   nack: 11,
   hasCrc: 12,
@@ -22,13 +21,9 @@ export const messageType = {
  * and the constants beside it), except where weft is named.
  */
 export const wireLimits = {
-  /**
-   * A UDP packet (memberlist: net_transport.go, udpPacketBufSize). weft also limits the decompressed packet to this.
-   */
+  /** A UDP packet (memberlist: net_transport.go, udpPacketBufSize). */
   packet: 65_536,
-  /** A message on a stream after it is decompressed. */
-  decompressed: 40 << 20,
-  /** A message on a stream before it is decompressed. */
+  /** A message on a stream. */
   stream: 20 << 20,
   userMessage: 20 << 20,
   /** Number of nodes in a push/pull; weft's limit. memberlist allows 2^20. */

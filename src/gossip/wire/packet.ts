@@ -1,5 +1,4 @@
 import { crc32 } from "node:zlib";
-import { compress } from "./compression.ts";
 import { type Envelope, labelFits, labelHeader, labelOverhead, splitLabel } from "./envelope.ts";
 import { sealOverhead } from "./keyring.ts";
 import { messageType } from "./message-type.ts";
@@ -20,25 +19,16 @@ export function packetRoom(
 }
 
 /**
- * Wraps a message as a packet: compresses it, then adds the CRC, the encryption and the label (memberlist: net.go,
+ * Wraps a message as a packet: adds the CRC, the encryption and the label (memberlist: net.go,
  * rawSendMsgPacket). In `body`, {@link crcBytes} unused bytes precede the message. The caller must not use `body`
  * afterwards.
  */
 export function wrapPacket(envelope: Envelope, body: Buffer, withCrc: boolean): Buffer {
   const { label, keyring, verifyOutgoing, sealVersion } = envelope;
-  const payload = withCrc
-    ? withCrcHeader(compressed(envelope, body))
-    : compressed(envelope, body).subarray(crcBytes);
+  const payload = withCrc ? withCrcHeader(body) : body.subarray(crcBytes);
   const header = labelHeader(label);
   if (keyring !== undefined && verifyOutgoing) return keyring.seal(payload, label, sealVersion, header);
   return header.length > 0 ? Buffer.concat([header, payload]) : payload;
-}
-
-/** Compresses the message if that makes it shorter. */
-function compressed(envelope: Envelope, body: Buffer): Buffer {
-  if (!envelope.compress) return body;
-  const short = compress(body.subarray(crcBytes), crcBytes);
-  return short.length < body.length ? short : body;
 }
 
 /** Writes the CRC header into the unused bytes. */
@@ -63,7 +53,7 @@ export type OpenedPacket =
   | { readonly message: Buffer; readonly refused?: undefined }
   | { readonly refused: EnvelopeRefusal };
 
-/** Removes the label, the encryption and the CRC of a packet. The result may still be compressed. Never throws. */
+/** Removes the label, the encryption and the CRC of a packet. Never throws. */
 export function openPacket(envelope: Envelope, packet: Buffer): OpenedPacket {
   const split = splitLabel(packet);
   if (split === undefined || !labelFits(envelope, split.label)) return { refused: "label" };

@@ -1,4 +1,3 @@
-import { compress, decompress, largestUnpacked } from "./compression.ts";
 import { type Envelope, labelFits, labelHeader, splitLabel } from "./envelope.ts";
 import { sealedLength } from "./keyring.ts";
 import { MalformedMessage, truncated } from "./malformed.ts";
@@ -48,20 +47,17 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Buffer {
 }
 
 /**
- * Wraps a message for a stream: compresses it, then adds the encryption and the label (memberlist: net.go,
+ * Wraps a message for a stream: adds the encryption and the label (memberlist: net.go,
  * rawSendMsgStream). `first` is true for the request. Only the request carries the label.
  */
 export function wrapStreamMessage(envelope: Envelope, message: Uint8Array, first: boolean): Buffer {
   const { keyring, verifyOutgoing, sealVersion, label } = envelope;
   const header = first ? labelHeader(label) : Buffer.alloc(0);
-  const packed = envelope.compress ? compress(message) : message;
-  // Peers would take a message that shrinks too much for a decompression bomb.
-  const payload = message.length > largestUnpacked(packed.length) ? message : packed;
-  if (keyring === undefined || !verifyOutgoing) return Buffer.concat([header, payload]);
+  if (keyring === undefined || !verifyOutgoing) return Buffer.concat([header, message]);
   const frame = Buffer.allocUnsafe(frameHeaderBytes);
   frame[0] = messageType.encrypt;
-  frame.writeUInt32BE(sealedLength(payload.length, sealVersion), 1); // before the encryption, which authenticates it
-  return keyring.seal(payload, Buffer.concat([frame, label]), sealVersion, Buffer.concat([header, frame]));
+  frame.writeUInt32BE(sealedLength(message.length, sealVersion), 1); // before the encryption, which authenticates it
+  return keyring.seal(message, Buffer.concat([frame, label]), sealVersion, Buffer.concat([header, frame]));
 }
 
 /** What a {@link StreamReader} knows after a chunk: it needs more data, has the message, or refuses the stream. */
@@ -254,11 +250,6 @@ function readWhole(bytes: Buffer): StreamMessage {
 function readMessage(bytes: Buffer): StreamMessage {
   const input = new MsgpackReader(bytes, 1);
   switch (bytes[0]) {
-    case messageType.compress: {
-      const inner = decompress(input, wireLimits.decompressed);
-      if (inner[0] === messageType.compress) throw new MalformedMessage("gossip message is compressed twice");
-      return readWhole(inner);
-    }
     case messageType.user: {
       const length = readUserMessageHead(input);
       const rest = input.rest;

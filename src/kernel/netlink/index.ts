@@ -1,7 +1,6 @@
 /**
  * Netlink for Node.js: request sockets, monitors for the kernel's notifications, and the message families built on
- * them. Message layouts are declared as data. This module does not depend on weft's networks and is exported as
- * `weft/netlink`.
+ * them. Message layouts are declared as data. This module does not depend on weft's networks.
  */
 export {
   addressPart,

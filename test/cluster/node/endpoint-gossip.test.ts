@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EndpointGossip, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
-import { Keyring, Membership, MemoryNetwork, seededRandom } from "../../../src/gossip/index.ts";
+import { Keyring, Membership } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
+import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
+import { seededRandom } from "../../gossip/simulation/seeded-random.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const network = id(15);

@@ -2,15 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gossipShares } from "../../../src/cluster/node/gossip-shares.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import {
-  Keyring,
-  lanProfile,
-  Membership,
-  type MembershipHooks,
-  MemoryNetwork,
-  seededRandom,
-} from "../../../src/gossip/index.ts";
+import { Keyring, lanProfile, Membership, type MembershipHooks } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
+import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
+import { seededRandom } from "../../gossip/simulation/seeded-random.ts";
 
 const at = (host: number) => parseAddress(`192.0.2.${host}`);
 

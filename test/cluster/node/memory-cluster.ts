@@ -1,8 +1,9 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
 import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
-import { MemoryNetwork, seededRandom as quickRandom } from "../../../src/gossip/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
+import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
+import { seededRandom as quickRandom } from "../../gossip/simulation/seeded-random.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { MemoryHost } from "./memory-host.ts";
 

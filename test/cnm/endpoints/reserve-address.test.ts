@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Network } from "../../../src/cnm/index.ts";
 import { parseAddress, parseMac } from "../../../src/core/index.ts";
-import { FixedFacts } from "../../../src/facts/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
 import { withTwin } from "../world.ts";
 
 const ipam = { subnets: [{ subnet: "10.66.0.0/24" }] };

@@ -1,5 +1,5 @@
 import { addressPart, type InterfaceAddress, leastMtu, parseMac } from "../../../src/core/index.ts";
-import { FixedFacts, type HostLink, type HostVlan } from "../../../src/facts/index.ts";
+import type { HostLink, HostVlan } from "../../../src/facts/index.ts";
 import {
   type AddressProbe,
   type HeldAddress,
@@ -9,6 +9,7 @@ import {
   linkIdentity,
   MemoryKernel,
 } from "../../../src/kernel/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
 
 /** A kernel in memory with a lookup for links. */
 export class TwinKernel extends MemoryKernel {

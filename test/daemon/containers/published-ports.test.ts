@@ -4,7 +4,7 @@ import type { SandboxCreateInput } from "../../../src/api/index.ts";
 import { summaryView } from "../../../src/daemon/containers/container-view.ts";
 import { portFindings } from "../../../src/daemon/port-findings.ts";
 import { bridgeOption } from "../../../src/drivers/index.ts";
-import { FixedFacts } from "../../../src/facts/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
 const routed4 = { [bridgeOption.gatewayModeIpv4]: "routed" };

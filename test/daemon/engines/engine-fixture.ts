@@ -8,7 +8,7 @@ import { NetworkCreate, type NetworkCreateInput } from "../../../src/api/index.t
 import { Attachments } from "../../../src/daemon/engines/attachments.ts";
 import { HostEngines } from "../../../src/daemon/engines/host-engines.ts";
 import { HostNetworks } from "../../../src/daemon/networks/host-networks.ts";
-import { FixedFacts } from "../../../src/facts/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
 import { type ContainerFixture, containerTest } from "../containers/container-fixture.ts";
 import { FakeEngine } from "./fake-engine.ts";
 

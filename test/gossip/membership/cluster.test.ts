@@ -225,7 +225,6 @@ test("nodes of all protocol versions and both encryption versions understand eac
     const node = cluster.start(`v${protocol}`, {
       protocol,
       keyring: keyring(),
-      compress: protocol % 2 === 0,
     });
     await cluster.settle(node.membership.join([first.socketAddress]));
     all.push(node);

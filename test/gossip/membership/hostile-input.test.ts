@@ -5,7 +5,6 @@ import { unprintable } from "../../../src/core/index.ts";
 import { Keyring } from "../../../src/gossip/index.ts";
 import {
   bodyOf,
-  compress,
   encodeAlive,
   encodeCompound,
   encodeError,
@@ -132,18 +131,14 @@ test("replayed packets change nothing", () =>
     assert.ok(refusedBy(target) < 10);
   }));
 
-test("decompression bombs and nested packets are refused", () =>
+test("nested packets and those with many malformed messages are refused", () =>
   withScene(6, ({ cluster, target, packet }) => {
     const seal = (message: Buffer) => wrapPacket(envelope, bodyOf(message), false);
-    const bomb = compress(Buffer.alloc(4 << 20));
-    assert.ok(bomb.length < 60_000);
-    packet(seal(bomb));
-    packet(seal(compress(compress(Buffer.from("\x08twice")))));
-    packet(seal(encodeCompound(new Array<Buffer>(200).fill(compress(Buffer.alloc(60_000))))));
+    packet(seal(encodeCompound(new Array<Buffer>(200).fill(Buffer.of(0, 0xc1)))));
     packet(seal(encodeCompound([encodeCompound([Buffer.from("\x08nested")])])));
     cluster.timers.advance(100);
     // Of many malformed messages in one packet, only the first ones are read.
-    assert.equal(target.membership.counters.refused.malformed, 1 + 1 + 9 + 1);
+    assert.equal(target.membership.counters.refused.malformed, 9 + 1);
     assert.deepEqual(target.received, []);
   }));
 

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { parseAddress } from "../../../src/core/index.ts";
 import { Keyring, type SocketAddress, type StreamEvents } from "../../../src/gossip/index.ts";
 import {
-  compress,
   type Envelope,
   encodeAck,
   encodeAlive,
@@ -59,7 +58,7 @@ export const honest: readonly Buffer[] = [
   alive("stranger", 1),
   Buffer.from("\x08a user's message"),
   encodeCompound([alive("n4", 1), encodeAck({ seqNo: 3, payload: Buffer.alloc(0) })]),
-  compress(encodeCompound([alive("n5", 1), alive("n6", 1)])),
+  encodeCompound([alive("n5", 1), alive("n6", 1)]),
 ];
 
 /** Valid messages for streams. */
@@ -81,7 +80,7 @@ export const honestStreams: readonly Buffer[] = [
   encodeStreamUserMessage(Buffer.from("long".repeat(100))),
 ];
 
-/** Returns the message with up to eight changed bytes, and sometimes truncated, extended, combined or compressed. */
+/** Returns the message with up to eight changed bytes, and sometimes truncated, extended or combined. */
 export function mutated(message: Buffer, below: RandomBelow): Buffer {
   let bytes: Buffer = Buffer.from(message);
   for (let changes = below(9); changes > 0 && bytes.length > 0; changes--) {
@@ -93,7 +92,6 @@ export function mutated(message: Buffer, below: RandomBelow): Buffer {
   if (shape === 1) bytes = Buffer.concat([bytes, Buffer.alloc(below(300), below(256))]);
   if (shape === 2) bytes = Buffer.concat([bytes, one(honest, below).subarray(below(20))]);
   if (shape === 3 && bytes.length < 60_000) bytes = encodeCompound([bytes, one(honest, below)]);
-  if (shape === 4) bytes = compress(bytes);
   return bytes;
 }
 

@@ -13,7 +13,7 @@ const manyAddresses = Array.from({ length: 200 }, (_, i) => `10.9.9.${i + 1}`);
 
 /** Returns a request with the key. */
 function honest(bytes: number): Buffer {
-  const envelope = { ...plainEnvelope, keyring, compress: false };
+  const envelope = { ...plainEnvelope, keyring };
   return wrapStreamMessage(envelope, encodeStreamUserMessage(Buffer.alloc(bytes, "x")), true);
 }
 

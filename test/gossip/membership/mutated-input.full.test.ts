@@ -64,11 +64,7 @@ test("20,000 mutated streams do not crash a node or fill its memory", () =>
     for (let i = 0; i < 20_000; i++) {
       const message = mutated(one(honestStreams, below), below);
       const isSealed = i % 2 === 0;
-      const wrapped = wrapStreamMessage(
-        { ...(isSealed ? envelope : plainEnvelope), compress: below(3) === 0 },
-        message,
-        true,
-      );
+      const wrapped = wrapStreamMessage(isSealed ? envelope : plainEnvelope, message, true);
       stream(isSealed && below(4) === 0 ? mutated(wrapped, below) : wrapped);
       if (i % 50 === 0) cluster.timers.advance(10);
       if (i % 2000 === 0) cluster.timers.advance(11_000); // lets incomplete streams time out

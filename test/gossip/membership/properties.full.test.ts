@@ -2,15 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { addressToBytes, parseAddress } from "../../../src/core/index.ts";
-import {
-  lanProfile,
-  type MemberRecord,
-  Membership,
-  MemoryNetwork,
-  seededRandom,
-  VirtualTimers,
-} from "../../../src/gossip/index.ts";
+import { lanProfile, type MemberRecord, Membership } from "../../../src/gossip/index.ts";
 import { TestCluster } from "../cluster-fixture.ts";
+import { MemoryNetwork } from "../simulation/memory-network.ts";
+import { seededRandom } from "../simulation/seeded-random.ts";
+import { VirtualTimers } from "../simulation/virtual-timers.ts";
 
 const size = 6;
 const names = Array.from({ length: size }, (_, i) => `n${i + 1}`);

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { VirtualTimers } from "../../../src/gossip/index.ts";
 import {
   lanProfile,
   localProfile,
@@ -8,6 +7,7 @@ import {
   wanProfile,
 } from "../../../src/gossip/membership/profile.ts";
 import { Suspicion, suspicionTimeout, suspicionTimes } from "../../../src/gossip/membership/suspicion.ts";
+import { VirtualTimers } from "../simulation/virtual-timers.ts";
 
 test("suspicion times and push/pull intervals are those of memberlist", () => {
   // Times in seconds. They follow from the formulas of memberlist (state.go, suspicion.go and util.go).

@@ -3,7 +3,7 @@ import type { Cluster, Member, MemberState } from "../../../src/gossip/cluster.t
 import type { GossipLog } from "../../../src/gossip/environment.ts";
 import { NetworkDb, type NetworkDbOptions } from "../../../src/gossip/networkdb/index.ts";
 import { randomBelow, randomFraction } from "../../../src/gossip/random.ts";
-import { seededRandom } from "../../../src/gossip/simulation/seeded-random.ts";
+import { seededRandom } from "../simulation/seeded-random.ts";
 import { VirtualTime } from "./virtual-time.ts";
 
 /** Faults and delays of packets. Streams lose nothing, but a partition stops them. */

@@ -1,10 +1,10 @@
 // Compares the speed of weft's gossip in the simulator with the model that Serf publishes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { chart } from "../../../examples/gossip-simulation/chart.ts";
-import { type SimulationInit, shares } from "../../../examples/gossip-simulation/figures.ts";
-import { publishedTime } from "../../../examples/gossip-simulation/published-model.ts";
-import { simulate } from "../../../examples/gossip-simulation/simulation.ts";
+import { chart } from "./chart.ts";
+import { type SimulationInit, shares } from "./figures.ts";
+import { publishedTime } from "./published-model.ts";
+import { simulate } from "./simulation.ts";
 
 const init = (nodes: number, loss: number): SimulationInit => ({
   nodes,

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { seededRandom, systemTimers, VirtualTimers } from "../../../src/gossip/index.ts";
+import { systemTimers } from "../../../src/gossip/index.ts";
 import { randomBelow } from "../../../src/gossip/random.ts";
+import { seededRandom } from "./seeded-random.ts";
+import { VirtualTimers } from "./virtual-timers.ts";
 
 test("timers run in the order of their times, and timers of one time in the order in which they were set", () => {
   fc.assert(

@@ -6,16 +6,16 @@ import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import {
-  MemoryNetwork,
   openSocketTransport,
   type SocketAddress,
   type Stream,
-  seededRandom,
   socketsWithin,
   type Transport,
-  VirtualTimers,
 } from "../../../src/gossip/index.ts";
 import { withNetns } from "../../netns-fixture.ts";
+import { MemoryNetwork } from "../simulation/memory-network.ts";
+import { seededRandom } from "../simulation/seeded-random.ts";
+import { VirtualTimers } from "../simulation/virtual-timers.ts";
 
 /** Two transports that reach each other. `pass` lets some time pass for them. */
 interface Pair {

@@ -2,9 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  compress,
   encodePushPull,
-  encodeStreamUserMessage,
   MsgpackReader,
   MsgpackWriter,
   type PushNode,
@@ -37,35 +35,17 @@ const head = (nodes: number) =>
 
 const read = (bytes: Buffer) => new StreamReader(plain, true).push(bytes);
 
-test("2 kB that unpack to a million empty nodes are refused", () => {
-  const bomb = compress(Buffer.concat([head(1 << 20), Buffer.alloc(1 << 20, 0x80)]));
-  assert.ok(bomb.length < 2000);
-  const progress = read(bomb);
-  assert.ok(progress.kind === "refused");
-  assert.match(progress.detail, /more than 7\d{4} bytes after decompression/);
+test("a push/pull that announces a million nodes is refused", () => {
   assert.equal(read(head(1 << 20)).kind, "refused");
 });
 
-test("the state of a large cluster passes, compressed or not, even if all its nodes are alike", () => {
+test("the state of a large cluster passes", () => {
   const meta = Buffer.alloc(512, "role=web,dc=eu");
   const nodes = Array.from({ length: 10_000 }, (_, i) => node(`host-${i}`, meta));
   const message = encodePushPull({ join: false, nodes, userState: Buffer.alloc(0) });
-  for (const isCompressed of [true, false]) {
-    const progress = read(wrapStreamMessage({ ...plain, compress: isCompressed }, message, true));
-    assert.ok(progress.kind === "message" && progress.message.kind === "pushPull");
-    assert.equal(progress.message.pushPull.nodes.length, nodes.length);
-  }
-});
-
-test("a message that peers would take for a bomb is sent without compression", () => {
-  const sent = wrapStreamMessage(
-    { ...plain, compress: true },
-    encodeStreamUserMessage(Buffer.alloc(1 << 20)),
-    true,
-  );
-  const progress = read(sent);
-  assert.ok(progress.kind === "message" && progress.message.kind === "user");
-  assert.equal(progress.message.message.length, 1 << 20);
+  const progress = read(wrapStreamMessage(plain, message, true));
+  assert.ok(progress.kind === "message" && progress.message.kind === "pushPull");
+  assert.equal(progress.message.pushPull.nodes.length, nodes.length);
 });
 
 test("a malformed node does not affect the others in a push/pull, unless there are many", () => {

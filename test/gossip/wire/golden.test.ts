@@ -1,9 +1,8 @@
-// The expected bytes were generated with go-msgpack v2 and with Go's compress/lzw and crypto/aes.
+// The expected bytes were generated with go-msgpack v2 and with Go's crypto/aes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   bodyOf,
-  compress,
   decodeAck,
   decodeAlive,
   decodeCompound,
@@ -11,7 +10,6 @@ import {
   decodeIndirectPing,
   decodeNack,
   decodePing,
-  decompress,
   type Envelope,
   encodeAck,
   encodeAlive,
@@ -151,21 +149,12 @@ test("a compound is encoded and decoded as in Go", () => {
   assert.deepEqual([parts, cutOff], [[ping, alive], 0]);
 });
 
-const text = Buffer.from("abcd".repeat(8));
-const compressed = "0982a4416c676f00a3427566b200c3881943462041830507263ca81021c280";
-
-test("data is compressed and decompressed as in Go", () => {
-  assert.equal(compress(text).toString("hex"), compressed);
-  assert.equal(decompress(new MsgpackReader(bytes(compressed), 1), 100).toString(), text.toString());
-});
-
 const open: Envelope = {
   label: labelOf(""),
   skipInboundLabelCheck: false,
   keyring: undefined,
   verifyIncoming: true,
   verifyOutgoing: true,
-  compress: false,
   sealVersion: 1,
 };
 const keyring = new Keyring([Buffer.from("0123456789abcdef")], () => Buffer.from("NONCE-12byte"));

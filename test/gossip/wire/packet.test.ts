@@ -4,12 +4,10 @@ import fc from "fast-check";
 import {
   bodyOf,
   decodeCompound,
-  decompress,
   type Envelope,
   encodeCompound,
   Keyring,
   labelOf,
-  MsgpackReader,
   openPacket,
   packetRoom,
   wrapPacket,
@@ -21,7 +19,6 @@ const plainEnvelope: Envelope = {
   keyring: undefined,
   verifyIncoming: true,
   verifyOutgoing: true,
-  compress: false,
   sealVersion: 1,
 };
 const ring = new Keyring([Buffer.alloc(32, 1)]);
@@ -34,7 +31,6 @@ const envelopes = fc.record({
   keyring: fc.constantFrom(undefined, ring),
   verifyIncoming: fc.boolean(),
   verifyOutgoing: fc.constant(true),
-  compress: fc.boolean(),
   sealVersion: fc.constantFrom<0 | 1>(0, 1),
 });
 
@@ -50,9 +46,7 @@ test("a packet survives wrapping and opening, and stays within its budget", () =
         assert.ok(packet.length <= sent.length + 1400 - packetRoom(envelope, 1400) + (crc ? 5 : 0));
         const opened = openPacket(envelope, packet);
         assert.ok(opened.refused === undefined);
-        const got =
-          opened.message[0] === 9 ? decompress(new MsgpackReader(opened.message, 1), 65_536) : opened.message;
-        assert.deepEqual(Buffer.from(got), sent);
+        assert.deepEqual(Buffer.from(opened.message), sent);
       },
     ),
   );

@@ -1,12 +1,11 @@
 import { type Envelope, labelOf } from "../../../src/gossip/wire/index.ts";
 
-/** Packets and streams without label, encryption and compression. */
+/** Packets and streams without label and encryption. */
 export const plainEnvelope: Envelope = {
   label: labelOf(""),
   skipInboundLabelCheck: false,
   keyring: undefined,
   verifyIncoming: true,
   verifyOutgoing: true,
-  compress: false,
   sealVersion: 1,
 };

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import {
-  compress,
   type Envelope,
   encodePing,
   encodePushPull,
@@ -23,7 +22,6 @@ const envelopes = fc.record({
   keyring: fc.constantFrom(undefined, ring),
   verifyIncoming: fc.boolean(),
   verifyOutgoing: fc.constant(true),
-  compress: fc.boolean(),
   sealVersion: fc.constantFrom<0 | 1>(0, 1),
 });
 
@@ -114,20 +112,6 @@ test("plain, foreign, wrongly labelled and too long streams are refused", () => 
   assert.equal(why(secure, Buffer.of(10, 0xff, 0xff, 0xff, 0xff)), "malformed");
   assert.equal(why(plain, Buffer.from("0681a54e6f646573ce7fffffff", "hex")), "malformed");
   assert.equal(why(plain, Buffer.of(77, 1)), "malformed");
-});
-
-test("decompression bombs and nested compression are refused", () => {
-  for (const size of [1 << 20, 41 << 20]) {
-    const bomb = compress(encodeStreamUserMessage(Buffer.alloc(size)));
-    assert.ok(bomb.length < size / 100);
-    assert.equal(feed(plain, bomb, []).kind, "refused");
-  }
-  const twice = wrapStreamMessage(
-    { ...plain, compress: true },
-    wrapStreamMessage({ ...plain, compress: true }, Buffer.from("x"), false),
-    false,
-  );
-  assert.equal(feed(plain, twice, []).kind, "refused");
 });
 
 test("a stream may carry 20 MiB and not more", () => {

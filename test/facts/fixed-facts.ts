@@ -1,15 +1,15 @@
-import type { Family, InterfaceAddress, IpAddress, MacAddress } from "../core/index.ts";
-import type { AddressGuard, AddressProbe, HeldAddress } from "../kernel/index.ts";
-import type { Feature, FeatureName } from "./features.ts";
-import type { ForeignChain } from "./foreign-chains.ts";
-import type { HostAddress } from "./host-addresses.ts";
-import type { HostFacts, KernelTable } from "./host-facts.ts";
-import type { HostLink, WireLink } from "./host-link.ts";
-import type { HostChange } from "./host-watch.ts";
-import type { Platform } from "./platform.ts";
-import type { HostSubnet } from "./route-follower.ts";
-import type { SandboxLink } from "./sandbox-links.ts";
-import type { WayOut } from "./way-out.ts";
+import type { Family, InterfaceAddress, IpAddress, MacAddress } from "../../src/core/index.ts";
+import type { Feature, FeatureName } from "../../src/facts/features.ts";
+import type { ForeignChain } from "../../src/facts/foreign-chains.ts";
+import type { HostAddress } from "../../src/facts/host-addresses.ts";
+import type { HostFacts, KernelTable } from "../../src/facts/host-facts.ts";
+import type { HostLink, WireLink } from "../../src/facts/host-link.ts";
+import type { HostChange } from "../../src/facts/host-watch.ts";
+import type { Platform } from "../../src/facts/platform.ts";
+import type { HostSubnet } from "../../src/facts/route-follower.ts";
+import type { SandboxLink } from "../../src/facts/sandbox-links.ts";
+import type { WayOut } from "../../src/facts/way-out.ts";
+import type { AddressGuard, AddressProbe, HeldAddress } from "../../src/kernel/index.ts";
 
 /** Facts that the program sets, for tests without a host. */
 export class FixedFacts implements HostFacts {

@@ -1,6 +1,6 @@
-import type { IpAddress, Random } from "../../core/index.ts";
-import type { Timers } from "../environment.ts";
-import { randomFraction } from "../random.ts";
+import type { IpAddress, Random } from "../../../src/core/index.ts";
+import type { Timers } from "../../../src/gossip/environment.ts";
+import { randomFraction } from "../../../src/gossip/random.ts";
 import type {
   DialOutcome,
   SocketAddress,
@@ -8,7 +8,7 @@ import type {
   StreamEvents,
   Transport,
   TransportEvents,
-} from "../transport/index.ts";
+} from "../../../src/gossip/transport/index.ts";
 
 /** Faults and delays of a {@link MemoryNetwork}. They may be changed at any time. */
 export interface NetworkConditions {

@@ -1,4 +1,4 @@
-import { addressToBytes, type IpAddress, parseAddress, type Random } from "../../src/core/index.ts";
+import { addressToBytes, type IpAddress, parseAddress, type Random } from "../../../src/core/index.ts";
 import {
   type ClusterDelegate,
   type Environment,
@@ -7,16 +7,15 @@ import {
   type Member,
   type MemberRecord,
   Membership,
-  MemoryNetwork,
   type SocketAddress,
-  seededRandom,
-  type TrafficCounters,
   type Transport,
-  VirtualTimers,
   versionBytes,
-} from "../../src/gossip/index.ts";
-import { randomBelow } from "../../src/gossip/random.ts";
+} from "../../../src/gossip/index.ts";
+import { randomBelow } from "../../../src/gossip/random.ts";
 import { curveStep, type Figures, median, type SimulationInit, shares } from "./figures.ts";
+import { MemoryNetwork, type TrafficCounters } from "./memory-network.ts";
+import { seededRandom } from "./seeded-random.ts";
+import { VirtualTimers } from "./virtual-timers.ts";
 
 /** Time of the first update, time between two updates in virtual ms, and their largest number. */
 const firstUpdate = 10_000;

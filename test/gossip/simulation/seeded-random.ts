@@ -1,4 +1,4 @@
-import type { Random } from "../../core/index.ts";
+import type { Random } from "../../../src/core/index.ts";
 
 /**
  * Returns random numbers that depend only on `seed`, an integer. The generator is mulberry32, which is in the public

@@ -1,13 +1,14 @@
+import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
-import { askAgent, type KeysAnswer } from "../../src/cli/gossip/control-socket.ts";
-import type { KeyOperation } from "../../src/gossip/index.ts";
-import { weftProgram } from "../cli/weft-program.ts";
-import { type TestNetns, withNetns } from "../netns-fixture.ts";
+import { fileURLToPath } from "node:url";
+import { z } from "zod";
+import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 
 /** Time between attempts to reconnect to failed members. Serf's default of 30 s would slow the tests down. */
 const reconnectSeconds = 3;
@@ -30,25 +31,15 @@ export interface Peer {
 
 /** Three agents of Serf and three of weft on one network, which can be partitioned. */
 export interface PeerCluster {
-  readonly serf: readonly [SerfPeer, SerfPeer, SerfPeer];
-  readonly weft: readonly [WeftPeer, WeftPeer, WeftPeer];
+  readonly serf: readonly [Peer, Peer, Peer];
+  readonly weft: readonly [Peer, Peer, Peer];
   readonly all: readonly Peer[];
   /** Separates one agent of Serf and two of weft from the others. */
   partition(): void;
   heal(): void;
 }
 
-/** An agent of weft. */
-export interface WeftPeer extends Peer {
-  keys(operation: KeyOperation, key?: string): Promise<KeysAnswer>;
-}
-
-/** An agent of Serf. */
-export interface SerfPeer extends Peer {
-  /** Runs `serf COMMAND` for this agent and returns its output. Throws when the command fails. */
-  command(...args: readonly string[]): string;
-}
-
+const memberProgram = fileURLToPath(new URL("member-program.js", import.meta.url));
 const sides = { left: ["serf1", "weft1", "weft2"], right: ["serf2", "serf3", "weft3"] } as const;
 const names = ["hub", ...sides.left, ...sides.right] as const;
 
@@ -147,6 +138,8 @@ class Agent {
   readonly #init: PeerInit;
   #child: ChildProcess | undefined;
   #output = "";
+  /** The last line of the running process's standard output. */
+  lastLine = "";
 
   constructor(init: PeerInit) {
     this.#init = init;
@@ -162,6 +155,10 @@ class Agent {
       stream?.on("data", (text: Buffer) => {
         this.#output += text.toString();
       });
+    this.lastLine = "";
+    createInterface(child.stdout ?? assert.fail()).on("line", (line) => {
+      this.lastLine = line;
+    });
     this.#child = child;
   }
 
@@ -193,30 +190,31 @@ class Agent {
   }
 }
 
-function weftPeer(init: PeerInit): WeftPeer {
-  const { name, address, folder, key } = init;
-  const socket = path.join(folder, `${name}.sock`);
+function weftPeer(init: PeerInit): Peer {
+  const { name, address, key } = init;
   const agent = new Agent(init);
-  const members = () => askAgent<"members">(socket, { call: "members" });
+  const view = async () => z.record(z.string(), z.string()).parse(JSON.parse(agent.lastLine));
   return {
     name,
     address,
     output: () => agent.output(),
-    view: async () => Object.fromEntries((await members()).map((one) => [one.Name, one.Status])),
+    view,
     start: async (join) => {
-      const args = ["--bind", `${address}:7946`, "--name", name, "--encrypt", key, "--socket", socket];
-      const joins = join === undefined ? [] : ["--join", `${join}:7946`];
-      const reconnect = ["--reconnect-interval", String(reconnectSeconds)];
-      agent.start(process.execPath, [weftProgram, "gossip", "agent", ...args, ...joins, ...reconnect]);
-      await agent.ready(members);
+      agent.start(process.execPath, [
+        memberProgram,
+        name,
+        address,
+        key,
+        ...(join === undefined ? [] : [join]),
+      ]);
+      await agent.ready(view);
     },
     kill: () => agent.end("SIGKILL"),
     leave: () => agent.end("SIGINT"),
-    keys: (operation, key = "") => askAgent<"keys">(socket, { call: "keys", operation, key }),
   };
 }
 
-function serfPeer(init: PeerInit): SerfPeer {
+function serfPeer(init: PeerInit): Peer {
   const { name, address, folder, key, space } = init;
   const agent = new Agent(init);
   const config = path.join(folder, `${name}.json`);
@@ -231,10 +229,10 @@ function serfPeer(init: PeerInit): SerfPeer {
     name,
     address,
     output: () => agent.output(),
-    command,
     view,
     start: async (join) => {
-      writeFileSync(config, JSON.stringify({ reconnect_interval: `${reconnectSeconds}s` }));
+      const settings = { reconnect_interval: `${reconnectSeconds}s`, enable_compression: false };
+      writeFileSync(config, JSON.stringify(settings));
       const args = [`-node=${name}`, `-bind=${address}:7946`, `-encrypt=${key}`, `-config-file=${config}`];
       agent.start("serf", ["agent", ...args, ...(join === undefined ? [] : [`-join=${join}:7946`])]);
       await agent.ready(view);

@@ -1,4 +1,4 @@
-import type { Timers } from "../environment.ts";
+import type { Timers } from "../../../src/gossip/environment.ts";
 
 interface Timer {
   readonly dueAt: number;
