@@ -1,7 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { resolverTable } from "../src/cnm/names/resolver-table.ts";
-import { element, hostTable } from "../src/drivers/host-rules/table.ts";
+import { element, hostTable } from "../src/drivers/firewall/table.ts";
 import { inNetns, openNetns, removeNetns } from "../src/kernel/index.ts";
 import {
   createNetns,

@@ -1,14 +1,19 @@
 // Checks that an import stays in its folder or goes down the list of folders, and that it enters another folder by an
-// index.ts. Prints what breaks this, and import cycles, and exits 1 then.
+// index.ts, and that its own folder's index.ts allows it. Prints what breaks this, and import cycles, and exits 1 then.
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Highest first. Folders that are still to come keep their place. */
+/** Highest first. */
 const order = [
   "cli",
   "lab",
   "daemon",
+  "services",
+  "explain",
+  "engines",
+  "networks",
+  "containers",
   "cluster",
   "api",
   "runtime",
@@ -20,14 +25,12 @@ const order = [
   "ipam",
   "plugins",
   "facts",
-  "plan",
+  "reconciler",
   "kernel",
   "gossip",
   "store",
   "core",
 ];
-/** Folders that only these may import. */
-const only = new Map([["gossip", ["cluster"]]]);
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..", "src");
 const breaches = [];
@@ -64,9 +67,16 @@ function check(from, target) {
   if (a < 0) return breaches.push(`${from}: the folder ${source} has no place in the order`);
   if (b < a) breaches.push(`${from} imports ${target}: an import goes down, never up`);
   if (!target.endsWith("/index.ts")) breaches.push(`${from} imports ${target}, which is not an index.ts`);
-  const allowed = only.get(destination);
-  if (allowed !== undefined && !allowed.includes(source))
-    breaches.push(`${from} imports ${destination}, which is for ${allowed.join(" and ")}`);
+  if (!mayImport(source).includes(destination))
+    breaches.push(
+      `${from} imports ${destination}, which the third line of its folder's index.ts does not name`,
+    );
+}
+
+/** Returns the folders that the head of a folder's index.ts names. Nothing imports cli, so its head is in main.ts. */
+function mayImport(folder) {
+  const text = readFileSync(join(root, folder, folder === "cli" ? "main.ts" : "index.ts"), "utf8");
+  return /^\/\/ .+\n\/\/ Start with .+\n\/\/ May import: (.+)\.$/m.exec(text)?.[1].split(", ") ?? [];
 }
 
 /** Strongly connected files, each once (Tarjan's way would find the same; the graph is small). */

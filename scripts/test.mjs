@@ -2,7 +2,7 @@
 //   npm test                  the tests that take a few minutes together
 //   npm run test:full         all tests
 //   npm run test:full -- --group cluster,host   these groups of test/ci-groups.ts
-//   npm test -- dns plan      the test files that have one of these words in their path: test/dns/... and test/plan/...
+//   npm test -- dns ipam      the test files that have one of these words in their path: test/dns/... and test/ipam/...
 //   npm test -- --update scenarios   writes the scenario files anew; read the difference in review
 //   npm run test:vm           in a guest with Debian's kernel: the files that say what they need of a kernel
 //   npm run test:vm -- dns    in the guest: these files

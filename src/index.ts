@@ -27,7 +27,7 @@ export { ImperativeDriver } from "./drivers/index.ts";
 export type { Feature } from "./facts/index.ts";
 export type { AddressPoolConfig, IpamDriver, SubnetConfig } from "./ipam/index.ts";
 export { isKernelError, KernelError } from "./kernel/index.ts";
-export type { Drift } from "./plan/index.ts";
 export type { PortBinding, PortProtocol, PortRange, PortSpec, PublishedPort } from "./ports/index.ts";
+export type { Drift } from "./reconciler/index.ts";
 export * from "./runtime/index.ts";
 export type { CheckedStore, StoreEntry, StoreReader, Transaction } from "./store/index.ts";

@@ -57,6 +57,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/facts/host-vlan.test.ts",
     "test/kernel/linux/ipsec.test.ts",
     "test/kernel/linux/link-kinds.test.ts",
-    "test/plan/encrypted-overlay.test.ts",
+    "test/reconciler/encrypted-overlay.test.ts",
   ],
 };

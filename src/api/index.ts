@@ -1,3 +1,7 @@
+// The HTTP API: its schemas, its routes, its server and its client.
+// Start with http/routes/index.ts.
+// May import: ports, core.
+
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { connectTls } from "./client/connect-tls.ts";
 export { type ApiRequest, Connection, type ServerAddress } from "./client/connection.ts";
@@ -26,4 +30,14 @@ export { type AnyRoute, type RequestHead, routeFor } from "./http/route.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp, serveTls, type TlsServer } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";
+export {
+  type FilterKeys,
+  filterBy,
+  hasLabel,
+  identityKeys,
+  parseFlag,
+  parsePorts,
+  parseWord,
+} from "./listing-filters.ts";
+export type { NewEvent } from "./new-event.ts";
 export * from "./schema/index.ts";

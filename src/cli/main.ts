@@ -1,4 +1,8 @@
 #!/usr/bin/env node
+// The `weft` command: its options, its requests to the daemon, and its output.
+// Start with program.ts, which lists the commands.
+// May import: lab, daemon, engines, api, runtime, kernel, core.
+
 import { refuseDebugger } from "../core/index.ts";
 import { signalStatus } from "./failures.ts";
 
@@ -18,7 +22,7 @@ process.exitCode = 1; // for a command that nothing would ever end
 const argv = process.argv.slice(2);
 // Engines start the plugins for each connection of a container, so these load without the other commands.
 const status = ["cni", "netavark"].includes(argv[0] ?? "")
-  ? import("./plugins/index.ts").then(({ runPlugin }) => runPlugin(argv))
+  ? import("./plugins.ts").then(({ runPlugin }) => runPlugin(argv))
   : import("./program.ts").then(({ runCli }) => runCli(argv));
 void status.then((code) => {
   process.exitCode = code;

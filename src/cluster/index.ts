@@ -1,3 +1,7 @@
+// Clusters: managers decide about nodes, overlay networks and addresses, and nodes follow them.
+// Start with node/cluster-node.ts, then manager/manager.ts.
+// May import: api, runtime, cnm, drivers, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
+
 export { backupOf } from "./manager/backup.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers } from "./manager/node-status.ts";

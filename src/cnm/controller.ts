@@ -3,7 +3,8 @@ import { Events, type Family, type Id, KeyedLock, type Prefix, runAll, WeftError
 import type { ClusterHost, HostPart } from "../drivers/index.ts";
 import type { Feature } from "../facts/index.ts";
 import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
-import { type Journal, Reconciler, StoreJournal } from "../plan/index.ts";
+import { type Journal, Reconciler, StoreJournal } from "../reconciler/index.ts";
+import { type MeshProblem, setServices } from "./balancing/set-services.ts";
 import { type Context, type ControllerEvent, nameOfOwner } from "./context.ts";
 import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
 import { openParts } from "./controller-parts.ts";
@@ -38,7 +39,6 @@ import {
   type SandboxOptions,
 } from "./sandboxes/create-sandbox.ts";
 import { Sandbox } from "./sandboxes/sandbox.ts";
-import { type MeshProblem, setServices } from "./services/set-services.ts";
 import { type TwinStep, twinParts } from "./twin/twin.ts";
 
 /** The options of a new sandbox, with the endpoints to create in it. */

@@ -13,7 +13,7 @@ import {
 } from "../drivers/index.ts";
 import { type HostFacts, isForwarding } from "../facts/index.ts";
 import { hostNetns, identityOf, type SysctlObject } from "../kernel/index.ts";
-import type { Journal } from "../plan/index.ts";
+import type { Journal } from "../reconciler/index.ts";
 import type { ControllerParts, NativeDriverName } from "./controller-options.ts";
 import { driverNetwork } from "./driver-calls.ts";
 import type { Tables } from "./records/tables.ts";

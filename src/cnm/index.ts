@@ -1,3 +1,7 @@
+// Docker's Container Network Model: the records of networks, endpoints and sandboxes, and their operations.
+// Start with endpoints/connect.ts.
+// May import: drivers, balancer, ports, dns, ipam, plugins, facts, reconciler, kernel, store, core.
+
 export type { ControllerEvent } from "./context.ts";
 export { Controller, type NewSandbox, type Twin } from "./controller.ts";
 export type { ControllerOptions, ControllerParts, NativeDriverSettings } from "./controller-options.ts";

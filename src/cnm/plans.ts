@@ -17,7 +17,6 @@ import {
   type Publishing,
 } from "../drivers/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../kernel/index.ts";
-import type { Changes, HeldObject, Wanted } from "../plan/index.ts";
 import {
   formatHostPort,
   type PortBinding,
@@ -25,6 +24,7 @@ import {
   type PortSpec,
   type PublishedPort,
 } from "../ports/index.ts";
+import type { Changes, HeldObject, Wanted } from "../reconciler/index.ts";
 import {
   type Attachment,
   attachmentsOf,

@@ -1,5 +1,10 @@
+// What all folders use: ids, addresses, errors, the clock and events.
+// Start with errors.ts.
+// May import: no other folder.
+
 export * from "./address.ts";
 export * from "./clock.ts";
+export type { DaemonLog } from "./daemon-log.ts";
 export * from "./debugger.ts";
 export * from "./error-catalogue.ts";
 export * from "./errors.ts";
@@ -15,6 +20,7 @@ export * from "./printable.ts";
 export * from "./quantities.ts";
 export * from "./slices.ts";
 export { stackLabel } from "./stack-label.ts";
+export { parseTime, timeText } from "./time-text.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./worker-thread.ts";

@@ -1,21 +1,20 @@
-import type { Event, EventQuery } from "../api/index.ts";
+import type { Event, EventQuery, NewEvent } from "../api/index.ts";
+import { type FilterKeys, filterBy, hasLabel } from "../api/index.ts";
 import type { ControllerEvent } from "../cnm/index.ts";
-import { type Clock, messageOf, newId, type Random, shortId, WeftError } from "../core/index.ts";
-import { type FilterKeys, filterBy, hasLabel } from "./listing-filters.ts";
-import type { DaemonLog } from "./log.ts";
-import { parseTime, timeText } from "./time-text.ts";
+import type { DaemonLog } from "../core/index.ts";
+import {
+  type Clock,
+  messageOf,
+  newId,
+  parseTime,
+  type Random,
+  shortId,
+  timeText,
+  WeftError,
+} from "../core/index.ts";
 
 /** The number of events that are kept, so that clients can continue after a break. */
 const maxEvents = 10_000;
-
-/** A new event. The log adds the id and the time. */
-export type NewEvent = Pick<Event, "Type" | "Action"> & {
-  readonly Actor: {
-    readonly Id: string;
-    readonly Name: string;
-    readonly Attributes?: Readonly<Record<string, string>>;
-  };
-};
 
 const filterKeys: FilterKeys<Event> = {
   type: ({ Type }, value) => Type === value,

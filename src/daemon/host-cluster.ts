@@ -14,6 +14,7 @@ import type {
   NodeRole,
   NodeUpdate,
 } from "../api/index.ts";
+import { filterBy, hasLabel, identityKeys } from "../api/index.ts";
 import {
   backupOf,
   type ClusterNode,
@@ -22,12 +23,9 @@ import {
   managerPort,
   type NodeRecord,
 } from "../cluster/index.ts";
-import { compact, KeyedLock, parseAddress, WeftError } from "../core/index.ts";
-import { twoAddressesFinding } from "./ca-findings.ts";
+import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../core/index.ts";
+import { quorumFinding, twoAddressesFinding } from "../explain/index.ts";
 import { findNode } from "./find-node.ts";
-import { filterBy, hasLabel, identityKeys } from "./listing-filters.ts";
-import { quorumFinding } from "./quorum-finding.ts";
-import { timeText } from "./time-text.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
 export class HostCluster implements ClusterOperations {

@@ -24,35 +24,37 @@ import type {
   Version,
   WaitResult,
 } from "../api/index.ts";
+import { type FilterKeys, filterBy, hasLabel, identityKeys, parsePorts, parseWord } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import type { Controller, HostDrift } from "../cnm/index.ts";
-import { type Clock, type Folders, type Id, isWeftError, messageOf, WeftError } from "../core/index.ts";
+import type { ContainerManager, ContainerRegistry } from "../containers/index.ts";
+import {
+  type ContainerDetails,
+  type ContainerRecord,
+  environmentOf,
+  processView,
+  requireCommand,
+  requireProcess,
+  sandboxView,
+  statusOf,
+  summaryView,
+} from "../containers/index.ts";
+import {
+  type Clock,
+  type Folders,
+  type Id,
+  isWeftError,
+  messageOf,
+  parseTime,
+  timeText,
+  WeftError,
+} from "../core/index.ts";
+import { diagnose } from "../explain/index.ts";
 import type { HostFacts } from "../facts/index.ts";
 import { type PortBinding, parseExposed } from "../ports/index.ts";
 import { type Launcher, readLog } from "../runtime/index.ts";
 import type { DaemonConfig } from "./config.ts";
-import type { ContainerManager } from "./containers/container-manager.ts";
-import { type ContainerRecord, requireCommand, requireProcess } from "./containers/container-record.ts";
-import type { ContainerRegistry } from "./containers/container-registry.ts";
-import { environmentOf } from "./containers/container-request.ts";
-import {
-  type ContainerDetails,
-  processView,
-  sandboxView,
-  statusOf,
-  summaryView,
-} from "./containers/container-view.ts";
-import { diagnose } from "./doctor.ts";
 import type { EventLog } from "./event-log.ts";
-import {
-  type FilterKeys,
-  filterBy,
-  hasLabel,
-  identityKeys,
-  parsePorts,
-  parseWord,
-} from "./listing-filters.ts";
-import { parseTime, timeText } from "./time-text.ts";
 
 /** The parts of a daemon that {@link Host} uses. */
 export interface HostInit {

@@ -1,3 +1,7 @@
+// The daemon: it reads its configuration, puts the parts together, and serves the API.
+// Start with run-daemon.ts.
+// May import: services, explain, engines, networks, containers, cluster, api, runtime, cnm, ports, facts, kernel, core.
+
 export { type DaemonConfig, readConfig } from "./config.ts";
 export {
   checkConfig,

@@ -1,8 +1,6 @@
 import { format } from "node:util";
-import { type Logger, pino } from "pino";
-
-/** The daemon's log. Each line is a JSON object with the field `component`. */
-export type DaemonLog = Logger;
+import { pino } from "pino";
+import type { DaemonLog } from "../core/index.ts";
 
 /** The names of fields that are never written. */
 const secrets = [

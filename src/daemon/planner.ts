@@ -7,13 +7,12 @@ import {
   type ServiceOperations,
 } from "../api/index.ts";
 import type { Controller } from "../cnm/index.ts";
+import type { CommandRunner } from "../containers/index.ts";
+import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
 import { type Clock, type Id, type Random, WeftError } from "../core/index.ts";
+import { type ClusterNetworks, HostNetworks } from "../networks/index.ts";
 import type { Container, ContainerInit, FoundContainer, ProcessIdentity } from "../runtime/index.ts";
-import type { CommandRunner } from "./containers/command-lifecycle.ts";
-import { ContainerManager } from "./containers/container-manager.ts";
-import { ContainerRegistry } from "./containers/container-registry.ts";
 import { Host, type HostInit } from "./host.ts";
-import { type ClusterNetworks, HostNetworks } from "./networks/host-networks.ts";
 
 /** The parts of the real host that a plan needs. */
 export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan" | "events"> {

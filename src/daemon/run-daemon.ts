@@ -3,7 +3,9 @@ import { isAbsolute, join } from "node:path";
 import { type HostService, serveHttp } from "../api/index.ts";
 import { ClusterNode } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
+import { ContainerManager, ContainerRegistry, statusOf } from "../containers/index.ts";
 import {
+  type DaemonLog,
   type Folders,
   runAll,
   socketPath,
@@ -12,8 +14,11 @@ import {
   WeftError,
   weftVersion,
 } from "../core/index.ts";
+import { Attachments, HostEngines } from "../engines/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
+import { HostNetworks } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
+import { EngineExecutor, HostServices, RuntimeExecutor, TaskAgent } from "../services/index.ts";
 import {
   controllerOptions,
   type DaemonConfig,
@@ -22,24 +27,14 @@ import {
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
-import { ContainerManager } from "./containers/container-manager.ts";
-import { ContainerRegistry } from "./containers/container-registry.ts";
-import { statusOf } from "./containers/container-view.ts";
 import { controllerMetrics } from "./controller-metrics.ts";
-import { Attachments } from "./engines/attachments.ts";
-import { HostEngines } from "./engines/host-engines.ts";
 import { EventLog, newRunId, reportControllerEvent } from "./event-log.ts";
 import { Host } from "./host.ts";
 import { HostCluster } from "./host-cluster.ts";
-import { captureConsole, type DaemonLog, openLog } from "./log.ts";
+import { captureConsole, openLog } from "./log.ts";
 import { DaemonMetrics } from "./metrics.ts";
-import { HostNetworks } from "./networks/host-networks.ts";
 import { refuseOtherFiles, removeFolder } from "./offline-operations.ts";
 import { planRequest } from "./planner.ts";
-import { EngineExecutor } from "./services/engine-executor.ts";
-import { HostServices } from "./services/host-services.ts";
-import { RuntimeExecutor } from "./services/runtime-executor.ts";
-import { TaskAgent } from "./services/task-agent.ts";
 
 /** Options of a daemon. Its host is the network namespace in which the process was started. */
 export interface DaemonOptions extends Folders {

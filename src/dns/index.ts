@@ -1,7 +1,7 @@
-/**
- * The embedded DNS server, which tells sandboxes the addresses of endpoints. {@link RestartingResolver} runs it in a
- * worker thread.
- */
+// The DNS server that tells sandboxes the addresses of endpoints. It runs in a worker thread.
+// Start with restarting-resolver.ts.
+// May import: kernel, core.
+
 export type { DnsStats } from "./dns-host.ts";
 export { askingAddress, resolverAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export type { NameLink, NetworkRef } from "./name-view.ts";

@@ -1,6 +1,6 @@
 import type { Backend } from "../balancer/index.ts";
 import type { Id, IpAddress, MacAddress } from "../core/index.ts";
-import type { HeldObject } from "../plan/index.ts";
+import type { HeldObject } from "../reconciler/index.ts";
 
 /** An endpoint of this host, or the host's own address in a network, as the other hosts of the cluster hear of it. */
 export interface Announcement {

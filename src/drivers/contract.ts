@@ -8,8 +8,8 @@ import type {
   WeftError,
 } from "../core/index.ts";
 import type { KernelError, NetnsRef } from "../kernel/index.ts";
-import type { Wanted } from "../plan/index.ts";
 import type { PortProtocol, PortSpec, PublishedPort } from "../ports/index.ts";
+import type { Wanted } from "../reconciler/index.ts";
 import type { ParentUser } from "./parent/parent.ts";
 
 /** Options by their full names, such as `com.docker.network.bridge.name`. */

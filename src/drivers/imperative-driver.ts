@@ -1,6 +1,6 @@
 import { WeftError } from "../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
-import type { Wanted } from "../plan/index.ts";
+import type { Wanted } from "../reconciler/index.ts";
 import type {
   AddressingNeeds,
   Driver,

@@ -1,11 +1,15 @@
+// The network drivers, and the firewall that all networks share. They turn records into kernel objects.
+// Start with contract.ts, then bridge/plan.ts.
+// May import: balancer, ports, ipam, plugins, facts, reconciler, kernel, core.
+
 export { type Announcement, announced, announcementType } from "./announcement.ts";
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export * from "./contract.ts";
-export { planDockerBridges, planUplinkBridges } from "./host-rules/other-bridges.ts";
-export { type EtcdPeers, type TunnelEnds, tunnelPorts } from "./host-rules/overlay-guard.ts";
-export { reservedPort } from "./host-rules/published-ports.ts";
+export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
+export { type EtcdPeers, type TunnelEnds, tunnelPorts } from "./firewall/overlay-guard.ts";
+export { reservedPort } from "./firewall/published-ports.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
 export { MacvlanDriver } from "./macvlan/macvlan-driver.ts";

@@ -1,4 +1,4 @@
-import type { Wanted } from "../plan/index.ts";
+import type { Wanted } from "../reconciler/index.ts";
 import type { AddressingNeeds, DriverCapabilities, DriverNetwork } from "./contract.ts";
 import { NativeDriver } from "./native-driver.ts";
 import { refuseUnknownOptions } from "./options.ts";

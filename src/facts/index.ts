@@ -1,3 +1,7 @@
+// Reads the host: links, routes, kernel features and resolv.conf.
+// Start with host-facts.ts.
+// May import: kernel, core.
+
 export * from "./features.ts";
 export type { ForeignChain } from "./foreign-chains.ts";
 export type { HostAddress } from "./host-addresses.ts";

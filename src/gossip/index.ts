@@ -1,3 +1,7 @@
+// Finds out which hosts answer, and spreads the tables that they share.
+// Start with membership/membership.ts, then networkdb/network-db.ts.
+// May import: core.
+
 export { systemRandom } from "../core/index.ts";
 export * from "./cluster.ts";
 export * from "./environment.ts";

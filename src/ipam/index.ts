@@ -1,3 +1,7 @@
+// Address pools and their addresses.
+// Start with ipam-driver.ts.
+// May import: plugins, store, core.
+
 export {
   type AddressPool,
   type AddressPoolConfig,

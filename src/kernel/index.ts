@@ -1,3 +1,7 @@
+// Kernel objects as types, netlink, and a kernel in memory for tests and for `weft plan`.
+// Start with objects.ts.
+// May import: core.
+
 export * from "./compare.ts";
 export * from "./datagram-batch.ts";
 export * from "./descriptors.ts";

@@ -1,7 +1,7 @@
-/**
- * Published ports: parses Docker's port syntax, reserves host ports with bound sockets, and proxies connections where
- * NAT does not work. This folder does not depend on networks or sandboxes.
- */
+// Published ports: their syntax, the reservation of host ports, and proxies where NAT does not work.
+// Start with proxy-service.ts.
+// May import: kernel, core.
+
 export { type EphemeralSettings, ephemeralSettings } from "./ephemeral-ports.ts";
 export { HostPorts, type PortRequest, type TakenPort } from "./host-ports.ts";
 export { LinuxPortSockets } from "./linux-port-sockets.ts";

@@ -1,3 +1,7 @@
+// Runs the commands of containers with an OCI runtime and conmon.
+// Start with launcher.ts.
+// May import: cnm, kernel, core.
+
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
 export { CommandStreams, type OutputPiece } from "./command-streams.ts";

@@ -1,3 +1,7 @@
+// The key-value store of the records: in LMDB, in etcd, or in memory.
+// Start with store.ts.
+// May import: core.
+
 export { type CheckedStore, checkStore } from "./check-store.ts";
 export { EtcdClient, toEtcd } from "./etcd-client.ts";
 export { EtcdStore } from "./etcd-store.ts";

@@ -1,5 +1,5 @@
 import { announcementType } from "../../src/drivers/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../src/plan/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../src/reconciler/index.ts";
 
 const ranks: Readonly<Record<string, number>> = {
   "dns-listener": heldRanks.listener,

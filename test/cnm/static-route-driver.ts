@@ -8,7 +8,7 @@ import {
   NativeDriver,
 } from "../../src/drivers/index.ts";
 import { type HostFacts, isForwarding } from "../../src/facts/index.ts";
-import type { Wanted } from "../../src/plan/index.ts";
+import type { Wanted } from "../../src/reconciler/index.ts";
 import { parentFacts } from "../drivers/parent/parent-facts.ts";
 
 /** The option that defines the route, as DESTINATION=GATEWAY. */

@@ -7,7 +7,7 @@ import {
   NativeDriver,
   type Underlay,
 } from "../../src/drivers/index.ts";
-import type { Wanted } from "../../src/plan/index.ts";
+import type { Wanted } from "../../src/reconciler/index.ts";
 import { plainHost } from "../drivers/bridge-facts.ts";
 
 /** A bridge driver whose bridges are connected to a physical network, by ports that the tests add. */

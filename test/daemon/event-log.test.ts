@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import type { Event, Filters } from "../../src/api/index.ts";
+import type { Event, Filters, NewEvent } from "../../src/api/index.ts";
 import type { ControllerEvent } from "../../src/cnm/index.ts";
+import type { DaemonLog } from "../../src/core/index.ts";
 import { parseAddress, parseInterfaceAddress, parseMac } from "../../src/core/index.ts";
-import { EventLog, type NewEvent, newRunId, reportControllerEvent } from "../../src/daemon/event-log.ts";
-import type { DaemonLog } from "../../src/daemon/log.ts";
+import { EventLog, newRunId, reportControllerEvent } from "../../src/daemon/event-log.ts";
 import { TestClock } from "../cnm/deterministic.ts";
 
 const network = (Name: string, Action = "create") =>

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { createSigningRequest, keyOf } from "../../src/cluster/identity/index.ts";
 import { Manager } from "../../src/cluster/manager/manager.ts";
 import { systemClock } from "../../src/core/index.ts";
-import { caFindings } from "../../src/daemon/ca-findings.ts";
 import { HostCluster } from "../../src/daemon/host-cluster.ts";
+import { caFindings } from "../../src/explain/doctor/ca-findings.ts";
 import { MemoryCluster, MemoryHost } from "../cluster/node/memory-cluster.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
+import { statusOf } from "../../src/containers/container-view.ts";
 import { defaultConfig } from "../../src/daemon/config.ts";
-import { statusOf } from "../../src/daemon/containers/container-view.ts";
 import { planRequest } from "../../src/daemon/planner.ts";
 import { Launcher } from "../../src/runtime/index.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { containerTest, withCommand } from "./containers/container-fixture.ts";
+import { containerTest, withCommand } from "../containers/container-fixture.ts";
 
 /** A clock on which every wait ends at once. */
 class HastyClock extends TestClock {

@@ -15,7 +15,7 @@ import {
   type DriverPool,
 } from "../../src/drivers/index.ts";
 import type { KernelObject, NftElementObject } from "../../src/kernel/index.ts";
-import type { Wanted } from "../../src/plan/index.ts";
+import type { Wanted } from "../../src/reconciler/index.ts";
 import { idOf } from "../cnm/samples.ts";
 import { plainHost } from "./bridge-facts.ts";
 import { hostLink, parentFacts } from "./parent/parent-facts.ts";

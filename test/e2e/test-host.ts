@@ -18,7 +18,7 @@ import { runAll } from "../../src/core/index.ts";
 import { announcementType, type OverlayFacts } from "../../src/drivers/index.ts";
 import { Controller, type ControllerEvent, type ControllerOptions, type Sandbox } from "../../src/index.ts";
 import { unmountPrivateFolder } from "../../src/kernel/index.ts";
-import { type HeldHandler, heldRanks } from "../../src/plan/index.ts";
+import { type HeldHandler, heldRanks } from "../../src/reconciler/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "./agent.ts";
 import { startInSandbox } from "./sandbox-program.ts";

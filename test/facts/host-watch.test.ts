@@ -13,7 +13,7 @@ import {
 } from "../../src/kernel/index.ts";
 import { NETLINK_NETFILTER, nftables, rtnetlink } from "../../src/kernel/netlink/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
-import { fdb, ipsecPolicy, overlay } from "../plan/objects.ts";
+import { fdb, ipsecPolicy, overlay } from "../reconciler/objects.ts";
 
 interface Watched {
   readonly host: TestNetns;

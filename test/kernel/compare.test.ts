@@ -23,7 +23,7 @@ import {
   veth,
   vlan,
   vxlan,
-} from "../plan/objects.ts";
+} from "../reconciler/objects.ts";
 
 const mac = parseMac("02:00:00:00:00:01");
 const other = parseMac("02:00:00:00:00:02");

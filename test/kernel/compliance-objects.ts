@@ -8,7 +8,7 @@ import {
   tableName,
 } from "../../src/kernel/index.ts";
 import { nftables } from "../../src/kernel/netlink/index.ts";
-import { ipsecPolicy, overlay } from "../plan/objects.ts";
+import { ipsecPolicy, overlay } from "../reconciler/objects.ts";
 
 export const bridge = (name: string, more: Partial<LinkObject> = {}): LinkObject => ({
   kind: "link",

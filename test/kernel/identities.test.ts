@@ -35,7 +35,7 @@ import {
   up,
   veth,
   vlan,
-} from "../plan/objects.ts";
+} from "../reconciler/objects.ts";
 
 const everything = [
   netns(),

@@ -12,7 +12,7 @@ import {
   type NftElementObject,
   type Operation,
 } from "../../src/kernel/index.ts";
-import { fdb, ipsecPolicy, ipsecState, neighbour, overlay } from "../plan/objects.ts";
+import { fdb, ipsecPolicy, ipsecState, neighbour, overlay } from "../reconciler/objects.ts";
 import {
   acceptRule,
   address,

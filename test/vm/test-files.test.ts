@@ -67,7 +67,7 @@ test("tests of the kernel are those that make a namespace, themselves or by what
     "facts/linux-facts",
     "facts/all-features",
     "runtime/launcher",
-    "plan/rebuild",
+    "reconciler/rebuild",
   ];
   for (const name of some) assert.ok(kernel.has(`test/${name}.test.ts`), name);
   for (const name of ["core/mac", "ipam/ledger", "store/key", "vm/test-files"])

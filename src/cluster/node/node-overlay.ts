@@ -18,7 +18,7 @@ import {
   type TunnelEnds,
 } from "../../drivers/index.ts";
 import { leasesOf } from "../../ipam/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import { FolderStore, type Store } from "../../store/index.ts";
 import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";

@@ -1,8 +1,9 @@
 import { type Family, type Id, WeftError } from "../../core/index.ts";
 import type { Driver } from "../../drivers/index.ts";
 import { isKernelError } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { Transaction } from "../../store/index.ts";
+import { clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
   type Context,
@@ -30,7 +31,6 @@ import { endpointPlan, sandboxPlan } from "../plans.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
-import { clientPlans } from "../services/service-plans.ts";
 import { type EndpointGuard, guardEndpoint, probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { allocateEndpoint, completeEndpoint, writeEndpoint } from "./create-endpoint.ts";
 import {

@@ -8,13 +8,13 @@ import {
   type IpAddress,
   type MacAddress,
 } from "../../core/index.ts";
+import { followBackends, prepareBackend } from "../balancing/follow-backends.ts";
+import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
 import { type Context, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
 import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
 import { endpointPlan } from "../plans.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { followBackends, prepareBackend } from "../services/follow-backends.ts";
-import { asServing, connectedSandbox } from "../services/service-plans.ts";
 import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";

@@ -1,5 +1,5 @@
 import { hostNetns, type NetnsRef } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { EndpointRecord } from "../records/records.ts";
 
 /**

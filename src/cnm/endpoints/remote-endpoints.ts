@@ -1,11 +1,11 @@
 import { addressPart, deepEqual, type Id } from "../../core/index.ts";
-import type { OwnerId, Wanted } from "../../plan/index.ts";
+import type { OwnerId, Wanted } from "../../reconciler/index.ts";
+import { followBackends } from "../balancing/follow-backends.ts";
 import { type Context, driverOf, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
-import { followBackends } from "../services/follow-backends.ts";
 
 /** News of an endpoint on another host. */
 export type RemoteNews =

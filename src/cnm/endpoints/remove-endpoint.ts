@@ -1,6 +1,8 @@
 import { addressPart, type Id, runAll, WeftError } from "../../core/index.ts";
 import { endpointLeases, eraseLease } from "../../ipam/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
+import { followBackends } from "../balancing/follow-backends.ts";
+import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
   type Attachment,
   attachmentsOf,
@@ -20,8 +22,6 @@ import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { applySandbox, sandboxPlan } from "../plans.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { followBackends } from "../services/follow-backends.ts";
-import { asServing, clientPlans } from "../services/service-plans.ts";
 import {
   inGatewayOrder,
   moveGateway,

@@ -1,6 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import { holdTable, type Identity, type NftTableObject } from "../../kernel/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 
 const type = "dns-redirect";
 /** Not the name of a table that the reconciler reads: it would take the table for a leftover. */

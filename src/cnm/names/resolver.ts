@@ -9,7 +9,7 @@ import {
 } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../kernel/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import type { Attachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, resolverOptions, searchDomains } from "../sandboxes/sandbox-files.ts";

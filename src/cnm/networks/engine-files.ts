@@ -1,7 +1,7 @@
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { WeftError } from "../../core/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /** The folders in which container engines look for networks. weft writes no files into a folder that is not given. */

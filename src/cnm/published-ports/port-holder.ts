@@ -1,5 +1,4 @@
 import { deepEqual, type Family, familyOf, type Id } from "../../core/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../plan/index.ts";
 import {
   formatHostPort,
   type HostPorts,
@@ -7,6 +6,7 @@ import {
   type PortProxy,
   type PublishedPort,
 } from "../../ports/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 
 /** The type of held objects for host ports. */
 export const portsType = "host-ports";

@@ -1,8 +1,8 @@
 import { formatHostPort, type TakenPort } from "../../ports/index.ts";
+import { takeLostMeshPorts } from "../balancing/set-services.ts";
 import { type Context, sandboxOwner, serviceOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
-import { takeLostMeshPorts } from "../services/set-services.ts";
 
 /** A port that could not be reserved. */
 interface UnavailablePort {

@@ -1,8 +1,8 @@
 import { familyOf, type Id } from "../../core/index.ts";
 import { hostNetns, type KernelObject, takenPortsTableName } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
-import type { Wanted } from "../../plan/index.ts";
 import { type HostPort, isUnspecified, type TakenPort } from "../../ports/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { LostPorts } from "../context.ts";
 
 const { accept, concat, ct, jump, match, meta, payload, priorities, reject, rules, set } = nftables;

@@ -1,5 +1,5 @@
 import type { Id } from "../../core/index.ts";
-import type { OwnerId, Wanted } from "../../plan/index.ts";
+import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import { type Context, driverOf, endpointOwner, isOnHost, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { endpointPlan, networkPlan } from "../plans.ts";

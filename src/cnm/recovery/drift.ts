@@ -1,7 +1,7 @@
 import { basename } from "node:path";
 import { alsoProvides, containersOf, hostNetns, type Identity, type LinkObject } from "../../kernel/index.ts";
-import type { Drift, PlannedObject, Reconciler, Synced } from "../../plan/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
+import type { Drift, PlannedObject, Reconciler, Synced } from "../../reconciler/index.ts";
 import { type Context, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
 
 /** A difference between the host and the records. */

@@ -1,5 +1,5 @@
 import type { Id } from "../../core/index.ts";
-import type { Changes, Synced, SyncOptions, Wanted } from "../../plan/index.ts";
+import type { Changes, Synced, SyncOptions, Wanted } from "../../reconciler/index.ts";
 import {
   type Attachment,
   attachmentsOf,

@@ -1,7 +1,7 @@
 import { deepEqual } from "../../core/index.ts";
 import { planDockerBridges, planUplinkBridges } from "../../drivers/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
-import type { Changes, OwnerId, Wanted } from "../../plan/index.ts";
+import type { Changes, OwnerId, Wanted } from "../../reconciler/index.ts";
 import type { Context } from "../context.ts";
 
 /** Prefix of the owners of host-wide objects, which all networks need together. */

@@ -1,7 +1,9 @@
 import { WeftError } from "../../core/index.ts";
 import { type BuiltinAllocator, restoreLeases } from "../../ipam/index.ts";
 import { isKernelError } from "../../kernel/index.ts";
-import type { Step, Wanted } from "../../plan/index.ts";
+import type { Step, Wanted } from "../../reconciler/index.ts";
+import { reserveMeshPorts } from "../balancing/mesh.ts";
+import { servicePlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
   type Context,
@@ -19,8 +21,6 @@ import { applySandbox, driverPlans, endpointPlan, networkPlan, sandboxPlan } fro
 import { reservePorts } from "../published-ports/port-recovery.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { recordDeletion } from "../sandboxes/sandbox.ts";
-import { reserveMeshPorts } from "../services/mesh.ts";
-import { servicePlans } from "../services/service-plans.ts";
 import { recordChangedFacts } from "./changed-facts.ts";
 import { resume } from "./interrupted-removals.ts";
 import { detectFirewalls, firewallChange } from "./other-firewalls.ts";

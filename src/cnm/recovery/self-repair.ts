@@ -1,7 +1,7 @@
 import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
-import type { Drift, Synced } from "../../plan/index.ts";
+import type { Drift, Synced } from "../../reconciler/index.ts";
 import { type Context, type ControllerEvent, reportLostStates } from "../context.ts";
 import { takeLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";

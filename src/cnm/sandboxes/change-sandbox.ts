@@ -1,4 +1,5 @@
 import type { Id } from "../../core/index.ts";
+import { clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
   type Context,
@@ -11,7 +12,6 @@ import {
 import { checkName } from "../names.ts";
 import { endpointPlan, sandboxPlan } from "../plans.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
-import { clientPlans } from "../services/service-plans.ts";
 
 /**
  * Runs `work` with the locks of the sandbox's networks, taken in the order of their ids, and then the sandbox's own

@@ -1,6 +1,8 @@
 import { type Id, isWeftError, parseAddress } from "../../core/index.ts";
-import type { Wanted } from "../../plan/index.ts";
 import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
+import { followBackends } from "../balancing/follow-backends.ts";
+import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
   type Context,
@@ -18,8 +20,6 @@ import { remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
 import { reachablePorts } from "../plans.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
-import { followBackends } from "../services/follow-backends.ts";
-import { asServing, clientPlans } from "../services/service-plans.ts";
 import { changeSandbox, renameSandbox, withAllLocks } from "./change-sandbox.ts";
 import { followEngine, releaseInterface } from "./follow-engine.ts";
 

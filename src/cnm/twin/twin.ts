@@ -5,8 +5,8 @@ import {
   type KernelObject,
   type Operation,
 } from "../../kernel/index.ts";
-import type { HeldHandler } from "../../plan/index.ts";
 import { ephemeralSettings, HostPorts, MemoryPortProxies, MemoryPortSockets } from "../../ports/index.ts";
+import type { HeldHandler } from "../../reconciler/index.ts";
 import { MemoryStore } from "../../store/index.ts";
 import type { Context } from "../context.ts";
 import type { ControllerParts } from "../controller-options.ts";

@@ -14,7 +14,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { defaultGatewayName } from "../../ipam/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
@@ -27,7 +27,7 @@ import type {
   Publishing,
   Underlay,
 } from "../contract.ts";
-import { bridgePublishing, planBridgePorts } from "../host-rules/published-ports.ts";
+import { bridgePublishing, planBridgePorts } from "../firewall/published-ports.ts";
 import { lacksIpv6, refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";

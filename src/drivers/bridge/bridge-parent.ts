@@ -1,6 +1,6 @@
 import { WeftError } from "../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import {
   findParent,

@@ -1,7 +1,7 @@
 import type { Family, MacAddress } from "../../core/index.ts";
 import type { HostSubnet } from "../../facts/index.ts";
 import type { DriverNetwork } from "../contract.ts";
-import type { ForwardingAnswer } from "../host-rules/forwarding.ts";
+import type { ForwardingAnswer } from "../firewall/forwarding.ts";
 import type { ParentAnswer, ParentFacts } from "../parent/index.ts";
 
 /** The facts about the host that the bridge driver needs before it plans a network. */

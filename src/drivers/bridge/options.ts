@@ -1,6 +1,6 @@
 import { type Id, shortId, WeftError } from "../../core/index.ts";
 import type { DriverNetwork, DriverOptions } from "../contract.ts";
-import { type GatewayMode, gatewayModes, type HostRuleOptions } from "../host-rules/network-elements.ts";
+import { type GatewayMode, gatewayModes, type HostRuleOptions } from "../firewall/network-elements.ts";
 import {
   addressOption,
   booleanOption,

@@ -7,11 +7,11 @@ import {
   macFromBytes,
 } from "../../core/index.ts";
 import { type Effect, hostNetns, type KernelObject, type NetnsRef } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { DriverEndpoint, DriverJoin, DriverNetwork } from "../contract.ts";
-import { hostForwarding, isSmallLink } from "../host-rules/forwarding.ts";
-import { networkElements } from "../host-rules/network-elements.ts";
-import { hostTable, sandboxTable } from "../host-rules/table.ts";
+import { hostForwarding, isSmallLink } from "../firewall/forwarding.ts";
+import { networkElements } from "../firewall/network-elements.ts";
+import { hostTable, sandboxTable } from "../firewall/table.ts";
 import { enabledSysctl, ipv6Sysctls, lacksIpv6 } from "../ipv6-sysctls.ts";
 import { planUnderlayPorts } from "./bridge-parent.ts";
 import type { BridgeAnswer } from "./facts.ts";

@@ -1,7 +1,7 @@
 import { createSecretKey, hkdfSync } from "node:crypto";
 import { addressToBytes, type IpAddress } from "../../core/index.ts";
 import { encryptedMark, hostNetns, type KernelObject } from "../../kernel/index.ts";
-import { tunnelPorts } from "../host-rules/overlay-guard.ts";
+import { tunnelPorts } from "../firewall/overlay-guard.ts";
 
 /** One end of an encrypted tunnel. */
 export interface EncryptingHost {

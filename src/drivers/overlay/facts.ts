@@ -7,7 +7,7 @@ import {
 } from "../../core/index.ts";
 import type { BridgeAnswer } from "../bridge/facts.ts";
 import type { DriverNetwork } from "../contract.ts";
-import type { TunnelEnds } from "../host-rules/overlay-guard.ts";
+import type { TunnelEnds } from "../firewall/overlay-guard.ts";
 import type { Encryption } from "./encryption.ts";
 
 /** What this host is in its cluster. */

@@ -8,7 +8,7 @@ import {
   macFromIpv4,
   macFromIpv6,
 } from "../../core/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
 import type {
@@ -24,8 +24,8 @@ import type {
   Publishing,
   RemoteEndpoint,
 } from "../contract.ts";
-import { nodeGuardObjects } from "../host-rules/overlay-guard.ts";
-import { localRoutes } from "../host-rules/published-ports.ts";
+import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
+import { localRoutes } from "../firewall/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";
 import { refuseMissing } from "../parent/index.ts";

@@ -1,10 +1,10 @@
 import { addressPart, contains, type Id, type InterfaceAddress, shortId } from "../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import { announced } from "../announcement.ts";
 import type { DriverNetwork, RemoteEndpoint } from "../contract.ts";
-import { encryptionObjects } from "../host-rules/encryption-guard.ts";
-import { guardException, networkGuardObjects, tunnelPorts } from "../host-rules/overlay-guard.ts";
+import { encryptionObjects } from "../firewall/encryption-guard.ts";
+import { guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
 import { hostEndpointId, nodeMac, type OverlayNode, overlayAnswerOf } from "./facts.ts";
 import { asBridgeOptions, isEncrypted, overlayMtu, vniOf } from "./options.ts";
 

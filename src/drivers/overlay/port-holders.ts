@@ -1,5 +1,5 @@
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
-import { type TunnelEnds, tunnelPorts } from "../host-rules/overlay-guard.ts";
+import { type TunnelEnds, tunnelPorts } from "../firewall/overlay-guard.ts";
 
 /** No network has this VNI. */
 const unusedVni = 0;

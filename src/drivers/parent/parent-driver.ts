@@ -1,6 +1,6 @@
 import { addressPart, contains, familyOf, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,

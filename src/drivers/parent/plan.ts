@@ -1,6 +1,6 @@
 import { addressPart } from "../../core/index.ts";
 import { type Effect, hostNetns, type KernelObject } from "../../kernel/index.ts";
-import type { Wanted } from "../../plan/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import type { DriverEndpoint, DriverJoin, DriverNetwork } from "../contract.ts";
 import { advertisedSysctls, ipv6Sysctls } from "../ipv6-sysctls.ts";
 import type { DummyParent, MadeParent, ParentAnswer } from "./parent.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { goodbyeFolder } from "../../../src/cluster/manager/node-status.ts";
-import { targetsOf } from "../../../src/cnm/services/service-plans.ts";
+import { targetsOf } from "../../../src/cnm/balancing/service-plans.ts";
 import { HostCluster } from "../../../src/daemon/host-cluster.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 

@@ -11,8 +11,8 @@ import {
   parsePrefix,
   WeftError,
 } from "../../../src/core/index.ts";
-import { TaskAgent } from "../../../src/daemon/services/task-agent.ts";
 import type { SocketAddress, Transport } from "../../../src/gossip/index.ts";
+import { TaskAgent } from "../../../src/services/agent/task-agent.ts";
 import { FolderStore, type Store } from "../../../src/store/index.ts";
 import { HeldLedger } from "../../cnm/held-ledger.ts";
 import { TwinFacts, TwinKernel } from "../../cnm/twin/twin-host.ts";

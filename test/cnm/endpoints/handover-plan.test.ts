@@ -4,7 +4,7 @@ import { handoverPlan } from "../../../src/cnm/endpoints/handover-plan.ts";
 import type { EndpointRecord } from "../../../src/cnm/index.ts";
 import { newId } from "../../../src/core/index.ts";
 import { hostNetns, identityOf, type KernelObject, type LinkSpec } from "../../../src/kernel/index.ts";
-import type { Wanted } from "../../../src/plan/index.ts";
+import type { Wanted } from "../../../src/reconciler/index.ts";
 import { seededRandom } from "../deterministic.ts";
 
 const id = newId(seededRandom("handover"));

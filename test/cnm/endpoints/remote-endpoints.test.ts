@@ -5,7 +5,7 @@ import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns } from "../../../src/kernel/index.ts";
-import { Reconciler } from "../../../src/plan/index.ts";
+import { Reconciler } from "../../../src/reconciler/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { turnsDuring } from "../../event-loop-turns.ts";
 import { onBoth, type World, withLinux, withTwin } from "../world.ts";

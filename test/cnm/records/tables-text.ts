@@ -4,9 +4,9 @@ import type { PortsSpec } from "../../../src/cnm/published-ports/port-holder.ts"
 import { type Id, shortId } from "../../../src/core/index.ts";
 import { hostLinkName } from "../../../src/drivers/bridge/plan.ts";
 import { type Found, hostNetns, type KernelObject, type NetnsRef } from "../../../src/kernel/index.ts";
-import type { HeldObject, JournalEntry } from "../../../src/plan/index.ts";
 import { formatHostPort } from "../../../src/ports/index.ts";
 import { formatSocketAddress } from "../../../src/ports/port-binding.ts";
+import type { HeldObject, JournalEntry } from "../../../src/reconciler/index.ts";
 import type { World } from "../world.ts";
 
 /** The host sysctls to show. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../src/core/index.ts";
-import { gate } from "../../plan/reconciler-fixture.ts";
+import { gate } from "../../reconciler/reconciler-fixture.ts";
 import { deleteAll, type LifeStep, setUpSteps, tearDownSteps } from "../life.ts";
 import { tablesOf } from "../records/tables-text.ts";
 import { TwinFacts } from "../twin/twin-host.ts";

@@ -22,7 +22,7 @@ import {
   overlayOption,
 } from "../../../src/drivers/index.ts";
 import type { KernelObject } from "../../../src/kernel/index.ts";
-import type { Wanted } from "../../../src/plan/index.ts";
+import type { Wanted } from "../../../src/reconciler/index.ts";
 import { idOf } from "../../cnm/samples.ts";
 import { plainHost } from "../bridge-facts.ts";
 import { parentFacts } from "../parent/parent-facts.ts";

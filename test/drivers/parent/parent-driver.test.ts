@@ -10,7 +10,7 @@ import {
   type ParentFacts,
 } from "../../../src/drivers/index.ts";
 import type { KernelObject } from "../../../src/kernel/index.ts";
-import type { Wanted } from "../../../src/plan/index.ts";
+import type { Wanted } from "../../../src/reconciler/index.ts";
 import { idOf } from "../../cnm/samples.ts";
 import { hostLink, parentFacts } from "./parent-facts.ts";
 

@@ -231,10 +231,14 @@ function serfPeer(init: PeerInit): Peer {
     output: () => agent.output(),
     view,
     start: async (join) => {
-      const settings = { reconnect_interval: `${reconnectSeconds}s`, enable_compression: false };
-      writeFileSync(config, JSON.stringify(settings));
+      writeFileSync(config, JSON.stringify({ reconnect_interval: `${reconnectSeconds}s` }));
       const args = [`-node=${name}`, `-bind=${address}:7946`, `-encrypt=${key}`, `-config-file=${config}`];
-      agent.start("serf", ["agent", ...args, ...(join === undefined ? [] : [`-join=${join}:7946`])]);
+      agent.start("serf", [
+        "agent",
+        "-disable-compression",
+        ...args,
+        ...(join === undefined ? [] : [`-join=${join}:7946`]),
+      ]);
       await agent.ready(view);
     },
     kill: () => agent.end("SIGKILL"),

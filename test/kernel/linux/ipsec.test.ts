@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostNetns } from "../../../src/kernel/index.ts";
 import { needsKernel } from "../../needs-kernel.ts";
-import { ipsecState } from "../../plan/objects.ts";
+import { ipsecState } from "../../reconciler/objects.ts";
 import { ipsecStateCompliance } from "../kernel-compliance.ts";
 import { onLinux, onLinuxHost } from "./on-linux.ts";
 

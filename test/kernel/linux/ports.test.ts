@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { routeRequests } from "../../../src/kernel/linux/route-requests.ts";
 import { Session } from "../../../src/kernel/linux/session.ts";
 import { withNetns } from "../../netns-fixture.ts";
-import { port } from "../../plan/objects.ts";
+import { port } from "../../reconciler/objects.ts";
 
 test("a link that returns to a bond gets no bridge port settings", async () => {
   await withNetns(["host"], async ({ host }) => {

@@ -1,0 +1,122 @@
+import { isWeftError, WeftError } from "../core/index.ts";
+import { type ExposedPort, parseExposed } from "../ports/index.ts";
+import type { Filters } from "./schema/index.ts";
+
+/** The filters of a list. Each key has a function that tells whether an item matches a value. */
+export type FilterKeys<T> = Readonly<Record<string, FilterKey<T>>>;
+
+/**
+ * A test, or a function that parses a value once and returns the test. It throws INVALID_OPTION for an invalid value.
+ */
+export type FilterKey<T> =
+  | ((thing: T, value: string) => boolean)
+  | { readonly read: (value: string) => (thing: T) => boolean };
+
+/**
+ * Returns a function that is true for items that pass the filters. An item must match every key. For each key it must
+ * match at least one value, but for `label` all values, and for a key with `!` at its end none. Throws INVALID_OPTION for
+ * an unknown key.
+ */
+export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) => boolean {
+  const tests = Object.entries(filters).map(([given, values]) => {
+    const isNegated = given.endsWith("!");
+    const key = isNegated ? given.slice(0, -1) : given;
+    const holds = Object.hasOwn(keys, key) ? keys[key] : undefined;
+    if (holds === undefined) {
+      throw new WeftError(
+        "INVALID_OPTION",
+        `invalid filter ${JSON.stringify(given)}: it should be one of ${Object.keys(keys).join(", ")}`,
+      );
+    }
+    const ofValues = values.map((value) =>
+      typeof holds === "function" ? (thing: T) => holds(thing, value) : holds.read(value),
+    );
+    if (isNegated) return (thing: T) => !ofValues.some((ofValue) => ofValue(thing));
+    if (key === "label") return (thing: T) => ofValues.every((ofValue) => ofValue(thing));
+    return (thing: T) => ofValues.some((ofValue) => ofValue(thing));
+  });
+  return (thing) => tests.every((test) => test(thing));
+}
+
+/**
+ * The filters `id` and `name` of lists. As with Docker, a value of `name` is a regular expression, which may assume a
+ * slash before the name: `^/web$`. A value of `id` describes the beginning of an id.
+ */
+export const identityKeys: FilterKeys<{ readonly id: string; readonly name: string }> = {
+  id: {
+    read: (value) => {
+      const pattern = parsePattern("id", value);
+      return ({ id }) => id.search(pattern) === 0;
+    },
+  },
+  name: {
+    read: (value) => {
+      const pattern = parsePattern("name", value);
+      return ({ name }) => pattern.test(name) || pattern.test(`/${name}`);
+    },
+  },
+};
+
+/**
+ * Parses a regular expression, which may begin with Go's flags: `(?i)web`. Throws INVALID_OPTION. An expression such as
+ * `(a+)+$` can keep the daemon busy, but whoever may use its socket can do as much as root anyway.
+ */
+function parsePattern(key: string, value: string): RegExp {
+  const [, flags = "", pattern = ""] = /^(?:\(\?([ims]+)\))?(.*)$/s.exec(value) ?? [];
+  try {
+    return new RegExp(pattern, flags);
+  } catch (error) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      `invalid filter ${key}=${value}: it should be a regular expression, such as ^web$`,
+      { cause: error },
+    );
+  }
+}
+
+/** Returns true if the labels contain `key` or `key=value`. */
+export function hasLabel(labels: Readonly<Record<string, string>>, wanted: string): boolean {
+  const [, key = wanted, value] = /^([^=]*)=(.*)$/s.exec(wanted) ?? [];
+  if (!Object.hasOwn(labels, key)) return false;
+  return value === undefined || labels[key] === value;
+}
+
+/** Parses `true`, `false`, `1` and `0`, as Docker's filters do. Throws INVALID_OPTION. */
+export function parseFlag(key: string, value: string): boolean {
+  if (value === "true" || value === "1") return true;
+  if (value === "false" || value === "0") return false;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid filter ${key}=${value}: it should be ${key}=true or ${key}=false`,
+  );
+}
+
+/** Returns `value` if it is one of `known`. Throws INVALID_OPTION. */
+export function parseWord(key: string, value: string, known: readonly string[]): string {
+  if (known.includes(value)) return value;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid filter ${key}=${value}: it should be one of ${known.join(", ")}`,
+  );
+}
+
+/**
+ * Parses a port filter such as `80` or `8080-8090/udp`. Returns a function that is true if any of the given ports
+ * matches. Throws INVALID_OPTION.
+ */
+export function parsePorts(key: string, value: string): (ports: readonly ExposedPort[]) => boolean {
+  try {
+    const wanted = parseExposed(value);
+    return (ports) =>
+      ports.some((one) =>
+        wanted.some(({ port, protocol }) => port === one.port && protocol === one.protocol),
+      );
+  } catch (error) {
+    if (!isWeftError(error, "INVALID_PORT")) throw error;
+    throw new WeftError(
+      "INVALID_OPTION",
+      `invalid filter ${key}=${value}: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
+      { cause: error },
+    );
+  }
+}

@@ -1,0 +1,15 @@
+import { cni } from "../engines/cni/index.ts";
+import { netavark } from "../engines/netavark/index.ts";
+import { type CliEnvironment, Context, processEnvironment } from "./context.ts";
+
+/**
+ * Runs `weft cni` or `weft netavark`, the commands that container engines start. Returns the exit status. Errors are answers
+ * of the engine's protocol.
+ */
+export function runPlugin(
+  [name, ...args]: readonly string[],
+  environment: CliEnvironment = processEnvironment,
+): Promise<number> {
+  const context = new Context(environment);
+  return name === "cni" ? cni(context) : netavark(context, args);
+}

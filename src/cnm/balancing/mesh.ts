@@ -1,0 +1,141 @@
+import { type MeshPort, planMeshPort, type Target } from "../../balancer/index.ts";
+import { deepEqual, familyOf, type Id, parseAddress, WeftError } from "../../core/index.ts";
+import { reservedPort } from "../../drivers/index.ts";
+import { type Effect, hostNetns } from "../../kernel/index.ts";
+import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
+import { type Context, serviceOwner } from "../context.ts";
+import { isLostByAnother } from "../published-ports/port-bindings.ts";
+import { heldPorts } from "../published-ports/port-holder.ts";
+import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
+import type { ServiceRecord } from "../records/records.ts";
+
+/** IPPROTO_*. */
+export const protocolNumbers = { tcp: 6, udp: 17, sctp: 132 } as const;
+
+/**
+ * Returns the sockets that reserve a port of the mesh. NAT cannot lead a client with IPv6 to a task without IPv6, so the proxy
+ * connects such a client to the same port at 127.0.0.1. Clients with IPv4 reach the proxy only while the rules are missing. Port 0
+ * refuses them, because the proxy would otherwise connect to itself.
+ */
+function forwardsOf({ protocol, hostPort }: MeshPort): readonly PublishedPort[] {
+  const forward = { protocol, hostPort, target: parseAddress("127.0.0.1") };
+  return [
+    { ...forward, hostAddress: parseAddress("0.0.0.0"), port: 0 },
+    { ...forward, hostAddress: parseAddress("::"), port: hostPort },
+  ];
+}
+
+function isEntry({ tables }: Context, network: Id): boolean {
+  return tables.networks.get(network)?.meshAddresses !== undefined;
+}
+
+/** Whether two ports of the mesh are the same port of the host. */
+export function isSameHostPort(one: MeshPort, other: MeshPort): boolean {
+  return one.protocol === other.protocol && one.hostPort === other.hostPort;
+}
+
+/** Changes a service's record. A crash may lose the change, which the cluster then tells again. */
+export function putService({ tables, store }: Context, service: ServiceRecord): void {
+  tables.services.set(service);
+  store.transactLater((transaction) => tables.services.save(transaction, service.id));
+}
+
+/** The result of {@link reserveMeshPorts}. */
+export interface MeshReservation {
+  /** Whether the service needs a new plan. */
+  readonly isChanged: boolean;
+  /** One for each port that another program or a sandbox has. */
+  readonly errors: readonly WeftError[];
+}
+
+/**
+ * Reserves a service's ports on this host, unless they are reserved already. A port that somebody else had first stays with its
+ * holder. A port that was open before counts as lost instead, and keeps its rules.
+ */
+export function reserveMeshPorts(context: Context, service: ServiceRecord): MeshReservation {
+  const { hostPorts, lostPorts, events } = context;
+  const { id, network } = service;
+  const ports = isEntry(context, network) ? service.ports : [];
+  const [sizeBefore, lostBefore] = [hostPorts.size, lostPorts.get(id)];
+  const open: MeshPort[] = [];
+  const lost = new Map<string, TakenPort>();
+  const errors: WeftError[] = [];
+  for (const port of ports) {
+    const wasOpen = service.open.some((one) => isSameHostPort(one, port));
+    const taken = reserve(context, id, port, wasOpen);
+    if (wasOpen || taken.length === 0) open.push(port);
+    if (wasOpen) for (const one of taken) lost.set(formatHostPort(one.binding), one);
+    const [first] = taken;
+    if (first !== undefined) errors.push(wasOpen ? takenError(first) : first.reason);
+  }
+  if (lost.size === 0) lostPorts.delete(id);
+  else lostPorts.set(id, lost);
+  const newlyLost = [...lost].filter(([key]) => lostBefore?.has(key) !== true);
+  for (const [, { reason }] of newlyLost)
+    events.emit({ event: "port-lost", what: serviceOwner(id), error: reason });
+  const hasOpened = !deepEqual(open, service.open);
+  if (hasOpened) putService(context, { ...service, open });
+  return { isChanged: hasOpened || newlyLost.length > 0 || hostPorts.size !== sizeBefore, errors };
+}
+
+/** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
+function reserve(
+  { hostPorts, lostPorts }: Context,
+  id: Id,
+  port: MeshPort,
+  wasOpen: boolean,
+): readonly TakenPort[] {
+  const forwards = forwardsOf(port);
+  if (wasOpen) return hostPorts.reserve(id, forwards).filter(isTaken);
+  const binding = forwards.find((forward) => isLostByAnother(lostPorts, id, forward));
+  if (binding !== undefined)
+    return [{ binding, reason: refusalError({ hostPort: binding, why: "published" }) }];
+  const taken = hostPorts.reserve(id, forwards).filter(isTaken);
+  if (taken.length > 0) hostPorts.release(id, forwards);
+  return taken;
+}
+
+function takenError({ binding, reason }: TakenPort): WeftError {
+  return new WeftError(
+    "PORT_IN_USE",
+    `another program has taken ${formatHostPort(binding)}: it gets no clients, but those that need weft's proxy are refused until it ends`,
+    { cause: reason },
+  );
+}
+
+/** Returns the objects that lead a service's open ports from this host to the targets. */
+export function meshPlan(
+  context: Context,
+  { id, network, vips, balance, open }: ServiceRecord,
+  targets: readonly Target[],
+): readonly Wanted[] {
+  if (open.length === 0 || !isEntry(context, network)) return [];
+  const forwards = open.flatMap(forwardsOf);
+  const reserved = forwards.filter((forward) => context.hostPorts.has(id, forward));
+  const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
+  const families = vips.map(familyOf);
+  const rules = open.flatMap((port): Wanted[] => {
+    // A UDP client that keeps sending would never notice that the port has opened or closed.
+    const effects = (port.protocol === "udp" ? families : []).map(
+      (family): Effect => ({
+        effect: "delete-flows",
+        netns: hostNetns,
+        family,
+        protocol: protocolNumbers.udp,
+        originalPort: port.hostPort,
+      }),
+    );
+    return [
+      ...families
+        .flatMap((family) => planMeshPort(family, port, balance, targets))
+        .map((object) => ({ object })),
+      { object: reservedPort(port), effects, effectsWhenGone: effects },
+    ];
+  });
+  return [
+    { object: heldPorts({ sandbox: id, forwards: reserved }) },
+    ...rules,
+    ...taken.flatMap(planTakenPort),
+  ];
+}

@@ -1,0 +1,183 @@
+import {
+  type Backend,
+  planMeshAnswers,
+  planVip,
+  type Target,
+  type VirtualService,
+} from "../../balancer/index.ts";
+import { addressPart, type Id, type IpAddress } from "../../core/index.ts";
+import type { KernelObject } from "../../kernel/index.ts";
+import type { OwnerId, Wanted } from "../../reconciler/index.ts";
+import { awaitsNetns, type Context, serviceOwner } from "../context.ts";
+import { published } from "../names/resolver.ts";
+import type { EndpointRecord } from "../records/records.ts";
+import { meshPlan } from "./mesh.ts";
+
+/** An endpoint on this host or on another host, as far as it matters to services. */
+export interface ServingEndpoint {
+  readonly backend?: Backend | undefined;
+  readonly addresses: readonly IpAddress[];
+  readonly silent?: true | undefined;
+  readonly away?: true | undefined;
+}
+
+/** What an owner wants from now on. */
+export type Change = readonly [OwnerId, readonly Wanted[]];
+
+/** Returns what services need on the host and in each sandbox of their networks. A service without a record needs nothing. */
+export function servicePlans(context: Context, services: readonly VirtualService[]): Change[] {
+  return byNetwork(services).flatMap((group) => [
+    ...hostPlans(context, group),
+    ...sandboxPlans(context, group, endpointsOn(context, group.network)),
+  ]);
+}
+
+/** Some services of one network. */
+export interface ServiceGroup {
+  readonly network: Id;
+  readonly ids: readonly Id[];
+}
+
+/** Groups services, so that each network's backends are collected once. */
+export function byNetwork(services: readonly VirtualService[]): readonly ServiceGroup[] {
+  return [...new Set(services.map(({ network }) => network))].map((network) => ({
+    network,
+    ids: services.flatMap((service) => (service.network === network ? [service.id] : [])),
+  }));
+}
+
+/** Returns the services' names and their ports in the routing mesh. */
+export function hostPlans(context: Context, { network, ids }: ServiceGroup): Change[] {
+  const backends = backendsOn(context, network);
+  return ids.map((id) => {
+    const service = context.tables.services.get(id);
+    const own = backends.get(id) ?? [];
+    return [
+      serviceOwner(id),
+      service ? [...namesPlan(service, own), ...meshPlan(context, service, targetsOf(own))] : [],
+    ];
+  });
+}
+
+/** Returns what the services need in the sandboxes of some endpoints of their network. */
+export function sandboxPlans(
+  context: Context,
+  { network, ids }: ServiceGroup,
+  clients: readonly EndpointRecord[],
+): Change[] {
+  const backends = backendsOn(context, network);
+  return ids.flatMap((id) => {
+    const service = context.tables.services.get(id);
+    const targets = targetsOf(backends.get(id) ?? []);
+    return clients.map(
+      (client): Change => [
+        serviceOwner(id, client.id),
+        service ? clientPlan(context, client, service, targets) : [],
+      ],
+    );
+  });
+}
+
+/** Returns what the services of a network need in the sandbox of an endpoint that has joined or left. */
+export function clientPlans(context: Context, client: EndpointRecord): Change[] {
+  const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
+  return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
+}
+
+/** Returns this host's endpoints of a network, also the endpoints that are being removed. */
+export function endpointsOn({ tables }: Context, network: Id): readonly EndpointRecord[] {
+  return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
+}
+
+/** Returns the sandbox to which an endpoint is connected. */
+export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
+  return join?.answer === undefined || join.leaving === true ? undefined : join.sandbox;
+}
+
+/** Returns an endpoint of this host in the form in which other hosts hear of it. */
+export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
+  return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
+}
+
+/** Returns the key of the background work that deletes a service's flows to a dead task. */
+export function flowSearchKey(service: Id, task: IpAddress): string {
+  return `flows of ${service} to ${task}`;
+}
+
+/** Returns the tasks' endpoints on all hosts, by service. */
+export function backendsOn(context: Context, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
+  const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
+  const backends = new Map<Id, ServingEndpoint[]>();
+  for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
+    if (endpoint.backend === undefined) continue;
+    const { service } = endpoint.backend;
+    // A new task may have a dead task's address. The search for the dead task's flows would delete the new task's flows too.
+    const hasToWait = endpoint.addresses.some((address) =>
+      context.background.has(flowSearchKey(service, address)),
+    );
+    const siblings = backends.get(service) ?? [];
+    siblings.push(hasToWait ? { ...endpoint, backend: { service, weight: 0 } } : endpoint);
+    backends.set(service, siblings);
+  }
+  return backends;
+}
+
+function isReady({ backend, silent }: ServingEndpoint): boolean {
+  return backend?.weight !== 0 && silent !== true;
+}
+
+/**
+ * Returns the addresses that get new connections. A host without its daemon has no way back to new clients, so its tasks come after
+ * the other ready ones. If no task is ready, the other tasks are better than a refusal: a draining task
+ * still answers, and of a silent host perhaps only the daemon is down.
+ */
+export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target[] {
+  const heard = backends.filter(({ silent }) => silent !== true);
+  const ready = backends.filter(isReady);
+  const chosen =
+    [ready.filter(({ away }) => away !== true), ready, heard].find(({ length }) => length > 0) ?? backends;
+  return chosen.flatMap(({ addresses, backend }) =>
+    addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
+  );
+}
+
+/** The names exist also without addresses. Otherwise a container or an upstream server could answer for the service. */
+function namesPlan(
+  { id, network, name, aliases, vips }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  const names = [name, ...aliases];
+  const tasks = backends
+    .filter(isReady)
+    .flatMap(({ addresses }) => addresses)
+    .sort();
+  const specs = [
+    { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
+    { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
+  ] as const;
+  return specs.map((spec) => ({ object: published({ network, endpoint: id, ...spec }) }));
+}
+
+function clientPlan(
+  { tables, paths }: Context,
+  client: EndpointRecord,
+  { id, vips, balance, ports }: VirtualService,
+  targets: readonly Target[],
+): readonly Wanted[] {
+  const connected = connectedSandbox(client);
+  const sandbox = connected && tables.sandboxes.get(connected);
+  if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
+  const netns = paths.netns(sandbox.id);
+  const { join } = client;
+  const isMeshTask = ports.length > 0 && join?.backend?.service === id && join.ifname !== "";
+  // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
+  // old tasks may still run after an update.
+  const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
+  const objects: readonly KernelObject[] = [
+    ...vips.flatMap((vip) => planVip(netns, vip, balance, targets)),
+    ...(isMeshTask && !hasUserNamespace ? planMeshAnswers(netns, join.ifname) : []),
+  ];
+  return objects
+    .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins
+    .map((object) => ({ object }));
+}

@@ -1,0 +1,398 @@
+import type { ContainerOperations, Created, EndpointConfig, NewEvent, SandboxCreate } from "../api/index.ts";
+import { type Controller, checkName } from "../cnm/index.ts";
+import {
+  type Clock,
+  type Id,
+  KeyedLock,
+  newId,
+  type Random,
+  refuseShortId,
+  shortId,
+  throwAll,
+  WeftError,
+} from "../core/index.ts";
+import { parseSignal } from "../runtime/index.ts";
+import { CommandLifecycle, type CommandRunner } from "./command-lifecycle.ts";
+import { ContainerNetworks, type Description } from "./container-networks.ts";
+import { type ContainerRecord, refuseEnded, requireCommand } from "./container-record.ts";
+import type { ContainerRegistry } from "./container-registry.ts";
+import type { ContainerDefaults } from "./container-request.ts";
+import {
+  checkCapabilities,
+  checkRequest,
+  initialNetworks,
+  warningsFor,
+  withDefaults,
+} from "./container-request.ts";
+import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
+
+/** The parts of a daemon that {@link ContainerManager} uses. */
+export interface ContainerManagerInit {
+  readonly controller: Controller;
+  readonly registry: ContainerRegistry;
+  readonly runner: CommandRunner;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly config: ContainerDefaults;
+  readonly emit: (event: NewEvent) => void;
+  /** Called for errors for which no caller waits. */
+  readonly onError: (what: string, error: unknown) => void;
+}
+
+/** The operations on a daemon's containers. Operations on the same container run one after the other. */
+export class ContainerManager implements ContainerOperations {
+  readonly #init: ContainerManagerInit;
+  readonly #openSandboxes: OpenSandboxes;
+  readonly #networks: ContainerNetworks;
+  readonly #lock = new KeyedLock();
+  readonly #commands: CommandLifecycle;
+
+  constructor(init: ContainerManagerInit) {
+    const { controller, registry, runner, clock, onError } = init;
+    this.#init = init;
+    this.#openSandboxes = new OpenSandboxes(controller, registry);
+    this.#networks = new ContainerNetworks(controller, registry, this.#openSandboxes);
+    this.#commands = new CommandLifecycle({
+      registry,
+      openSandboxes: this.#openSandboxes,
+      runner,
+      clock,
+      lock: this.#lock,
+      emit: (action, record, facts) => this.#emit(action, record, facts),
+      onError,
+    });
+  }
+
+  /** The open sandboxes. */
+  get openSandboxes(): Pick<OpenSandboxes, "get" | "hasNamespace"> {
+    return this.#openSandboxes;
+  }
+
+  /**
+   * Creates a container. With `start`, its command runs when this resolves. After an error, the container does not
+   * exist.
+   */
+  async createSandbox(
+    request: SandboxCreate,
+    { start, handover }: { readonly start: boolean; readonly handover?: HandoverOptions | undefined },
+  ): Promise<Created> {
+    const { registry, random, clock, controller } = this.#init;
+    if (request.Name !== "") checkName("sandbox", request.Name);
+    const name = request.Name === "" ? registry.freeName(random) : request.Name;
+    const id = newId(random);
+    checkRequest({ id, config: request }); // the defaults below must not conflict with the request
+    const config = withDefaults(request, this.#init.config);
+    const draft: ContainerRecord = {
+      id,
+      name,
+      created: clock.now(),
+      config: { ...config, NetworkMode: this.#openSandboxes.recordedMode(config.NetworkMode) },
+      // Their names, because a network may be removed and created again while the sandbox is stopped.
+      networks: initialNetworks(config).map((endpoint) => ({
+        ...endpoint,
+        Network: controller.network(endpoint.Network).name,
+      })),
+      restarts: 0,
+      stopped: false,
+    };
+    const networks = draft.networks.map(({ Network }) => controller.network(Network));
+    const Warnings = [
+      ...warningsFor(config, networks),
+      ...checkCapabilities(config, this.#openSandboxes.ownerOf(draft).config),
+    ];
+    registry.claim(name, id);
+    try {
+      await this.#lock.run(id, () => this.#createNow(draft, start, handover));
+    } catch (error) {
+      registry.unclaim(name, id);
+      throw error;
+    }
+    this.#emit("create", draft);
+    if (start && config.Command !== undefined) this.#emit("start", draft);
+    return { Id: id, Warnings };
+  }
+
+  /**
+   * Starts the command. Does nothing if it is running. Throws SANDBOX_NOT_FOUND, NO_COMMAND, and the reason if the
+   * command cannot start.
+   */
+  startSandbox(reference: string): Promise<void> {
+    return this.#locked(reference, async (record) => {
+      if (record.process !== undefined) return;
+      requireCommand(record);
+      await this.#commands.start({ ...record, restarts: 0 });
+      this.#emit("start", record);
+    });
+  }
+
+  /**
+   * Stops the command with its stop signal, and with SIGKILL after `timeout` seconds. Does nothing if it is not
+   * running.
+   */
+  stopSandbox(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
+    return this.#locked(reference, async (record) => {
+      if (!isActive(record)) return;
+      await this.#commands.end(record, timeout);
+      this.#emit("stop", record);
+    });
+  }
+
+  /** Stops the command if it is running, and starts it. */
+  restartSandbox(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
+    return this.#locked(reference, async (record) => {
+      requireCommand(record);
+      if (isActive(record)) await this.#commands.end(record, timeout, { keepOpen: true });
+      await this.#commands.start({ ...this.#init.registry.require(record.id), restarts: 0 });
+      this.#emit("restart", record);
+    });
+  }
+
+  /**
+   * Sends the command a signal, even while {@link stopSandbox} waits for its end. After SIGKILL or the container's stop
+   * signal, the command is not restarted. Throws SANDBOX_NOT_RUNNING and INVALID_SIGNAL.
+   */
+  async killSandbox(reference: string, { signal }: { readonly signal: string }): Promise<void> {
+    const record = this.#init.registry.find(reference);
+    const stops = preventsRestart(record, signal);
+    const run = this.#commands.run(record.id);
+    if (run === undefined) return this.#killNext(record.id, signal, stops);
+    await run.kill(signal);
+    this.#emit("kill", record, { signal });
+    const isEnding = this.#commands.isEnding(record.id); // the caller that stops the command decides what follows
+    if (stops && !isEnding) await this.#lock.run(record.id, () => this.#commands.keepStopped(record.id, run));
+  }
+
+  /**
+   * Removes a container. Unless `force` is true, throws SANDBOX_RUNNING if its command is running or another container
+   * uses its namespace.
+   */
+  async removeSandbox(reference: string, { force }: { readonly force: boolean }): Promise<void> {
+    const { registry } = this.#init;
+    const { id, name } = registry.find(reference);
+    refuseShortId("sandbox", reference, name);
+    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even while `stopSandbox` waits for its end
+    await this.#lock.run(id, async () => {
+      const record = registry.require(id);
+      if (isActive(record) && !force) {
+        throw new WeftError(
+          "SANDBOX_RUNNING",
+          `cannot remove sandbox ${record.name}: it is running: stop it first, or use force`,
+        );
+      }
+      if (this.#openSandboxes.get(id)?.info().handover === true && !force)
+        throw new WeftError(
+          "SANDBOX_RUNNING",
+          `cannot remove sandbox ${record.name}: Docker runs it: use docker rm, or force`,
+        );
+      const [guest] = this.#openSandboxes.guestsOf(id);
+      if (guest !== undefined && !force) {
+        const user = registry.get(guest)?.name ?? shortId(guest); // it has no record before its command starts
+        throw new WeftError(
+          "SANDBOX_RUNNING",
+          `cannot remove sandbox ${record.name}: sandbox ${user} uses its network: stop that sandbox first, or use force`,
+        );
+      }
+      if (isActive(record)) await this.#commands.end(record, 0, { signal: "SIGKILL" });
+      if (registry.get(id) !== undefined) await this.#commands.drop(record); // with AutoRemove, end() removes it
+    });
+  }
+
+  /** Stops and removes all containers. Continues after errors, and throws them at the end. */
+  async removeAll(): Promise<void> {
+    const outcomes = await Promise.allSettled(
+      Array.from(this.#init.registry.all(), async ({ id }) => {
+        await this.stopSandbox(id, { timeout: undefined });
+        if (this.#init.registry.get(id) !== undefined) await this.removeSandbox(id, { force: true });
+      }),
+    );
+    throwAll(
+      "remove sandboxes",
+      outcomes.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
+    );
+  }
+
+  /**
+   * Resolves when the command has ended and will not be restarted, or at once if it is not running. Returns the exit
+   * code, or null if it is unknown.
+   */
+  async wait(reference: string, signal: AbortSignal): Promise<number | null> {
+    let record = this.#init.registry.find(reference);
+    while (isActive(record)) record = await this.#commands.next(record.id, signal);
+    return record.ending?.code ?? null;
+  }
+
+  /** Starts the command and resolves when this run has ended. Returns the exit code as {@link wait} does. */
+  async run(reference: string, signal: AbortSignal): Promise<number | null> {
+    const { ended } = await this.#locked(reference, async (record) => {
+      requireCommand(record);
+      if (record.process !== undefined)
+        throw new WeftError("SANDBOX_RUNNING", `sandbox ${record.name} is already running`);
+      await this.#commands.start({ ...record, restarts: 0 });
+      this.#emit("start", record);
+      return { ended: this.#commands.next(record.id, signal) }; // must come before anybody can record the end
+    });
+    return (await ended).ending?.code ?? null;
+  }
+
+  /**
+   * Prepares a container for a client that is about to attach. If its command was never started, creates the container,
+   * and the client starts the command. Throws SANDBOX_NOT_RUNNING and NO_COMMAND.
+   */
+  attach(reference: string): Promise<ContainerRecord> {
+    return this.#locked(reference, async (record) => {
+      requireCommand(record);
+      refuseEnded(record);
+      if (record.process === undefined) await this.#commands.prepare(record);
+      return record;
+    });
+  }
+
+  /** Connects a container to another network. */
+  connect(reference: string, endpoint: EndpointConfig, handover?: HandoverOptions): Promise<void> {
+    return this.#locked(reference, async (record) => {
+      this.#emit("connect", record, { network: await this.#networks.connect(record, endpoint, handover) });
+    });
+  }
+
+  /** Gives an engine's container its name, labels and aliases. Throws SANDBOX_EXISTS and INVALID_NAME. */
+  describe(reference: string, description: Description): Promise<void> {
+    return this.#locked(reference, (record) => this.#networks.describe(record, description));
+  }
+
+  /**
+   * Disconnects a container from a network and returns the network's name. Throws ENDPOINT_NOT_FOUND if it is not
+   * connected, and INVALID_OPTION for the network `host`.
+   */
+  disconnect(reference: string, networkReference: string): Promise<string> {
+    return this.#locked(reference, async (record) => {
+      const network = await this.#networks.disconnect(record, networkReference);
+      this.#emit("disconnect", record, { network });
+      return network;
+    });
+  }
+
+  /** Restores the containers of an earlier daemon. Follows running commands, and restarts or closes the others. */
+  async restore(): Promise<void> {
+    const { registry } = this.#init;
+    const left = this.#openSandboxes.restore();
+    for (const record of [...registry.all()])
+      await this.#attempt(`restore sandbox ${record.name}`, () =>
+        this.#lock.run(record.id, () => this.#restoreOne(record)),
+      );
+    // A crash interrupted the creation or removal of the sandboxes that are left.
+    for (const sandbox of left)
+      await this.#attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
+    for (const { endpoint, network } of this.#networks.unjoined())
+      await this.#attempt(`remove endpoint ${endpoint.record().name} of network ${network}`, () =>
+        endpoint.delete(),
+      );
+    await this.#attempt("remove the remains of unknown containers", () =>
+      this.#init.runner.removeOthers((id) => registry.get(id) !== undefined),
+    );
+  }
+
+  /**
+   * Stops waiting for the ends of commands. Pending calls that stop, remove or restart a container fail with ABORTED.
+   * Their commands have already received the signal, and commands that were to be stopped are not restarted.
+   */
+  giveUp(): void {
+    this.#commands.giveUp();
+  }
+
+  /** Stops following the commands. They continue to run. */
+  close(): Promise<void> {
+    return this.#commands.close();
+  }
+
+  /** Sends a signal to a container whose command was not running. It may be starting now, or wait for a restart. */
+  #killNext(id: Id, signal: string, stops: boolean): Promise<void> {
+    return this.#locked(id, async (record) => {
+      const run = this.#commands.run(id);
+      if (run === undefined && !(stops && record.restarting === true))
+        throw new WeftError("SANDBOX_NOT_RUNNING", `cannot kill sandbox ${record.name}: it is not running`);
+      await run?.kill(signal);
+      this.#emit("kill", record, { signal });
+      if (stops) await this.#commands.keepStopped(id, run);
+    });
+  }
+
+  async #createNow(
+    draft: ContainerRecord,
+    start: boolean,
+    handover: HandoverOptions | undefined,
+  ): Promise<void> {
+    const { registry } = this.#init;
+    if (draft.config.Command !== undefined && !start) {
+      this.#openSandboxes.check(draft);
+      return registry.put(draft);
+    }
+    await this.#openSandboxes.open(draft, handover);
+    try {
+      if (draft.config.Command === undefined) await registry.put(draft);
+      else await this.#commands.start(draft);
+    } catch (error) {
+      if (registry.get(draft.id) !== undefined) registry.noteGone(draft);
+      await this.#commands.save(draft.id);
+      await this.#init.runner.remove(draft.id);
+      throw error;
+    }
+  }
+
+  async #restoreOne(record: ContainerRecord): Promise<void> {
+    const { name } = record;
+    await this.#attempt(`disconnect sandbox ${name}`, () => this.#networks.removeUnrecorded(record));
+    if (record.process !== undefined) {
+      const found = await this.#init.runner.find(record.id, record.process.identity);
+      if (found.state === "running") return this.#commands.follow(record.id, found.container);
+      if (found.state === "ended") return this.#commands.ended(record, found.status);
+      return this.#commands.start(record);
+    }
+    await this.#init.runner.clear(record.id); // an earlier daemon may have died while it created the container
+    if (record.restarting === true) return this.#commands.restartAfter(record.id, 0);
+    if (record.config.Command === undefined) {
+      // The controller has deleted the sandboxes whose existing namespace is gone.
+      if (record.config.Netns !== "" && this.#openSandboxes.get(record.id) === undefined)
+        return this.#commands.drop(record);
+      await this.#openSandboxes.open(record);
+      return;
+    }
+    await this.#commands.save(record.id);
+  }
+
+  /** Runs one step of the restoration. An error does not prevent the other steps. */
+  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      this.#init.onError(what, error);
+    }
+  }
+
+  /** Runs `work` while no other operation changes the container. */
+  #locked<T>(reference: string, work: (record: ContainerRecord) => Promise<T>): Promise<T> {
+    const { id } = this.#init.registry.find(reference);
+    return this.#lock.run(id, () => work(this.#init.registry.require(id)));
+  }
+
+  #emit(Action: string, { id, name }: ContainerRecord, facts: Readonly<Record<string, string>> = {}): void {
+    this.#init.emit({
+      Type: "sandbox",
+      Action,
+      Actor: { Id: id, Name: name, Attributes: { sandbox: name, ...facts } },
+    });
+  }
+}
+
+/** Returns true if the command is running or will be restarted. */
+function isActive(record: ContainerRecord): boolean {
+  return record.process !== undefined || record.restarting === true;
+}
+
+/**
+ * Returns true if a signal means that the user wants to stop the command, so that the restart policy no longer applies.
+ * Throws INVALID_SIGNAL.
+ */
+function preventsRestart({ config }: ContainerRecord, signal: string): boolean {
+  const stopping = ["SIGKILL", config.StopSignal].map(parseSignal);
+  return stopping.includes(parseSignal(signal)) && config.RestartPolicy.Name !== "no";
+}

@@ -1,0 +1,305 @@
+import { isAbsolute, resolve } from "node:path";
+import type { CommandConfig, EndpointConfig, SandboxCreate } from "../api/index.ts";
+import type { Network } from "../cnm/index.ts";
+import { parseByteSize, WeftError } from "../core/index.ts";
+import {
+  type ContainerInit,
+  checkContainer,
+  entersUserNamespace,
+  idleCapabilities,
+  type MountInit,
+  needsUserNamespace,
+  type Privileges,
+  parseSignal,
+  type SandboxNamespaces,
+} from "../runtime/index.ts";
+import type { ContainerRecord } from "./container-record.ts";
+
+const defaultLogBytes = 10 * 1024 * 1024;
+const defaultLogFiles = 3;
+
+/** The keys of the daemon's configuration that count where a request says nothing. */
+export interface ContainerDefaults {
+  readonly dns: readonly string[];
+  readonly "dns-search": readonly string[];
+  readonly "dns-opts": readonly string[];
+  readonly "log-opts": { readonly "max-size"?: string | undefined; readonly "max-file"?: string | undefined };
+}
+
+/** Returns the request with the configuration's values for missing fields. */
+export function withDefaults(request: SandboxCreate, config: ContainerDefaults): SandboxCreate {
+  const or = (own: readonly string[], fallback: readonly string[]) =>
+    own.length > 0 ? [...own] : [...fallback];
+  const options = config["log-opts"];
+  return {
+    ...request,
+    Dns: or(request.Dns, config.dns),
+    DnsSearch: or(request.DnsSearch, config["dns-search"]),
+    DnsOptions: or(request.DnsOptions, config["dns-opts"]),
+    LogConfig: {
+      MaxSize: request.LogConfig.MaxSize ?? parseByteSize(options["max-size"] ?? "") ?? defaultLogBytes,
+      MaxFile: request.LogConfig.MaxFile ?? numberOf(options["max-file"]) ?? defaultLogFiles,
+    },
+  };
+}
+
+function numberOf(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : Number(text);
+}
+
+/** The network of a sandbox: its own, the host's, none except loopback, or that of another sandbox. */
+export type NetworkMode =
+  | { readonly mode: "own" | "host" | "none" }
+  | { readonly mode: "shared"; readonly sandbox: string };
+
+/** Parses `host`, `none`, `container:NAME` or an empty text. Throws INVALID_OPTION. */
+export function parseNetworkMode(text: string): NetworkMode {
+  if (text === "") return { mode: "own" };
+  if (text === "host" || text === "none") return { mode: text };
+  const [, sandbox] = /^container:(.+)$/.exec(text) ?? [];
+  if (sandbox !== undefined) return { mode: "shared", sandbox };
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid network mode ${JSON.stringify(text)}: it should be host, none or container:SANDBOX`,
+  );
+}
+
+/** The network of a sandbox that names none. */
+const defaultNetwork = "bridge";
+
+/** Returns the networks of a new container. Throws INVALID_OPTION for an invalid network mode. */
+export function initialNetworks({ NetworkMode, Networks }: SandboxCreate): readonly EndpointConfig[] {
+  const { mode } = parseNetworkMode(NetworkMode);
+  if (mode === "host" || mode === "none") return [{ Network: mode }];
+  if (mode === "shared") return [];
+  return Networks.length > 0 ? Networks : [{ Network: defaultNetwork }];
+}
+
+/**
+ * Checks everything about a request that does not depend on the host. Throws INVALID_COMMAND, INVALID_CAPABILITY,
+ * INVALID_OPTION and INVALID_SIGNAL.
+ */
+export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): void {
+  checkCombination(record.config);
+  const { Command, StopSignal } = record.config;
+  parseSignal(StopSignal);
+  if (Command === undefined) return;
+  for (const [what, path] of [
+    ["working directory", Command.WorkingDir],
+    ["rootfs", Command.Rootfs],
+  ] as const) {
+    if (path !== "" && !isAbsolute(path)) {
+      throw new WeftError(
+        "INVALID_COMMAND",
+        `the ${what} ${JSON.stringify(path)} is invalid, it needs to be an absolute path`,
+      );
+    }
+  }
+  const unknown = Command.SecurityOpt.find(
+    (text) => !/^(no-new-privileges([:=](true|false))?$|seccomp=)/.test(text),
+  );
+  if (unknown !== undefined) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      `invalid --security-opt ${JSON.stringify(unknown)}: it should be no-new-privileges, seccomp=FILE or seccomp=unconfined`,
+    );
+  }
+  checkContainer((sandbox) => containerInit(record, Command, sandbox, { attached: false }));
+}
+
+/** Throws INVALID_OPTION if options contradict each other. */
+function checkCombination(config: SandboxCreate): void {
+  const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
+  const words = [
+    NetworkMode !== "" &&
+      Networks.length > 0 &&
+      `network mode ${NetworkMode} cannot be combined with other networks`,
+    NetworkMode !== "" && Netns !== "" && "a sandbox in an existing namespace cannot have a network mode",
+    parseNetworkMode(NetworkMode).mode === "shared" && sharedNamespaceConflict(config),
+    AutoRemove &&
+      Command === undefined &&
+      "a sandbox without a command cannot be removed automatically, because it has no end",
+    AutoRemove &&
+      RestartPolicy.Name !== "no" &&
+      "a sandbox that is removed automatically cannot have a restart policy",
+    RestartPolicy.MaximumRetryCount > 0 &&
+      RestartPolicy.Name !== "on-failure" &&
+      `maximum retry count cannot be used with restart policy '${RestartPolicy.Name}'`,
+  ].find((one) => one !== false && one !== undefined);
+  if (typeof words === "string") throw new WeftError("INVALID_OPTION", words);
+}
+
+/**
+ * Returns an error message, in Docker's words, if a container that uses the namespace of another one has network
+ * settings of its own. Otherwise returns undefined.
+ */
+function sharedNamespaceConflict({
+  Hostname,
+  Dns,
+  DnsSearch,
+  DnsOptions,
+  ExtraHosts,
+  Ports,
+  PublishAllPorts,
+  ExposedPorts,
+  Sysctls,
+}: SandboxCreate): string | undefined {
+  if (Hostname !== "") return "conflicting options: hostname and the network mode";
+  if (Dns.length + DnsSearch.length + DnsOptions.length > 0)
+    return "conflicting options: dns and the network mode";
+  if (ExtraHosts.length > 0) return "conflicting options: custom host-to-IP mapping and the network mode";
+  if (Ports.length > 0 || PublishAllPorts)
+    return "conflicting options: port publishing and the container type network mode";
+  if (ExposedPorts.length > 0)
+    return "conflicting options: port exposing and the container type network mode";
+  const [sysctl] = Object.keys(Sysctls);
+  return sysctl === undefined
+    ? undefined
+    : `sysctl ${JSON.stringify(sysctl)} not allowed in the network namespace of another sandbox`;
+}
+
+/** Returns the kind of namespaces that a container gets if it does not use those of another one. */
+export function namespacesOf({ NetworkMode, Netns, Command }: SandboxCreate): SandboxNamespaces {
+  const hostNetns = parseNetworkMode(NetworkMode).mode === "host";
+  const isNew = !hostNetns && Netns === "";
+  return {
+    hostNetns,
+    userNamespace: isNew && Command !== undefined && needsUserNamespace(privilegesOf(Command)),
+  };
+}
+
+/**
+ * Checks the capabilities of a container that uses the namespaces of `owner`, which may be the container itself. Returns
+ * a warning if some have no effect there. Throws INVALID_CAPABILITY.
+ */
+export function checkCapabilities({ Command }: SandboxCreate, owner: SandboxCreate): string[] {
+  if (Command === undefined) return [];
+  const privileges = privilegesOf(Command);
+  const idle = entersUserNamespace(privileges, namespacesOf(owner)) ? idleCapabilities(privileges) : [];
+  if (idle.length === 0) return [];
+  return [
+    `${idle.join(", ")} will have no effect, because a sandbox with NET_ADMIN has a user namespace of its own: if the command needs more, use --privileged`,
+  ];
+}
+
+function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privileges {
+  return { capabilities: { add: CapAdd, drop: CapDrop }, privileged: Privileged };
+}
+
+/** Returns warnings about options that do not have the full effect that a user may expect. */
+export function warningsFor(config: SandboxCreate, networks: readonly Network[]): string[] {
+  const etc = config.Command?.Mounts.find(
+    ({ Type, Target }) => Type === "bind" && resolve(Target) === "/etc",
+  );
+  return [
+    ...discardedPorts(config, networks),
+    // The kernel removes a mount when the file below it is replaced.
+    ...(etc === undefined
+      ? []
+      : [
+          `when a program on the host replaces resolv.conf, hosts or hostname in ${etc.Source}, the sandbox loses its own until its next start`,
+        ]),
+  ];
+}
+
+/** Returns a warning, in Docker's words, if no network of a new container can publish its ports. */
+function discardedPorts(
+  { Ports, PublishAllPorts, NetworkMode }: SandboxCreate,
+  networks: readonly Network[],
+): string[] {
+  const isAsked = Ports.length > 0 || PublishAllPorts;
+  if (!isAsked || networks.some(({ publishesPorts }) => publishesPorts)) return [];
+  const names = networks.map((network) =>
+    network.info().internal
+      ? `the internal network ${network.name}`
+      : `the ${network.driver} network ${network.name}, where the sandbox's own address is open`,
+  );
+  const cause = NetworkMode === "" ? names.join(" and ") : `${NetworkMode} network mode`;
+  return [`Published ports are discarded when using ${cause}`];
+}
+
+/**
+ * Returns the launcher's input for a sandbox's command. With `attached`, a client is connected from the start, and the
+ * command's input ends with the client's. Otherwise, and for a terminal, the input continues when a client leaves.
+ */
+export function containerInit(
+  { id, config }: Pick<ContainerRecord, "id" | "config">,
+  command: CommandConfig,
+  sandbox: ContainerInit["sandbox"],
+  { attached }: { readonly attached: boolean },
+): ContainerInit {
+  const {
+    SecurityOpt,
+    Args,
+    Env,
+    WorkingDir,
+    User,
+    Rootfs,
+    ReadonlyRootfs,
+    Mounts,
+    Memory,
+    NanoCpus,
+    PidsLimit,
+    Ulimits,
+    CapAdd,
+    CapDrop,
+    Privileged,
+    Init,
+    Tty,
+    OpenStdin,
+    ...unused
+  } = command;
+  unused satisfies Record<string, never>; // the compiler reports a new field of the request here
+  const { MaxSize = 0, MaxFile = 1 } = config.LogConfig;
+  const seccomp = SecurityOpt.map(seccompIn).findLast((text) => text !== undefined);
+  return {
+    id,
+    sandbox,
+    command: Args,
+    environment: environmentOf(Env),
+    cwd: WorkingDir === "" ? "/" : WorkingDir,
+    user: User,
+    ...(Rootfs !== "" && { rootfs: Rootfs }),
+    readOnly: ReadonlyRootfs,
+    mounts: Mounts.map(mountInit),
+    limits: {
+      ...(Memory > 0 && { memoryBytes: Memory }),
+      ...(NanoCpus > 0 && { cpus: NanoCpus / 1e9 }),
+      ...(PidsLimit > 0 && { processes: PidsLimit }),
+    },
+    ulimits: Ulimits.map(({ Name, Soft, Hard }) => ({ name: Name, soft: Soft, hard: Hard })),
+    capabilities: { add: CapAdd, drop: CapDrop },
+    privileged: Privileged,
+    noNewPrivileges: SecurityOpt.some((text) => /^no-new-privileges([:=]true)?$/.test(text)),
+    ...(seccomp !== undefined && { seccomp }),
+    init: Init,
+    terminal: Tty,
+    input: !OpenStdin ? "none" : attached && !Tty ? "attached" : "kept",
+    logBytes: MaxSize * MaxFile,
+  };
+}
+
+function mountInit(mount: CommandConfig["Mounts"][number]): MountInit {
+  const { Type, Source, Target, ReadOnly, CreateSource, Options } = mount;
+  return Type === "bind"
+    ? { type: "bind", source: Source, target: Target, readOnly: ReadOnly, createSource: CreateSource }
+    : { type: "tmpfs", target: Target, options: Options };
+}
+
+function seccompIn(option: string): string | undefined {
+  return option.startsWith("seccomp=") ? option.slice("seccomp=".length) : undefined;
+}
+
+/** Parses `NAME=value` entries. The last value of a name counts. Throws INVALID_OPTION. */
+export function environmentOf(entries: readonly string[]): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    entries.map((entry) => {
+      const [, name, value] = /^([^=]+)=(.*)$/s.exec(entry) ?? [];
+      if (name !== undefined && value !== undefined) return [name, value];
+      throw new WeftError(
+        "INVALID_OPTION",
+        `invalid environment variable ${JSON.stringify(entry)}: it should be NAME=value`,
+      );
+    }),
+  );
+}

@@ -1,0 +1,202 @@
+import { readFileSync } from "node:fs";
+import type {
+  Sandbox,
+  SandboxEndpoint,
+  SandboxProcess,
+  SandboxState,
+  SandboxStatus,
+  SandboxSummary,
+} from "../api/index.ts";
+import type { EndpointRecord, Sandbox as ModelSandbox } from "../cnm/index.ts";
+import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
+import type { PortBinding } from "../ports/index.ts";
+import type { ContainerRecord } from "./container-record.ts";
+
+/** A container's record with its sandbox in the controller, which is undefined while the container is closed. */
+export interface ContainerDetails {
+  readonly record: ContainerRecord;
+  readonly model: ModelSandbox | undefined;
+  /** False if the container uses the namespace of another one that was removed. */
+  readonly hasNamespace: boolean;
+  readonly networkName: (id: string) => string;
+}
+
+/** Returns the state of a container. */
+export function statusOf({ process, restarting, ending }: ContainerRecord): SandboxStatus {
+  if (process !== undefined) return "running";
+  if (restarting === true) return "restarting";
+  return ending === undefined ? "created" : "exited";
+}
+
+/** Returns the description of a container. */
+export function sandboxView({ record, model, networkName }: ContainerDetails, logPath: string): Sandbox {
+  const endpoints = model?.endpoints() ?? [];
+  return {
+    Id: record.id,
+    Name: record.name,
+    Created: timeText(record.created),
+    Labels: record.config.Labels,
+    State: stateView(record),
+    Config: { ...record.config, Name: record.name, Networks: [...record.networks] },
+    SandboxKey: model?.key ?? "",
+    LogPath: record.config.Command === undefined ? "" : logPath,
+    NetworkMode: record.config.NetworkMode,
+    Networks: Object.fromEntries(
+      endpoints.map((endpoint) => [networkName(endpoint.networkId), endpointView(endpoint.record(), record)]),
+    ),
+    Ports: portsView(model?.ports() ?? []),
+  };
+}
+
+function stateView(record: ContainerRecord): SandboxState {
+  const { process, ending, startedAt, restarts } = record;
+  return {
+    Status: statusOf(record),
+    Running: process !== undefined,
+    Pid: process?.identity.pid ?? 0,
+    ExitCode: process === undefined ? (ending?.code ?? null) : null,
+    Error: process === undefined ? (ending?.error ?? "") : "",
+    RestartCount: restarts,
+    StartedAt: timeText(startedAt),
+    FinishedAt: process === undefined ? timeText(ending?.at) : "",
+  };
+}
+
+/** Returns the description of an endpoint of a container. */
+export function endpointView(endpoint: EndpointRecord, sandbox: ContainerRecord): SandboxEndpoint {
+  const { join } = endpoint;
+  const gateways = join?.answer?.gateways ?? [];
+  const four = addressOf(endpoint, 4);
+  const six = addressOf(endpoint, 6);
+  const gatewayOf = (wanted: (one: IpAddress) => boolean) => gateways.find(wanted) ?? "";
+  return {
+    NetworkID: endpoint.network,
+    EndpointID: endpoint.id,
+    Gateway: gatewayOf((one) => !isIpv6(one)),
+    IPAddress: four.replace(/\/.*/, ""),
+    IPPrefixLen: prefixLength(four),
+    IPv6Gateway: gatewayOf(isIpv6),
+    GlobalIPv6Address: six.replace(/\/.*/, ""),
+    GlobalIPv6PrefixLen: prefixLength(six),
+    MacAddress: endpoint.macAddress ?? "",
+    Interface: join?.ifname ?? "",
+    Aliases: [...endpoint.aliases],
+    DNSNames: [
+      ...new Set([sandbox.name, ...endpoint.aliases, sandbox.id.slice(0, 12), sandbox.config.Hostname]),
+    ].filter((name) => name !== ""),
+    GwPriority: join?.priority ?? 0,
+    DriverOpts: { ...endpoint.options },
+  };
+}
+
+function prefixLength(address: string): number {
+  return address === "" ? 0 : Number(address.slice(address.indexOf("/") + 1));
+}
+
+function portsView(bindings: readonly PortBinding[]): Sandbox["Ports"] {
+  const ports: Record<string, { HostIp: string; HostPort: string }[]> = {};
+  for (const { protocol, port, hostAddress, hostPort } of bindings) {
+    const key = `${port}/${protocol}`;
+    ports[key] ??= [];
+    ports[key].push({ HostIp: hostAddress, HostPort: String(hostPort) });
+  }
+  return ports;
+}
+
+/** Returns the entry of a container in a list. `now` is in ms since 1970. */
+export function summaryView(details: ContainerDetails, now: number): SandboxSummary {
+  const { record, model, networkName } = details;
+  const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
+  return {
+    Id: record.id,
+    Name: record.name,
+    Command: record.config.Command?.Args.join(" ") ?? "",
+    Created: timeText(record.created),
+    State: statusOf(record),
+    Status: statusText(details, now),
+    Ports: portsText(model?.ports() ?? []),
+    Labels: record.config.Labels,
+    Networks:
+      endpoints.length > 0
+        ? endpoints.map(({ network }) => networkName(network))
+        : record.networks.map(({ Network }) => Network),
+    IPAddresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
+  };
+}
+
+/** Formats the state as `docker ps` does: `Up 3 minutes`, `Exited (0) 2 hours ago`, `Created`. */
+function statusText({ record, hasNamespace }: ContainerDetails, now: number): string {
+  const { process, ending } = record;
+  if (process !== undefined)
+    return `Up ${durationText(now - process.startedAt)}${hasNamespace ? "" : " (network removed)"}`;
+  if (ending === undefined) return record.config.Command === undefined ? "Open" : "Created";
+  const code = ending.code === null ? "unknown" : String(ending.code);
+  const ago = `${durationText(now - ending.at)} ago`;
+  return record.restarting === true ? `Restarting (${code}) ${ago}` : `Exited (${code}) ${ago}`;
+}
+
+/** Formats ports as `docker ps` does: `0.0.0.0:8080->80/tcp, [::]:8080->80/tcp`. Consecutive ports become one range. */
+function portsText(bindings: readonly PortBinding[]): string {
+  const ordered = bindings.toSorted(
+    (a, b) =>
+      familyOf(a.hostAddress) - familyOf(b.hostAddress) ||
+      a.hostAddress.localeCompare(b.hostAddress) ||
+      a.protocol.localeCompare(b.protocol) ||
+      a.hostPort - b.hostPort,
+  );
+  const rows: { readonly first: PortBinding; last: PortBinding }[] = [];
+  for (const binding of ordered) {
+    const row = rows.at(-1);
+    if (row !== undefined && follows(row.last, binding)) row.last = binding;
+    else rows.push({ first: binding, last: binding });
+  }
+  return rows.map(({ first, last }) => rowText(first, last)).join(", ");
+}
+
+function follows(last: PortBinding, next: PortBinding): boolean {
+  return (
+    next.hostAddress === last.hostAddress &&
+    next.protocol === last.protocol &&
+    next.hostPort === last.hostPort + 1 &&
+    next.port === last.port + 1
+  );
+}
+
+function rowText(first: PortBinding, last: PortBinding): string {
+  const host = isIpv6(first.hostAddress) ? `[${first.hostAddress}]` : first.hostAddress;
+  const range = (from: number, to: number) => (from === to ? String(from) : `${from}-${to}`);
+  return `${host}:${range(first.hostPort, last.hostPort)}->${range(first.port, last.port)}/${first.protocol}`;
+}
+
+/** The clock ticks per second in /proc: USER_HZ, which is 100 on all supported architectures (proc_pid_stat(5)). */
+const ticksPerSecond = 100;
+
+/** Returns the description of a process for `weft top`, or undefined if it has ended. */
+export function processView(pid: number): SandboxProcess | undefined {
+  try {
+    const [stat, status, words] = ["stat", "status", "cmdline"].map((name) =>
+      readFileSync(`/proc/${pid}/${name}`, "utf8"),
+    ) as [string, string, string]; // one text for each name
+    // The fields from number 3 on. Field 2 is the program's name in parentheses, which may contain any character.
+    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+    const numberOf = (key: string) => Number(new RegExp(`^${key}:\\s*(\\d+)`, "m").exec(status)?.[1] ?? 0);
+    const name = stat.slice(stat.indexOf("(") + 1, stat.lastIndexOf(")"));
+    return {
+      Pid: pid,
+      ParentPid: Number(fields[4 - 3]),
+      Uid: numberOf("Uid"),
+      CpuSeconds: (Number(fields[14 - 3]) + Number(fields[15 - 3])) / ticksPerSecond,
+      MemoryBytes: numberOf("VmRSS") * 1024,
+      Command: words === "" ? `[${name}]` : words.replaceAll("\0", " ").trimEnd(),
+    };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns an endpoint's address of a family with its prefix length. Empty if there is none. */
+export function addressOf(record: EndpointRecord, family: 4 | 6): string {
+  return (
+    record.addresses.map(({ address }) => address).find((one) => familyOf(addressPart(one)) === family) ?? ""
+  );
+}

@@ -1,0 +1,20 @@
+// Containers: a sandbox with a name, often with a command, its restart policy and its logs.
+// Start with container-manager.ts.
+// May import: api, runtime, cnm, ports, core.
+
+export type { CommandRunner } from "./command-lifecycle.ts";
+export { ContainerManager } from "./container-manager.ts";
+export type { Description } from "./container-networks.ts";
+export { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
+export { ContainerRegistry } from "./container-registry.ts";
+export { checkCapabilities, checkRequest, environmentOf, namespacesOf } from "./container-request.ts";
+export {
+  addressOf,
+  type ContainerDetails,
+  endpointView,
+  processView,
+  sandboxView,
+  statusOf,
+  summaryView,
+} from "./container-view.ts";
+export type { HandoverOptions } from "./open-sandboxes.ts";

@@ -1,0 +1,253 @@
+import { hostname } from "node:os";
+import type { EndpointConfig } from "../api/index.ts";
+import type {
+  Controller,
+  EndpointOptions,
+  JoinOptions,
+  Sandbox as ModelSandbox,
+  NewSandbox,
+} from "../cnm/index.ts";
+import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
+import { type ContainerRecord, isOpen } from "./container-record.ts";
+import type { ContainerRegistry } from "./container-registry.ts";
+import { namespacesOf, parseNetworkMode } from "./container-request.ts";
+
+/** The options of an endpoint whose link an engine takes. Such an endpoint is never opened again, so no container's record has them. */
+export type HandoverOptions = Required<
+  Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyNamedAddresses">
+>;
+
+/** The sandboxes in the controller that belong to open containers. They have the namespaces, files and endpoints. */
+export class OpenSandboxes {
+  readonly #controller: Controller;
+  readonly #registry: ContainerRegistry;
+  readonly #open = new Map<Id, ModelSandbox>();
+  /** The containers that use another one's namespace, with the id of that container. */
+  readonly #guests = new Map<Id, Id>();
+
+  constructor(controller: Controller, registry: ContainerRegistry) {
+    this.#controller = controller;
+    this.#registry = registry;
+  }
+
+  /** Returns the sandbox of a container. Undefined if the container is closed or uses another one's namespace. */
+  get(id: Id): ModelSandbox | undefined {
+    return this.#open.get(id);
+  }
+
+  /** Returns the containers that use the namespace of container `id`. */
+  guestsOf(id: Id): readonly Id[] {
+    return [...this.#guests].flatMap(([guest, owner]) => (owner === id ? [guest] : []));
+  }
+
+  /** Whether the namespace that a container uses still exists. It is removed with the container that owns it. */
+  hasNamespace(id: Id): boolean {
+    return this.#open.has(this.#guests.get(id) ?? id);
+  }
+
+  /** Finds the sandboxes that an earlier daemon opened. Returns those that belong to no container. */
+  restore(): readonly ModelSandbox[] {
+    const left = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.id, sandbox]));
+    for (const record of this.#registry.all()) {
+      const sandbox = left.get(record.id);
+      left.delete(record.id);
+      if (sandbox !== undefined) this.#open.set(record.id, sandbox);
+      if (isOpen(record)) this.#restoreGuest(record);
+    }
+    return [...left.values()];
+  }
+
+  /**
+   * Opens the sandbox of a container if necessary. Returns the sandbox whose namespace the container uses. Throws the
+   * controller's errors. The sandbox is closed then.
+   */
+  async open(record: ContainerRecord, handover?: HandoverOptions): Promise<ModelSandbox> {
+    const owner = this.ownerOf(record);
+    if (owner !== record) return this.#share(record, owner);
+    let sandbox = this.#open.get(record.id);
+    if (sandbox === undefined) {
+      const options = sandboxOptions(this.#controller, record, this.#registry.addressesOfClosed());
+      sandbox = await this.#controller.createSandbox(
+        record.name,
+        handover === undefined
+          ? options
+          : {
+              ...options,
+              handover: true,
+              endpoints: (options.endpoints ?? []).map((one) => ({ ...one, ...handover })),
+            },
+      );
+      this.#open.set(record.id, sandbox);
+    }
+    return sandbox;
+  }
+
+  /** Throws the errors that {@link open} would throw, as far as they are known before. */
+  check(record: ContainerRecord): void {
+    if (this.ownerOf(record) === record)
+      this.#controller.checkSandbox(record.name, sandboxOptions(this.#controller, record));
+  }
+
+  /**
+   * Records that a container no longer uses the namespace of another one. Returns the other one's id, or undefined if
+   * the container has its own namespace.
+   */
+  leave(id: Id): Id | undefined {
+    const owner = this.#guests.get(id);
+    this.#guests.delete(id);
+    return owner;
+  }
+
+  /**
+   * Closes the sandbox of a container, which frees its addresses, names and ports. Does nothing if it is closed, or if
+   * other containers use its namespace and the container was not removed. Throws DISK_FULL and STORE. The sandbox stays
+   * open then.
+   */
+  async close(id: Id): Promise<void> {
+    const sandbox = this.#open.get(id);
+    if (sandbox === undefined) return;
+    if (this.#registry.get(id) !== undefined && this.guestsOf(id).length > 0) return;
+    this.#open.delete(id);
+    try {
+      await sandbox.delete();
+    } catch (error) {
+      if (!isWeftError(error, "SANDBOX_NOT_FOUND")) this.#open.set(id, sandbox);
+      throw error;
+    }
+  }
+
+  /**
+   * Returns the network mode to record for a new container. `container:NAME` becomes `container:ID`, so that no later
+   * container with this name takes the place. Throws SANDBOX_NOT_FOUND.
+   */
+  recordedMode(mode: string): string {
+    const network = parseNetworkMode(mode);
+    if (network.mode !== "shared") return mode;
+    return `container:${this.ownerOf(this.#registry.find(network.sandbox)).id}`;
+  }
+
+  /** Returns the container whose namespace a container uses: itself, or another one. Throws SANDBOX_NOT_FOUND. */
+  ownerOf(record: ContainerRecord): ContainerRecord {
+    const network = parseNetworkMode(record.config.NetworkMode);
+    // This ends, because a container can only refer to containers that existed before it.
+    return network.mode === "shared" ? this.ownerOf(this.#registry.find(network.sandbox)) : record;
+  }
+
+  #restoreGuest(record: ContainerRecord): void {
+    try {
+      const owner = this.ownerOf(record);
+      if (owner !== record) this.#guests.set(record.id, owner.id);
+    } catch (error) {
+      if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // the owner was removed by force
+    }
+  }
+
+  #share({ id }: ContainerRecord, owner: ContainerRecord): ModelSandbox {
+    const sandbox = this.#open.get(owner.id);
+    if (sandbox === undefined) {
+      throw new WeftError(
+        "SANDBOX_NOT_RUNNING",
+        `cannot join the network namespace of sandbox ${owner.name}: it is not running`,
+      );
+    }
+    this.#guests.set(id, owner.id);
+    return sandbox;
+  }
+}
+
+/** Docker has the same defaults since 20.10: every user may listen on low ports, and ping without CAP_NET_RAW. */
+const unprivilegedSysctls = {
+  "net.ipv4.ip_unprivileged_port_start": "0",
+  "net.ipv4.ping_group_range": "0 2147483647",
+} as const;
+
+/** Returns the controller's options for opening a sandbox. Throws INVALID_OPTION and NETWORK_NOT_FOUND. */
+function sandboxOptions(
+  controller: Pick<Controller, "network">,
+  { id, name, config, networks }: ContainerRecord,
+  avoidedAddresses: readonly IpAddress[] = [],
+): NewSandbox {
+  const { mode } = parseNetworkMode(config.NetworkMode);
+  return {
+    id,
+    hostname: config.Hostname !== "" ? config.Hostname : mode === "host" ? hostname() : shortId(id),
+    domainName: config.Domainname,
+    dns: config.Dns,
+    dnsSearch: config.DnsSearch,
+    dnsOptions: config.DnsOptions,
+    extraHosts: extraHosts(config.ExtraHosts),
+    ports: config.Ports,
+    exposedPorts: config.ExposedPorts,
+    publishAll: config.PublishAllPorts,
+    ...namespacesOf(config),
+    // weft does not change the settings of an existing namespace.
+    sysctls: { ...(mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls), ...config.Sysctls },
+    ...(config.Netns === "" ? {} : { netnsPath: config.Netns }),
+    endpoints: networks.map((endpoint) => ({
+      network: existingNetwork(controller, endpoint.Network, name),
+      avoidedAddresses,
+      ...endpointOptions(endpoint),
+    })),
+  };
+}
+
+/** Returns a network of the sandbox `sandbox`. Throws NETWORK_NOT_FOUND if it was removed while the sandbox was stopped. */
+function existingNetwork(controller: Pick<Controller, "network">, name: string, sandbox: string) {
+  try {
+    return controller.network(name);
+  } catch (error) {
+    if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error;
+    throw new WeftError(
+      "NETWORK_NOT_FOUND",
+      `network ${name} not found: create it again, or run \`weft network disconnect ${name} ${sandbox}\``,
+      { cause: error },
+    );
+  }
+}
+
+/** Returns the controller's options for an endpoint. Throws INVALID_OPTION. */
+export function endpointOptions(endpoint: Omit<EndpointConfig, "Network">): EndpointOptions & JoinOptions {
+  const { IPv4Address, IPv6Address, LinkLocalIPs, MacAddress, Aliases, DriverOpts, GwPriority, Links } =
+    endpoint;
+  return {
+    ...(IPv4Address === undefined ? {} : { ipv4Address: IPv4Address }),
+    ...(IPv6Address === undefined ? {} : { ipv6Address: IPv6Address }),
+    ...(LinkLocalIPs === undefined ? {} : { linkLocalAddresses: LinkLocalIPs }),
+    ...(MacAddress === undefined ? {} : { macAddress: MacAddress }),
+    ...(Aliases === undefined ? {} : { aliases: Aliases }),
+    ...(DriverOpts === undefined ? {} : { options: DriverOpts }),
+    ...(GwPriority === undefined ? {} : { priority: GwPriority }),
+    ...(Links === undefined ? {} : { links: linksByAlias(Links) }),
+  };
+}
+
+/** Parses links in the form `name:alias`. Throws INVALID_OPTION. */
+function linksByAlias(links: readonly string[]): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    links.map((link) => {
+      const [, name, alias] = /^([^:]+)(?::([^:]+))?$/.exec(link) ?? [];
+      if (name !== undefined) return [alias ?? name, name];
+      throw new WeftError("INVALID_OPTION", `invalid link ${JSON.stringify(link)}: it should be NAME:ALIAS`);
+    }),
+  );
+}
+
+/**
+ * Parses entries in the form `name:address`. A name can have several addresses, and IPv6 addresses contain colons.
+ * Throws INVALID_OPTION.
+ */
+function extraHosts(entries: readonly string[]): Readonly<Record<string, readonly string[]>> {
+  const hosts: Record<string, string[]> = {};
+  for (const entry of entries) {
+    const [, name, address] = /^([^:=]+)[:=](.+)$/.exec(entry) ?? [];
+    if (name === undefined || address === undefined) {
+      throw new WeftError(
+        "INVALID_OPTION",
+        `invalid extra host ${JSON.stringify(entry)}: it should be NAME:ADDRESS`,
+      );
+    }
+    const known = Object.hasOwn(hosts, name) ? hosts[name] : undefined;
+    hosts[name] = [...(known ?? []), address.replace(/^\[(.*)\]$/, "$1")];
+  }
+  return hosts;
+}

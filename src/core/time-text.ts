@@ -1,0 +1,23 @@
+import { WeftError } from "./errors.ts";
+import { parseDuration } from "./quantities.ts";
+
+/** A time as the API writes it, or an empty text for undefined. `at` is ms since 1970. */
+export function timeText(at: number | undefined): string {
+  return at === undefined ? "" : new Date(at).toISOString();
+}
+
+/**
+ * Reads a time that a client gave: RFC 3339, seconds since 1970, or a duration before `now`, such as `10m` or `1h30m`.
+ * Returns ms since 1970. Throws INVALID_OPTION, which calls the time `what`.
+ */
+export function parseTime(what: string, text: string, now: number): number {
+  if (/^\d+(\.\d+)?$/.test(text)) return Number(text) * 1000;
+  const ago = parseDuration(text);
+  if (ago !== undefined) return now - ago;
+  const time = /^\d{4}-\d{2}-\d{2}/.test(text) ? Date.parse(text) : Number.NaN;
+  if (!Number.isNaN(time)) return time;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid ${what} ${JSON.stringify(text)}: it should be a time such as 2026-11-21T16:07:06Z, seconds since 1970, or 10m for 10 minutes ago`,
+  );
+}

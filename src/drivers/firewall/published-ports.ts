@@ -1,0 +1,148 @@
+import { type Family, familyOf, type IpAddress } from "../../core/index.ts";
+import { type Effect, hostNetns, type KernelObject } from "../../kernel/index.ts";
+import { isUnspecified, type PublishedPort } from "../../ports/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
+import type { DriverNetwork, OpenPort, Publication, Publishing } from "../contract.ts";
+import { type HostRuleOptions, translates } from "./network-elements.ts";
+import { element } from "./table.ts";
+
+/** Returns how a bridge network publishes ports. An internal network publishes none. */
+export function bridgePublishing(
+  { internal, ipv4, ipv6 }: Pick<DriverNetwork, "internal" | "ipv4" | "ipv6">,
+  options: HostRuleOptions,
+): Publishing {
+  const enabled = { 4: ipv4, 6: ipv6 };
+  const mode = (family: Family) => {
+    if (internal || !enabled[family]) return "none";
+    return translates(options.gatewayMode[family]) ? "nat" : "routed";
+  };
+  return { mode: { 4: mode(4), 6: mode(6) }, hostAddress: options.hostBindingIpv4 };
+}
+
+/** Returns the objects for the ports that are published through an endpoint of a bridge network. */
+export function planBridgePorts(
+  bridge: string,
+  options: HostRuleOptions,
+  { translated, open }: Publication,
+): readonly Wanted[] {
+  const wanted = portsOf(translated);
+  if (!options.icc) wanted.push(...translated.flatMap((port) => proxiedPort(bridge, port)));
+  // A connection to 127.0.0.1 reaches a sandbox only if its bridge has `route_localnet`. The chain `raw` keeps other
+  // machines from using that.
+  if (translated.some((port) => familyOf(port.hostAddress) === 4 && isTranslated(port)))
+    wanted.push({ object: localRoutes(bridge) });
+  return [...wanted, ...open.flatMap((port) => directPort(options, port))];
+}
+
+function portsOf(translated: readonly PublishedPort[]): Wanted[] {
+  const wanted: Wanted[] = [];
+  const reserved = new Set<string>();
+  for (const published of translated) {
+    const { protocol, hostPort } = published;
+    if (isTranslated(published)) {
+      const object = redirection(published);
+      // UDP packets would otherwise follow the old conntrack entry for as long as the client keeps sending.
+      const effects = protocol === "udp" ? [forgetFlows(published)] : noEffects;
+      wanted.push({ object, effects, effectsWhenGone: effects });
+    }
+    // If a port is published on several addresses, the set still has it once.
+    const member = `${protocol} ${hostPort}`;
+    if (reserved.has(member)) continue;
+    reserved.add(member);
+    wanted.push({ object: reservedPort(published) });
+  }
+  return wanted;
+}
+
+/** Returns the element that keeps sandboxes of internal networks from a published port's proxy. */
+export function reservedPort({
+  protocol,
+  hostPort,
+}: Pick<PublishedPort, "protocol" | "hostPort">): KernelObject {
+  return element("reserved", [protocol, hostPort]);
+}
+
+const noEffects: readonly Effect[] = [];
+
+/** Whether nftables can redirect the port. Otherwise only the proxy serves it. */
+function isTranslated({ hostAddress, target }: PublishedPort): boolean {
+  return familyOf(hostAddress) === familyOf(target) && hostAddress !== "::1";
+}
+
+/** Returns the map element that redirects a published port. */
+function redirection({ protocol, hostAddress, hostPort, target, port }: PublishedPort): KernelObject {
+  const isIpv4 = familyOf(hostAddress) === 4;
+  const data = [target, port];
+  return isUnspecified(hostAddress)
+    ? element(isIpv4 ? "any4" : "any6", [protocol, hostPort], { data })
+    : element(isIpv4 ? "ports4" : "ports6", [hostAddress, protocol, hostPort], { data });
+}
+
+/**
+ * Returns the element that sends connections from the network's own sandboxes to the proxy. NAT cannot redirect them if
+ * the sandboxes may not talk to each other: with br_netfilter, the redirected packet stays on the bridge, which does not
+ * forward it between isolated ports. The proxy does not support SCTP.
+ */
+function proxiedPort(bridge: string, port: PublishedPort): Wanted[] {
+  if (port.protocol === "sctp" || !isTranslated(port)) return [];
+  return [{ object: element("proxied", [bridge, port.protocol, port.hostPort]) }];
+}
+
+function forgetFlows({ hostAddress, hostPort }: PublishedPort): Effect {
+  return {
+    effect: "delete-flows",
+    netns: hostNetns,
+    family: familyOf(hostAddress),
+    protocol: udpProtocol,
+    originalAddress: isUnspecified(hostAddress) ? undefined : hostAddress,
+    originalPort: hostPort,
+  };
+}
+
+function forgetDirectFlows(target: IpAddress, port: number): Effect {
+  return {
+    effect: "delete-flows",
+    netns: hostNetns,
+    family: familyOf(target),
+    protocol: udpProtocol,
+    originalAddress: target,
+    originalPort: port,
+  };
+}
+
+/** IPPROTO_UDP. */
+const udpProtocol = 17;
+
+/** Returns the sysctl that lets connections to 127.0.0.1 reach the sandboxes on a bridge. */
+export function localRoutes(bridge: string): KernelObject {
+  return {
+    kind: "sysctl",
+    netns: hostNetns,
+    key: `net/ipv4/conf/${bridge}/route_localnet`,
+    value: "1",
+    link: bridge,
+    opensTraffic: true,
+  };
+}
+
+/**
+ * Returns the elements that open a port at the sandbox's own address: for everybody on a routed network, otherwise for
+ * trusted interfaces.
+ */
+function directPort(
+  { gatewayMode, trustedInterfaces }: HostRuleOptions,
+  { address, protocol, port }: OpenPort,
+): Wanted[] {
+  const family = familyOf(address);
+  const effectsWhenGone: Effect[] = protocol === "udp" ? [forgetDirectFlows(address, port)] : [];
+  if (gatewayMode[family] === "routed") {
+    const open = element(family === 4 ? "open4" : "open6", [address, protocol, port]);
+    return [{ object: open, effectsWhenGone }];
+  }
+  if (!translates(gatewayMode[family])) return [];
+  const trusted = family === 4 ? "trusted4" : "trusted6";
+  return trustedInterfaces.map((name) => ({
+    object: element(trusted, [name, address, protocol, port]),
+    effectsWhenGone,
+  }));
+}

@@ -1,0 +1,73 @@
+import { isIP } from "node:net";
+import type { AttachInput, EndpointConfig, SandboxEndpoint } from "../api/index.ts";
+
+/** The address of weft's resolver in each container. */
+export const resolver = "127.0.0.11";
+
+/** One connection of an engine's container to a network. */
+export interface Attachment {
+  /** The engine's id of the container. */
+  readonly container: string;
+  /** The name of the interface in the container. */
+  readonly ifname: string;
+  /** The path of the container's network namespace. Empty if it is gone. */
+  readonly netns: string;
+}
+
+/** What an engine says about a container, whichever network it connects. */
+export type ContainerConfig = Omit<AttachInput, "Container" | "Netns" | "Endpoint">;
+
+/** Returns the request that connects a container to a network. */
+export function attachRequest(
+  { container, ifname, netns }: Attachment,
+  config: ContainerConfig,
+  endpoint: EndpointConfig,
+): AttachInput {
+  const Endpoint = { ...endpoint, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
+  return { ...config, Container: container, Netns: netns, Endpoint };
+}
+
+/** An address of an endpoint with its prefix length, and its gateway. */
+export interface EndpointAddress {
+  readonly version: "4" | "6";
+  readonly address: string;
+  /** Absent if there is none. */
+  readonly gateway?: string;
+}
+
+/** Returns the addresses of an endpoint. */
+export function addressesOf(endpoint: SandboxEndpoint): readonly EndpointAddress[] {
+  const { IPAddress, IPPrefixLen, Gateway } = endpoint;
+  const { GlobalIPv6Address, GlobalIPv6PrefixLen, IPv6Gateway } = endpoint;
+  return [
+    { version: "4", ip: IPAddress, length: IPPrefixLen, gateway: Gateway } as const,
+    { version: "6", ip: GlobalIPv6Address, length: GlobalIPv6PrefixLen, gateway: IPv6Gateway } as const,
+  ]
+    .filter(({ ip }) => ip !== "")
+    .map(({ version, ip, length, gateway }) => ({
+      version,
+      address: `${ip}/${length}`,
+      ...(gateway !== "" && { gateway }),
+    }));
+}
+
+/** Returns the fields for the addresses that the user has chosen. The addresses may have prefix lengths. */
+export function chosenAddresses(
+  given: readonly string[],
+  mac: string | undefined,
+): Pick<EndpointConfig, "IPv4Address" | "IPv6Address" | "MacAddress"> {
+  const addresses = given.map((address) => address.replace(/\/.*/, ""));
+  const four = addresses.find((address) => isIP(address) !== 6);
+  const six = addresses.find((address) => isIP(address) === 6);
+  return {
+    ...(four !== undefined && { IPv4Address: four }),
+    ...(six !== undefined && { IPv6Address: six }),
+    ...(mac !== undefined && { MacAddress: mac }),
+  };
+}
+
+/** Returns a port to publish in the format of `weft run --publish`. An empty `hostIp` stands for all addresses. */
+export function publishedPort(hostIp: string, hostPort: number, port: number, protocol: string): string {
+  const host = isIP(hostIp) === 6 ? `[${hostIp}]:` : hostIp === "" ? "" : `${hostIp}:`;
+  return `${host}${hostPort}:${port}/${protocol}`;
+}

@@ -1,0 +1,136 @@
+import { type Attach, containerLabel, SandboxCreate } from "../api/index.ts";
+import type { Controller, Endpoint, EndpointRecord } from "../cnm/index.ts";
+import type {
+  ContainerManager,
+  ContainerRecord,
+  ContainerRegistry,
+  Description,
+  HandoverOptions,
+} from "../containers/index.ts";
+import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
+import type { HostNetworks } from "../networks/index.ts";
+
+/** The parts of the daemon that {@link Attachments} uses. */
+export interface AttachmentsInit {
+  readonly controller: Pick<Controller, "network">;
+  readonly registry: ContainerRegistry;
+  readonly manager: ContainerManager;
+  readonly networks: Pick<HostNetworks, "connect" | "disconnect">;
+}
+
+/**
+ * Connects the containers of Docker, Podman and other engines to networks. Such a container has a sandbox while it is on a network.
+ * `container` is always the engine's id of it.
+ */
+export class Attachments {
+  readonly #init: AttachmentsInit;
+  readonly #lock = new KeyedLock();
+
+  constructor(init: AttachmentsInit) {
+    this.#init = init;
+  }
+
+  /** Connects a container to a network, and creates its sandbox first if it has none. Throws the errors of both. */
+  attach({ Container, Endpoint, ...config }: Attach, handover?: HandoverOptions): Promise<Endpoint> {
+    const { controller, registry, manager, networks } = this.#init;
+    return this.#lock.run(Container, async () => {
+      let record = this.#recordOf(Container);
+      // After a reboot, engines use the id again without having removed the container.
+      if (record !== undefined && record.config.Netns !== config.Netns) {
+        await manager.removeSandbox(record.id, { force: true });
+        record = undefined;
+      }
+      if (record === undefined) {
+        const Labels = { ...config.Labels, [containerLabel]: Container };
+        const request = SandboxCreate.parse({ ...config, Labels, Networks: [Endpoint] });
+        record = registry.find((await manager.createSandbox(request, { start: false, handover })).Id);
+      } else {
+        const published = this.portsOf(Container);
+        if (published !== undefined) refuseLatePorts(published, config.Ports);
+        else if (config.Ports.length > 0)
+          await manager.describe(record.id, { labels: record.config.Labels, ports: config.Ports });
+        const { Network, ...options } = Endpoint;
+        await networks.connect(Network, { ...options, Sandbox: record.id }, handover);
+      }
+      const network = controller.network(Endpoint.Network);
+      const endpoint = this.#endpointsOf(record).find(({ networkId }) => networkId === network.id);
+      if (endpoint !== undefined) return endpoint;
+      throw new WeftError(
+        "ENDPOINT_NOT_FOUND",
+        `sandbox ${record.name} has left network ${network.name} meanwhile`,
+      );
+    });
+  }
+
+  /** Removes a container's endpoint, and with its last endpoint its sandbox. Does nothing if there is no such endpoint. */
+  detach(container: string, isMeant: (endpoint: EndpointRecord) => boolean): Promise<void> {
+    const { manager, networks } = this.#init;
+    return this.#lock.run(container, async () => {
+      const record = this.#recordOf(container);
+      if (record === undefined) return;
+      const endpoints = this.#endpointsOf(record);
+      const meant = endpoints.find((endpoint) => isMeant(endpoint.record()));
+      if (endpoints.every((endpoint) => endpoint === meant))
+        await manager.removeSandbox(record.id, { force: true }).catch(unlessRemoved);
+      else if (meant !== undefined)
+        await networks.disconnect(meant.networkId, { Sandbox: record.id, Force: true });
+    });
+  }
+
+  /**
+   * Gives a container's sandbox what the engine has told later. If another sandbox has the name, this one gets a longer one. Does
+   * nothing if the container has no sandbox.
+   */
+  describe(container: string, description: Description): Promise<void> {
+    const { manager } = this.#init;
+    return this.#lock.run(container, async () => {
+      const record = this.#recordOf(container);
+      if (record === undefined) return;
+      const labels = { ...description.labels, [containerLabel]: container };
+      try {
+        await manager.describe(record.id, { ...description, labels });
+      } catch (error) {
+        if (!isWeftError(error, "SANDBOX_EXISTS")) return unlessRemoved(error);
+        await manager.describe(record.id, {
+          ...description,
+          labels,
+          name: `${description.name}-${shortId(record.id)}`,
+        });
+      }
+    });
+  }
+
+  /** Returns the ports that weft publishes for a container, or undefined if none of its networks can publish ports. */
+  portsOf(container: string): readonly string[] | undefined {
+    const record = this.#recordOf(container);
+    const canPublish = ({ networkId }: Endpoint) => this.#init.controller.network(networkId).publishesPorts;
+    return record !== undefined && this.#endpointsOf(record).some(canPublish)
+      ? record.config.Ports
+      : undefined;
+  }
+
+  #recordOf(container: string): ContainerRecord | undefined {
+    for (const record of this.#init.registry.all())
+      if (record.config.Labels[containerLabel] === container && record.config.Netns !== "") return record;
+    return undefined;
+  }
+
+  #endpointsOf({ id }: ContainerRecord): readonly Endpoint[] {
+    return this.#init.manager.openSandboxes.get(id)?.endpoints() ?? [];
+  }
+}
+
+/** A sandbox's ports are fixed at its first network that can publish them. Throws INVALID_PORT. */
+function refuseLatePorts(published: readonly string[], ports: readonly string[]): void {
+  const late = ports.find((port) => !published.includes(port));
+  if (late !== undefined)
+    throw new WeftError(
+      "INVALID_PORT",
+      `cannot publish port ${late}: name it for the container's first network`,
+    );
+}
+
+/** A user may remove the sandbox at any time, by `weft rm`. */
+function unlessRemoved(error: unknown): void {
+  if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
+}

@@ -1,0 +1,145 @@
+import type { Attachment } from "../attach-client.ts";
+
+/**
+ * The error codes of the CNI specification that weft uses
+ * (https://www.cni.dev/docs/spec/#error, and #status-check-plugin-status for `notReady`). The codes from 100 on belong to
+ * the plugin.
+ */
+export const cniCodes = {
+  incompatibleVersion: 1,
+  unknownContainer: 3,
+  invalidEnvironment: 4,
+  undecodable: 6,
+  invalidConfig: 7,
+  tryAgainLater: 11,
+  notReady: 50,
+  refused: 100,
+} as const;
+
+/** An error with the code that the engine gets. */
+export class CniError extends Error {
+  override readonly name = "CniError";
+  readonly code: number;
+
+  constructor(code: number, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** The network configuration that an engine sends, without the parts that weft does not read. */
+export interface NetworkConfig {
+  readonly cniVersion: string;
+  /** The name of the weft network. */
+  readonly name: string;
+  /** What the engine passes for the configuration's capabilities (https://www.cni.dev/docs/conventions/). */
+  readonly runtimeConfig?: {
+    readonly portMappings?: readonly PortMapping[];
+    /** By the name of the network. */
+    readonly aliases?: Readonly<Record<string, string[]>>;
+    readonly ips?: readonly string[];
+    readonly mac?: string;
+    readonly dns?: {
+      readonly servers?: string[];
+      readonly searches?: string[];
+      readonly options?: string[];
+    };
+  };
+  readonly args?: {
+    readonly cni?: { readonly labels?: readonly { readonly key: string; readonly value: string }[] };
+  };
+  readonly prevResult?: CniResult;
+  readonly "cni.dev/valid-attachments"?: readonly {
+    readonly containerID: string;
+    readonly ifname: string;
+  }[];
+}
+
+/** A published port. */
+export interface PortMapping {
+  readonly hostPort: number;
+  readonly containerPort: number;
+  readonly protocol?: string;
+  readonly hostIP?: string;
+}
+
+/** The result of ADD (https://www.cni.dev/docs/spec/#add-success). */
+export interface CniResult {
+  readonly cniVersion?: string;
+  readonly interfaces?: readonly {
+    readonly name: string;
+    readonly mac?: string;
+    readonly sandbox?: string;
+  }[];
+  readonly ips?: readonly {
+    /** The address with its prefix length. */
+    readonly address: string;
+    readonly gateway?: string;
+    /** The index of the address's interface in `interfaces`. */
+    readonly interface?: number;
+    /** Only before CNI 1.0. */
+    readonly version?: "4" | "6";
+  }[];
+  readonly routes?: readonly object[];
+  readonly dns?: object;
+}
+
+/** An attachment with the engine's further arguments. */
+export interface CniAttachment extends Attachment {
+  readonly args: Readonly<Record<string, string>>;
+}
+
+const supportedVersion = /^(0\.3\.1|0\.4\.0|1\.[01]\.0)$/;
+
+/** Reads a network configuration. Throws CniError. */
+export function readConfig(text: string): NetworkConfig {
+  let config: NetworkConfig;
+  try {
+    config = JSON.parse(text);
+  } catch {
+    throw new CniError(cniCodes.undecodable, "the network configuration on standard input is not valid JSON");
+  }
+  if (typeof config?.name !== "string" || config.name === "")
+    throw new CniError(cniCodes.invalidConfig, "the network configuration has no name of a weft network");
+  if (!supportedVersion.test(config.cniVersion))
+    throw new CniError(
+      cniCodes.incompatibleVersion,
+      `unsupported cniVersion ${JSON.stringify(config.cniVersion)}: use 0.3.1, 0.4.0, 1.0.0 or 1.1.0`,
+    );
+  return config;
+}
+
+/** Reads the attachment that the environment names. Throws CniError. */
+export function readAttachment(env: Readonly<Record<string, string | undefined>>): CniAttachment {
+  const { CNI_CONTAINERID: container = "", CNI_IFNAME: ifname = "", CNI_NETNS: netns = "" } = env;
+  for (const [name, value] of Object.entries({ CNI_CONTAINERID: container, CNI_IFNAME: ifname }))
+    if (value === "") throw new CniError(cniCodes.invalidEnvironment, `${name} is not set`);
+  return { container, ifname, netns, args: readArgs(env.CNI_ARGS ?? "") };
+}
+
+/** The keys of CNI_ARGS that Podman, nerdctl and Kubernetes send. */
+const knownArgs =
+  /^(IgnoreUnknown|IP|MAC|NERDCTL_CNI_DHCP_HOSTNAME|K8S_POD_(NAME|NAMESPACE|UID|INFRA_CONTAINER_ID))$/;
+
+/** Parses `KEY=VALUE;KEY=VALUE`. */
+function readArgs(text: string): Readonly<Record<string, string>> {
+  const args = Object.fromEntries(
+    text
+      .split(";")
+      .filter((pair) => pair !== "")
+      .map((pair) => {
+        const [, key, value] = /^([^=]+)=(.*)$/.exec(pair) ?? [];
+        if (key !== undefined && value !== undefined) return [key, value];
+        throw new CniError(
+          cniCodes.invalidEnvironment,
+          `invalid CNI_ARGS: ${JSON.stringify(pair)} should be KEY=VALUE`,
+        );
+      }),
+  );
+  const unknown = Object.keys(args).find((key) => !knownArgs.test(key));
+  if (unknown === undefined || /^(1|t|true)$/i.test(args.IgnoreUnknown ?? "")) return args;
+  throw new CniError(
+    cniCodes.invalidEnvironment,
+    `unknown key ${JSON.stringify(unknown)} in CNI_ARGS: omit it, or add IgnoreUnknown=1`,
+  );
+}

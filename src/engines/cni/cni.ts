@@ -1,0 +1,130 @@
+import { existsSync } from "node:fs";
+import { text } from "node:stream/consumers";
+import { containerLabel, isWeftError, type WeftClient } from "../../api/client/index.ts";
+import { messageOf } from "../../core/index.ts";
+import { addressesOf, attachRequest } from "../attach-client.ts";
+import type { PluginProcess } from "../plugin-process.ts";
+import {
+  type CniAttachment,
+  CniError,
+  type CniResult,
+  cniCodes,
+  type NetworkConfig,
+  readAttachment,
+  readConfig,
+} from "./cni-protocol.ts";
+import { containerConfig, endpointRequest, resultOf } from "./cni-translation.ts";
+
+/**
+ * `weft cni`. The program weft-cni, which container engines start, answers VERSION itself and leaves the other commands of
+ * the CNI specification to this one. Returns the exit status.
+ */
+export async function cni(plugin: PluginProcess): Promise<number> {
+  let cniVersion = "1.1.0";
+  try {
+    const config = readConfig(await text(plugin.environment.stdin));
+    cniVersion = config.cniVersion;
+    const result = await perform(config, plugin);
+    if (result !== undefined) await plugin.print(`${JSON.stringify(result)}\n`);
+    return 0;
+  } catch (error) {
+    const answer = { cniVersion, code: codeOf(error), msg: `weft: ${messageOf(error)}` };
+    await plugin.print(`${JSON.stringify(answer)}\n`);
+    return 1;
+  }
+}
+
+async function perform(
+  config: NetworkConfig,
+  { client, environment: { env } }: PluginProcess,
+): Promise<CniResult | undefined> {
+  switch (env.CNI_COMMAND) {
+    case "ADD":
+      return add(config, readAttachment(env), client);
+    case "DEL": {
+      const { container, ifname } = readAttachment(env);
+      await client.detachContainer({ Container: container, Interface: ifname });
+      return undefined;
+    }
+    case "CHECK":
+      return check(config, readAttachment(env), client);
+    case "GC":
+      return collectGarbage(config, client);
+    case "STATUS":
+      return status(config, client);
+    default:
+      throw new CniError(
+        cniCodes.invalidEnvironment,
+        `unknown CNI_COMMAND ${JSON.stringify(env.CNI_COMMAND ?? "")}: use ADD, DEL, CHECK, GC or STATUS`,
+      );
+  }
+}
+
+async function add(config: NetworkConfig, attachment: CniAttachment, client: WeftClient): Promise<CniResult> {
+  if (attachment.netns === "") throw new CniError(cniCodes.invalidEnvironment, "CNI_NETNS is not set");
+  const container = containerConfig(config, attachment);
+  const endpoint = await client.attachContainer(
+    attachRequest(attachment, container, endpointRequest(config, attachment)),
+  );
+  return resultOf(config, attachment, endpoint);
+}
+
+/** Throws CniError if the container is not connected as ADD has answered, or if the kernel has lost a part of it. */
+async function check(
+  { name, prevResult }: NetworkConfig,
+  { container, ifname }: CniAttachment,
+  client: WeftClient,
+): Promise<undefined> {
+  const [found] = await client.sandboxes({ label: [`${containerLabel}=${container}`] }, { all: true });
+  if (found === undefined)
+    throw new CniError(cniCodes.unknownContainer, `container ${container} is on no weft network`);
+  const sandbox = await client.sandbox(found.Id);
+  const endpoint = Object.values(sandbox.Networks).find(({ Interface }) => Interface === ifname);
+  if (endpoint === undefined)
+    throw new CniError(cniCodes.refused, `container ${sandbox.Name} has no interface ${ifname}`);
+  const expected = prevResult?.ips?.map(({ address }) => address) ?? [];
+  for (const { address } of addressesOf(endpoint))
+    if (!expected.includes(address))
+      throw new CniError(
+        cniCodes.refused,
+        `${ifname} has the address ${address}, which is not in prevResult`,
+      );
+  const lost = (await client.drift()).find(({ UsedBy }) => UsedBy.includes(`${sandbox.Name} on ${name}`));
+  if (lost !== undefined)
+    throw new CniError(
+      cniCodes.refused,
+      `${lost.Object} is ${lost.Drift}: repair it with \`weft drift --repair\``,
+    );
+}
+
+/**
+ * Disconnects the containers that the engine does not list and whose namespace is gone. The others may belong to another
+ * engine on the same network.
+ */
+async function collectGarbage(config: NetworkConfig, client: WeftClient): Promise<undefined> {
+  const valid = config["cni.dev/valid-attachments"] ?? [];
+  const filters = { label: [containerLabel], network: [config.name] };
+  for (const { Id } of await client.sandboxes(filters, { all: true })) {
+    const sandbox = await client.sandbox(Id);
+    const ifname = sandbox.Networks[config.name]?.Interface ?? "";
+    const container = sandbox.Labels[containerLabel] ?? "";
+    const isValid = valid.some((one) => one.containerID === container && one.ifname === ifname);
+    // A container of Docker has no interface while it waits for its namespace.
+    if (!isValid && ifname !== "" && !existsSync(sandbox.Config.Netns))
+      await client.detachContainer({ Container: container, Interface: ifname });
+  }
+}
+
+/** Throws CniError if the daemon does not answer, or does not have the network. */
+async function status({ name }: NetworkConfig, client: WeftClient): Promise<undefined> {
+  try {
+    await client.network(name);
+  } catch (error) {
+    throw new CniError(cniCodes.notReady, messageOf(error));
+  }
+}
+
+function codeOf(error: unknown): number {
+  if (error instanceof CniError) return error.code;
+  return isWeftError(error) && error.kind === "Unavailable" ? cniCodes.tryAgainLater : cniCodes.refused;
+}

@@ -1,0 +1,1 @@
+export { cni } from "./cni.ts";

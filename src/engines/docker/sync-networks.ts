@@ -1,0 +1,216 @@
+import { z } from "zod";
+import type { Controller, Network } from "../../cnm/index.ts";
+import { addressPart, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import type { EngineApi } from "../engine-api.ts";
+import { type DockerNetworks, EngineNetwork, networkOption } from "./docker-networks.ts";
+
+/** The name under which Docker knows weft. */
+export const driverName = "weft";
+
+/** The network of Docker's through which Docker publishes the ports of a container that has no gateway. */
+const gwbridge = "docker_gwbridge";
+/** The label of a `docker_gwbridge` that weft has created. */
+const gwbridgeLabel = "weft.created";
+
+/** What {@link syncNetworks} uses. */
+export interface SyncParts {
+  readonly controller: Pick<Controller, "networks">;
+  readonly networks: DockerNetworks;
+  readonly api: EngineApi;
+}
+
+/**
+ * Makes Docker's list of networks and weft's match. One network that either side refuses does not stop the others. Returns why each
+ * of those is missing, by its name. Throws ENGINE if Docker does not answer.
+ */
+export async function syncNetworks({
+  controller,
+  networks,
+  api,
+}: SyncParts): Promise<ReadonlyMap<string, string>> {
+  const problems = new Map<string, string>();
+  const all = await api.get("/networks", z.array(EngineNetwork));
+  const inDocker = all.filter(({ Driver }) => Driver === driverName);
+
+  // Docker removes a network also while weft is down. If weft's is still in use, it stays, and Docker gets it again below.
+  for (const id of networks.completed().filter((id) => !inDocker.some(({ Id }) => Id === id)))
+    await networks.remove(id).catch(() => {});
+
+  for (const network of inDocker)
+    await networks.complete(network).catch((error: unknown) => {
+      problems.set(network.Name, `weft cannot create Docker's network ${network.Name}: ${messageOf(error)}`);
+    });
+
+  const inWeft = controller.networks();
+  const known = new Set<string>();
+  for (const { Id, Name } of inDocker) {
+    const id = networks.weftId(Id);
+    if (id === undefined) continue;
+    known.add(id);
+    if (inWeft.some((network) => network.id === id)) continue;
+    await api.delete(`/networks/${Id}`).catch((error: unknown) => {
+      problems.set(Name, `Docker keeps the network ${Name}, which weft no longer has: ${reasonOf(error)}`);
+    });
+  }
+
+  for (const network of inWeft.filter((one) => isForEngines(one) && !known.has(one.id)))
+    await createInDocker(api, network).catch((error: unknown) => {
+      problems.set(network.name, `Docker refuses the network ${network.name}: ${reasonOf(error)}`);
+    });
+
+  if (!all.some(({ Name }) => Name === gwbridge))
+    await createGwbridge(api).catch((error: unknown) => {
+      problems.set(
+        gwbridge,
+        `Docker refuses the network ${gwbridge}, which published ports need: ${reasonOf(error)}`,
+      );
+    });
+  return problems;
+}
+
+/** A container's endpoint on a network, in Docker's API. */
+export interface Member {
+  readonly container: string;
+  readonly name: string;
+  readonly endpoint: string;
+}
+
+const Members = z.object({
+  Containers: z.record(z.string(), z.object({ Name: z.string(), EndpointID: z.string() })),
+});
+
+/** Returns Docker's containers on weft's networks, once for each network. Throws ENGINE. */
+export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
+  const members: Member[] = [];
+  for (const { Id, Driver } of await api.get("/networks", z.array(EngineNetwork))) {
+    const network = Driver === driverName ? await api.find(`/networks/${Id}`, Members) : undefined;
+    for (const [container, { Name, EndpointID }] of Object.entries(network?.Containers ?? {}))
+      members.push({ container, name: Name, endpoint: EndpointID });
+  }
+  return members;
+}
+
+/**
+ * Removes weft's networks from Docker, and returns their names. All of them stay in weft. Throws ENGINE while containers use one of them;
+ * then nothing has changed.
+ */
+export async function removeNetworks({
+  api,
+  networks,
+}: Omit<SyncParts, "controller">): Promise<readonly string[]> {
+  const users = new Set((await listMembers(api)).map(({ name }) => name));
+  if (users.size > 0)
+    throw new WeftError(
+      "ENGINE",
+      `containers of Docker use weft's networks: stop ${[...users].join(", ")} first`,
+    );
+  const all = await api.get("/networks", z.array(EngineNetwork));
+  const own = all.filter(({ Driver }) => Driver === driverName);
+  for (const { Id } of own) {
+    await networks.keep(Id);
+    await api.delete(`/networks/${Id}`);
+  }
+  const bridge = all.find(({ Name, Labels }) => Name === gwbridge && Labels?.[gwbridgeLabel] !== undefined);
+  // Swarm mode or another plugin may have begun to use it.
+  const isRemoved =
+    bridge !== undefined &&
+    (await api.delete(`/networks/${bridge.Id}`).then(
+      () => true,
+      () => false,
+    ));
+  return [...own.map(({ Name }) => Name), ...(isRemoved ? [gwbridge] : [])];
+}
+
+/** Engines have networks of their own with the names of the predefined ones. */
+function isForEngines(network: Network): boolean {
+  const { predefined, configOnly } = network.info();
+  return predefined !== true && !configOnly;
+}
+
+function reasonOf(error: unknown): string {
+  return isWeftError(error) && "reason" in error.details ? String(error.details.reason) : messageOf(error);
+}
+
+async function createInDocker(api: EngineApi, network: Network): Promise<void> {
+  const { name, id, internal, ipv4, ipv6, pools } = network.info();
+  const marks = { [networkOption]: id };
+  await api.post("/networks/create", {
+    Name: name,
+    CheckDuplicate: true,
+    Driver: driverName,
+    Internal: internal,
+    EnableIPv4: ipv4,
+    EnableIPv6: ipv6,
+    Options: marks,
+    Labels: marks,
+    IPAM: {
+      Driver: driverName,
+      Options: marks,
+      Config: pools.map(({ pool, gateway }) => ({
+        Subnet: pool,
+        ...(gateway !== undefined && { Gateway: addressPart(gateway) }),
+      })),
+    },
+  });
+  await reconnectStopped(api, name);
+}
+
+/**
+ * Docker would create this network at its first use, with a /16 that a network of weft may have too. No network has link-local
+ * addresses. These ones lie below those of the clouds' metadata services.
+ */
+async function createGwbridge(api: EngineApi): Promise<void> {
+  await api.post("/networks/create", {
+    Name: gwbridge,
+    CheckDuplicate: true,
+    Driver: "bridge",
+    Labels: { [gwbridgeLabel]: "" },
+    Options: {
+      "com.docker.network.bridge.name": gwbridge,
+      "com.docker.network.bridge.enable_icc": "false",
+      "com.docker.network.bridge.enable_ip_masquerade": "true",
+    },
+    IPAM: { Config: [{ Subnet: "169.254.64.0/20" }] },
+  });
+}
+
+const Containers = z.array(
+  z.object({
+    Id: z.string(),
+    State: z.string(),
+    NetworkSettings: z.object({
+      Networks: z.record(z.string(), z.object({ NetworkID: z.string().default("") })).nullish(),
+    }),
+  }),
+);
+/** What the user has chosen for a container on each of its networks. weft only hands it back to Docker. */
+const Choices = z.object({
+  NetworkSettings: z.object({
+    Networks: z.record(
+      z.string(),
+      z
+        .object({
+          Aliases: z.unknown(),
+          IPAMConfig: z.unknown(),
+          Links: z.unknown(),
+          DriverOpts: z.unknown(),
+          GwPriority: z.unknown(),
+        })
+        .partial(),
+    ),
+  }),
+});
+
+/** `docker network prune` also removes networks of stopped containers, and these would not start any more. */
+async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
+  const containers = await api.get("/containers/json?all=1", Containers);
+  const now = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
+  for (const { Id, State, NetworkSettings } of containers) {
+    const former = NetworkSettings.Networks?.[name];
+    if (State === "running" || former === undefined) continue;
+    if (["", now.Id].includes(former.NetworkID)) continue; // a container that never ran knows the network by its name
+    const { Networks } = (await api.get(`/containers/${Id}/json`, Choices)).NetworkSettings;
+    await api.post(`/networks/${now.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // it is gone
+    await api.post(`/networks/${now.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
+  }
+}

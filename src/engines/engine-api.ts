@@ -1,0 +1,136 @@
+import { type ClientRequest, type IncomingMessage, request } from "node:http";
+import { text } from "node:stream/consumers";
+import { finished } from "node:stream/promises";
+import { z } from "zod";
+import { WeftError } from "../core/index.ts";
+
+/** An event of a Docker Engine, as far as weft reads it. */
+export const EngineEvent = z.object({
+  Type: z.string(),
+  Action: z.string(),
+  Actor: z.object({ ID: z.string(), Attributes: z.record(z.string(), z.string()).default({}) }),
+});
+export type EngineEvent = z.infer<typeof EngineEvent>;
+
+const Refusal = z.object({ message: z.string() });
+
+/** How long an answer may take, in ms. Docker answers no question about a container while it starts the container. */
+const patienceMs = 30_000;
+
+/** The HTTP API of a Docker Engine (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
+export class EngineApi {
+  /** The path of the Engine's socket. */
+  readonly socketPath: string;
+  readonly name: "Docker" | "Podman";
+
+  /** Refusals name the engine by `name`. Podman serves this API too. */
+  constructor(socketPath: string, name: EngineApi["name"] = "Docker") {
+    this.name = name;
+    this.socketPath = socketPath;
+  }
+
+  async get<T>(path: string, schema: z.ZodType<T>): Promise<T> {
+    return schema.parse(JSON.parse(await this.#call("GET", path)));
+  }
+
+  /** Like {@link get}, but returns undefined if the object does not exist. */
+  async find<T>(path: string, schema: z.ZodType<T>): Promise<T | undefined> {
+    const response = await this.open(path);
+    return response && schema.parse(JSON.parse(await text(response)));
+  }
+
+  /** Returns the engine's version, such as `28.5.2`. */
+  async version(): Promise<string> {
+    return (await this.get("/version", z.object({ Version: z.string() }))).Version;
+  }
+
+  /** Returns the text of the answer. `signal` replaces the usual time limit. */
+  post(path: string, body?: unknown, signal?: AbortSignal): Promise<string> {
+    return this.#call("POST", path, body, signal);
+  }
+
+  /** Starts a program, and resolves at the end of its output. The output is dropped, because it may be endless. */
+  async run(path: string, signal: AbortSignal): Promise<void> {
+    const response = await this.#answerTo(this.#request("POST", path, signal), "{}");
+    await finished((await this.#accepted(response, `POST ${path}`)).resume());
+  }
+
+  async delete(path: string): Promise<void> {
+    await this.#call("DELETE", path);
+  }
+
+  /**
+   * Resolves when the engine has begun to send the events of containers and networks that have one of the `actions`. The stream
+   * ends with the engine or by `signal`.
+   */
+  async events(actions: readonly string[], signal: AbortSignal): Promise<AsyncIterable<EngineEvent>> {
+    const filters = encodeURIComponent(JSON.stringify({ type: ["container", "network"], event: actions }));
+    const response = await this.#answerTo(this.#request("GET", `/events?filters=${filters}`, signal));
+    return eventsIn(await this.#accepted(response, "GET /events"));
+  }
+
+  /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
+  async open(path: string, signal = AbortSignal.timeout(patienceMs)): Promise<IncomingMessage | undefined> {
+    const response = await this.#answerTo(this.#request("GET", path, signal));
+    if (response.statusCode !== 404) return this.#accepted(response, `GET ${path}`);
+    response.resume();
+    return undefined;
+  }
+
+  async #call(
+    method: string,
+    path: string,
+    body?: unknown,
+    signal = AbortSignal.timeout(patienceMs),
+  ): Promise<string> {
+    const response = await this.#answerTo(this.#request(method, path, signal), JSON.stringify(body));
+    return text(await this.#accepted(response, `${method} ${path}`));
+  }
+
+  #request(method: string, path: string, signal: AbortSignal): ClientRequest {
+    const headers = { host: "docker", "content-type": "application/json" };
+    return request({ socketPath: this.socketPath, method, path, headers, signal });
+  }
+
+  #answerTo(call: ClientRequest, body?: string): Promise<IncomingMessage> {
+    return new Promise((resolve, reject) => {
+      call.once("response", resolve).end(body);
+      call.on("error", (cause) =>
+        reject(
+          new WeftError("ENGINE", `${this.name} does not answer at ${this.socketPath}: ${cause.message}`, {
+            cause,
+          }),
+        ),
+      );
+    });
+  }
+
+  async #accepted(response: IncomingMessage, request: string): Promise<IncomingMessage> {
+    if ((response.statusCode ?? 500) < 400) return response;
+    const answer = await text(response);
+    const { data } = Refusal.safeParse(parsed(answer));
+    const reason = data?.message ?? answer;
+    throw new WeftError("ENGINE", `${this.name} refused ${request}: ${reason}`, { details: { reason } });
+  }
+}
+
+async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> {
+  let rest = "";
+  try {
+    for await (const chunk of response.setEncoding("utf8")) {
+      const lines = `${rest}${chunk}`.split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) if (line !== "") yield EngineEvent.parse(JSON.parse(line));
+    }
+  } catch (error) {
+    if (error !== response.errored) throw error; // otherwise the engine has ended, and so has the stream
+  }
+}
+
+function parsed(answer: string): unknown {
+  try {
+    return JSON.parse(answer);
+  } catch {
+    return undefined;
+  }
+}

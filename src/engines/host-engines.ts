@@ -1,0 +1,234 @@
+import { existsSync } from "node:fs";
+import type {
+  Attach,
+  Detach,
+  Engine,
+  EngineAdd,
+  EngineChanges,
+  EngineName,
+  EngineOperations,
+  SandboxEndpoint,
+} from "../api/index.ts";
+import type { EngineFolders } from "../cnm/index.ts";
+import type { ContainerRegistry } from "../containers/index.ts";
+import { endpointView } from "../containers/index.ts";
+import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
+import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
+import { EngineApi } from "./engine-api.ts";
+import { describePodmanContainer, findPodmanVersion, isPodmans, podmanSocket } from "./podman-engine.ts";
+import {
+  backendOf,
+  hasPodmanFiles,
+  type PodmanBackend,
+  podmanFolders,
+  removePodmanFiles,
+  writePodmanFiles,
+} from "./podman-files.ts";
+import { isTested } from "./tested-versions.ts";
+
+/** The parts of the daemon that {@link HostEngines} uses. */
+export interface HostEnginesInit extends DockerEngineInit {
+  readonly registry: ContainerRegistry;
+  /** The folders in the daemon's configuration. They come before Podman's usual ones. */
+  readonly engineFolders: EngineFolders;
+  /** The root folder of the host's files. Default: `/`. */
+  readonly root?: string;
+}
+
+/** An engine that the user has added. */
+type EngineRecord =
+  | { readonly name: "docker"; readonly socket: string }
+  | { readonly name: "podman"; readonly socket: string; readonly backend: PodmanBackend };
+
+const dockerSocket = "/var/run/docker.sock";
+
+/** The container engines of this host that use weft's networks. There can be one Docker Engine and one Podman. */
+export class HostEngines implements EngineOperations {
+  readonly #init: HostEnginesInit;
+  readonly #root: string;
+  readonly #lock = new KeyedLock();
+  #docker: DockerEngine | undefined;
+
+  constructor(init: HostEnginesInit) {
+    this.#init = init;
+    this.#root = init.root ?? "/";
+  }
+
+  /** The Docker Engine, if the user has added one. */
+  get docker(): Pick<DockerEngine, "api" | "sync"> | undefined {
+    return this.#docker;
+  }
+
+  /** The path at which Podman's API answers, if it is turned on. */
+  get podmanSocket(): string {
+    return this.#record("podman")?.socket ?? podmanSocket;
+  }
+
+  engines(): Promise<readonly Engine[]> {
+    return Promise.all(this.#records().map((record) => this.#examine(record)));
+  }
+
+  /** Goes on with the engines that were added before. Failures are logged: weft's own containers need no engine. */
+  async restore(): Promise<void> {
+    for (const record of this.#records())
+      await this.#start(record).catch((error: unknown) =>
+        this.#init.log.error(
+          { component: record.name, err: error },
+          "an engine's containers cannot use weft's networks",
+        ),
+      );
+  }
+
+  /** Throws ENGINE if the engine is not there, SOCKET_IN_USE and FILE_EXISTS; then nothing is added. */
+  addEngine({ Name, Socket }: EngineAdd): Promise<EngineChanges> {
+    return this.#lock.run(Name, async () => {
+      const { Changes, Warnings } = await (Name === "docker"
+        ? this.#addDocker(Socket ?? dockerSocket)
+        : this.#addPodman(Socket ?? podmanSocket));
+      const {
+        Version = "",
+        Tested,
+        Problems = [],
+      } = (await this.engines()).find((one) => one.Name === Name) ?? {};
+      const untested = Tested ? [] : [`weft is not tested with version ${Version} of ${Name}`];
+      return { Changes, Warnings: [...Warnings, ...untested, ...Problems] };
+    });
+  }
+
+  async #addDocker(socket: string): Promise<EngineChanges> {
+    const record = { name: "docker", socket } as const;
+    const former = this.#record("docker");
+    await new EngineApi(socket).version();
+    await this.close();
+    try {
+      await this.#start(record);
+      await this.#docker?.sync();
+      await this.#put(record);
+    } catch (error) {
+      await this.close();
+      if (former !== undefined) await this.#start(former);
+      throw error;
+    }
+    return { Changes: [], Warnings: [] };
+  }
+
+  async #addPodman(socket: string): Promise<EngineChanges> {
+    const backend = backendOf(await findPodmanVersion(socket, this.#root));
+    const record = { name: "podman", socket, backend } as const;
+    const isNew = this.#record("podman")?.backend !== backend;
+    await this.#start(record);
+    const { Changes, Warnings } = writePodmanFiles(backend, this.#root);
+    await this.#put(record);
+    const folder = this.#foldersWith(backend)[backend];
+    if (isNew) Changes.push(`keeps a file for each network in ${folder}`);
+    if (!existsSync(socket))
+      Warnings.push(
+        "weft learns the labels of Podman's containers only by Podman's API: run systemctl enable --now podman.socket",
+      );
+    return { Changes, Warnings };
+  }
+
+  /** Throws ENGINE_NOT_FOUND, and ENGINE while containers of the engine use weft's networks. */
+  removeEngine(name: string): Promise<EngineChanges> {
+    return this.#lock.run(name, async () => {
+      const record = this.#records().find((one) => one.name === name);
+      if (record === undefined)
+        throw new WeftError(
+          "ENGINE_NOT_FOUND",
+          `engine ${JSON.stringify(name)} not found: weft engine ls lists them`,
+        );
+      const changes =
+        record.name === "docker" ? await this.#removeDocker(record) : await this.#removePodman();
+      await this.#init.records.transact((transaction) => transaction.delete(`engine/${name}`));
+      return { Changes: [...changes], Warnings: [] };
+    });
+  }
+
+  async #removeDocker(record: EngineRecord): Promise<readonly string[]> {
+    if (this.#docker === undefined) await this.#start(record);
+    const names = (await this.#docker?.removeNetworks()) ?? [];
+    await this.close();
+    return names.map((name) => `removed Docker's network ${name}`);
+  }
+
+  async #removePodman(): Promise<readonly string[]> {
+    const { registry, controller, engineFolders } = this.#init;
+    const users = [...registry.all()].filter(({ config }) => isPodmans(config.Netns)).map(({ name }) => name);
+    if (users.length > 0)
+      throw new WeftError(
+        "ENGINE",
+        `containers of Podman use weft's networks: stop ${users.join(", ")} first`,
+      );
+    await controller.setEngineFolders(engineFolders);
+    return removePodmanFiles(this.#root);
+  }
+
+  async attachContainer(request: Attach): Promise<SandboxEndpoint> {
+    const { attachments, registry, log } = this.#init;
+    const endpoint = (await attachments.attach(request)).record();
+    // Podman answers only after the start, and the start waits for this answer.
+    describePodmanContainer(this.podmanSocket, attachments, request).catch((error: unknown) =>
+      log.warn(
+        { component: "podman", container: request.Name, err: error },
+        "cannot read a container's labels",
+      ),
+    );
+    return endpointView(endpoint, registry.find(endpoint.join?.sandbox ?? request.Name));
+  }
+
+  detachContainer({ Container, Interface }: Detach): Promise<void> {
+    return this.#init.attachments.detach(Container, ({ join }) => join?.ifname === Interface);
+  }
+
+  async close(): Promise<void> {
+    const docker = this.#docker;
+    this.#docker = undefined;
+    await docker?.close();
+  }
+
+  async #start(record: EngineRecord): Promise<void> {
+    if (record.name === "podman")
+      return this.#init.controller.setEngineFolders(this.#foldersWith(record.backend));
+    const docker = new DockerEngine(this.#init, record.socket);
+    await docker.start();
+    this.#docker = docker;
+  }
+
+  #foldersWith(backend: PodmanBackend): EngineFolders {
+    const { engineFolders } = this.#init;
+    return engineFolders[backend] === undefined
+      ? { ...engineFolders, ...podmanFolders(backend, this.#root) }
+      : engineFolders;
+  }
+
+  /** Asks an engine for its version, and finds out what is wrong with it. Never rejects. */
+  async #examine(record: EngineRecord): Promise<Engine> {
+    const { name, socket } = record;
+    const Problems: string[] = [];
+    const asked = name === "docker" ? new EngineApi(socket).version() : findPodmanVersion(socket, this.#root);
+    const Version = await asked.catch((error: unknown) => {
+      Problems.push(messageOf(error));
+      return "";
+    });
+    const again = `run weft engine add ${name} again`;
+    if (name === "docker")
+      Problems.push(...(this.#docker?.problems ?? [`weft's plugin does not run: ${again}`]));
+    else if (Version !== "" && backendOf(Version) !== record.backend)
+      Problems.push(`Podman was set up for another major version: ${again}`);
+    else if (!hasPodmanFiles(record.backend, this.#root))
+      Problems.push(`Podman lacks weft's plugin or settings: ${again}`);
+    return { Name: name, Socket: socket, Version, Tested: isTested(name, Version), Problems };
+  }
+
+  #records(): readonly EngineRecord[] {
+    return Array.from(this.#init.records.range("engine/"), ({ value }) => value as EngineRecord); // #put() wrote it
+  }
+
+  #record<N extends EngineName>(name: N): (EngineRecord & { readonly name: N }) | undefined {
+    return this.#records().find((record): record is EngineRecord & { name: N } => record.name === name);
+  }
+
+  async #put(record: EngineRecord): Promise<void> {
+    await this.#init.records.transact((transaction) => transaction.put(`engine/${record.name}`, record));
+  }
+}

@@ -1,0 +1,1 @@
+export { netavark } from "./netavark.ts";

@@ -1,0 +1,164 @@
+import { text } from "node:stream/consumers";
+import { isWeftError, type WeftClient } from "../../api/client/index.ts";
+import type { SandboxEndpoint } from "../../api/index.ts";
+import { messageOf, WeftError } from "../../core/index.ts";
+import { addressesOf, attachRequest, chosenAddresses, publishedPort, resolver } from "../attach-client.ts";
+import type { PluginProcess } from "../plugin-process.ts";
+
+/** A network as Podman describes it (https://github.com/containers/netavark/blob/main/plugin-API.md). */
+interface PodmanNetwork {
+  readonly name: string;
+  readonly internal?: boolean;
+  readonly ipv6_enabled?: boolean;
+  readonly subnets?:
+    | readonly {
+        readonly subnet: string;
+        readonly gateway?: string;
+      }[]
+    | null;
+  readonly options?: Record<string, string> | null;
+  readonly labels?: Record<string, string> | null;
+}
+
+/** What netavark sends for `setup` and `teardown`. */
+interface Setup {
+  readonly container_id: string;
+  readonly container_name: string;
+  readonly port_mappings?:
+    | readonly {
+        readonly container_port: number;
+        readonly host_ip: string;
+        readonly host_port: number;
+        readonly protocol: string;
+        /** The number of consecutive ports. */
+        readonly range: number;
+      }[]
+    | null;
+  readonly network: PodmanNetwork;
+  readonly network_options: {
+    readonly interface_name: string;
+    readonly aliases?: string[] | null;
+    readonly static_ips?: readonly string[] | null;
+    readonly static_mac?: string | null;
+    /** What Podman does not know of the options in `--network NAME:OPTION=VALUE`. */
+    readonly options?: Record<string, string> | null;
+  };
+}
+
+/**
+ * `weft netavark COMMAND [NETNS]`. The program `weft` in netavark's plugin folder answers `info` itself and leaves the other
+ * commands of netavark's plugin protocol to this one. Returns the exit status.
+ */
+export async function netavark(plugin: PluginProcess, args: readonly string[]): Promise<number> {
+  try {
+    const result = await perform(args, JSON.parse(await text(plugin.environment.stdin)), plugin.client);
+    if (result !== undefined) await plugin.print(`${JSON.stringify(result)}\n`);
+    return 0;
+  } catch (error) {
+    await plugin.print(`${JSON.stringify({ error: messageOf(error) })}\n`);
+    return 1;
+  }
+}
+
+async function perform(
+  [command = "", netns = ""]: readonly string[],
+  message: unknown,
+  client: WeftClient,
+): Promise<object | undefined> {
+  // The protocol says which message follows a command.
+  switch (command) {
+    case "create":
+      return create(message as PodmanNetwork, client);
+    case "setup":
+      return setup(message as Setup, netns, client);
+    case "teardown": {
+      const { container_id, network_options } = message as Setup;
+      await client.detachContainer({ Container: container_id, Interface: network_options.interface_name });
+      return undefined;
+    }
+    default:
+      throw new WeftError(
+        "INVALID_OPTION",
+        `unknown command ${JSON.stringify(command)}: use create, setup or teardown`,
+      );
+  }
+}
+
+/** Creates a network for `podman network create`. Returns it as Podman is to record it. */
+async function create(network: PodmanNetwork, client: WeftClient): Promise<object> {
+  refuseOtherSettings(network);
+  const { name, internal = false, ipv6_enabled = false } = network;
+  const subnets = (network.subnets ?? []).map(({ subnet, gateway }) => ({
+    Subnet: subnet,
+    ...(gateway !== undefined && { Gateway: gateway }),
+  }));
+  try {
+    await client.createNetwork({
+      Name: name,
+      Internal: internal,
+      EnableIPv6: ipv6_enabled,
+      IPAM: { Config: subnets },
+      Options: network.options ?? {},
+      Labels: network.labels ?? {},
+    });
+  } catch (error) {
+    if (!isWeftError(error, "NETWORK_EXISTS")) throw error;
+    // `podman network rm` does not tell weft, so the same network may still be there.
+    const { Internal, IPAM } = await client.network(name);
+    const isSame =
+      Internal === internal &&
+      subnets.every(({ Subnet }) => IPAM.Config.some((existing) => existing.Subnet === Subnet));
+    if (!isSame) throw error;
+  }
+  // With subnets and another IPAM driver, Podman would choose the addresses.
+  return { ...network, dns_enabled: false, ipam_options: { driver: "none" } };
+}
+
+/** Throws INVALID_OPTION for a setting of `podman network create` that would have no effect. */
+function refuseOtherSettings({ subnets, ...network }: PodmanNetwork): void {
+  const known = /^(name|id|driver|created|internal|ipv6_enabled|options|labels|subnet|gateway)$/;
+  const settings = [network, ...(subnets ?? [])].flatMap((part) => Object.entries(part));
+  const [other] =
+    settings.find(([key, value]) =>
+      key === "dns_enabled" ? value === false : value !== null && !known.test(key),
+    ) ?? [];
+  if (other !== undefined)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `weft does not take ${other} from Podman: use \`weft network create\``,
+    );
+}
+
+async function setup(message: Setup, netns: string, client: WeftClient): Promise<object> {
+  const { container_id: container, container_name: Name, port_mappings, network, network_options } = message;
+  const { interface_name: ifname, aliases, static_ips, static_mac, options } = network_options;
+  const Ports = (port_mappings ?? []).flatMap(({ host_ip, host_port, container_port, protocol, range }) =>
+    Array.from({ length: range }, (_, at) =>
+      publishedPort(host_ip, host_port + at, container_port + at, protocol),
+    ),
+  );
+  // netavark does not pass Podman's --dns on to plugins.
+  const Dns = options?.dns === undefined ? [] : [options.dns];
+  const request = attachRequest(
+    { container, ifname, netns },
+    { Name, Ports, Dns },
+    {
+      Network: network.name,
+      Aliases: aliases ?? [],
+      ...chosenAddresses(static_ips ?? [], static_mac ?? undefined),
+    },
+  );
+  const endpoint = await client.attachContainer(request);
+  return {
+    dns_server_ips: [resolver],
+    dns_search_domains: [],
+    interfaces: { [ifname]: interfaceOf(endpoint) },
+  };
+}
+
+function interfaceOf(endpoint: SandboxEndpoint): object {
+  return {
+    mac_address: endpoint.MacAddress,
+    subnets: addressesOf(endpoint).map(({ address, gateway }) => ({ ipnet: address, gateway })),
+  };
+}

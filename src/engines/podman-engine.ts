@@ -1,0 +1,57 @@
+import { existsSync } from "node:fs";
+import { basename } from "node:path";
+import { z } from "zod";
+import type { Attach } from "../api/index.ts";
+import { WeftError } from "../core/index.ts";
+import { findProgram } from "../runtime/index.ts";
+import type { Attachments } from "./attachments.ts";
+import { EngineApi } from "./engine-api.ts";
+import { podmanVersion } from "./podman-version.ts";
+
+/** Where `podman system service` listens for root (podman-system-service(1)). */
+export const podmanSocket = "/run/podman/podman.sock";
+
+const Inspected = z.object({
+  Config: z.object({ Labels: z.record(z.string(), z.string()).nullish() }),
+  HostConfig: z.object({ Dns: z.array(z.string()).nullish() }),
+});
+
+/** Whether a network namespace is one of Podman's. Other engines with CNI name theirs otherwise. */
+export function isPodmans(netns: string): boolean {
+  return basename(netns).startsWith("netns-");
+}
+
+/** Returns the version of the host's Podman. `root` is the root folder of the host's files. Throws ENGINE. */
+export async function findPodmanVersion(socket: string, root: string): Promise<string> {
+  // A service that was started by hand leaves its socket behind.
+  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : "";
+  if (told !== "") return told;
+  const program = findProgram("podman");
+  if (program === undefined)
+    throw new WeftError("ENGINE", "Podman is not installed, or not on the PATH of weft's daemon");
+  const version = await podmanVersion(program, root);
+  if (version !== "") return version;
+  throw new WeftError(
+    "ENGINE",
+    `cannot tell the version of ${program}: run systemctl enable --now podman.socket, and try again`,
+  );
+}
+
+/**
+ * Gives a container's sandbox its labels and name servers. Podman tells them to no plugin, and its API answers only after the
+ * container has started. Does nothing if Podman has no API. Throws ENGINE.
+ */
+export async function describePodmanContainer(
+  socket: string,
+  attachments: Pick<Attachments, "describe">,
+  { Container, Netns, Dns }: Attach,
+): Promise<void> {
+  if (!isPodmans(Netns) || !existsSync(socket)) return;
+  const inspected = await new EngineApi(socket, "Podman").find(`/containers/${Container}/json`, Inspected);
+  if (inspected === undefined) return;
+  const dns = inspected.HostConfig.Dns ?? [];
+  await attachments.describe(Container, {
+    labels: inspected.Config.Labels ?? {},
+    ...(Dns.length === 0 && dns.length > 0 && { dns }),
+  });
+}

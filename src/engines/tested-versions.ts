@@ -1,0 +1,35 @@
+import type { Engine, EngineName, Finding } from "../api/index.ts";
+
+/** The major versions with which weft's tests run. A test fails if it meets a version that is missing here. */
+const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
+  docker: [20, 26, 28],
+  podman: [4, 5],
+};
+
+/** Whether weft's tests run with the major version of `version`, which looks like `28.5.2`. */
+export function isTested(engine: EngineName, version: string): boolean {
+  return testedVersions[engine].includes(Number.parseInt(version, 10));
+}
+
+/** Returns what `weft doctor` says about an engine. */
+export function engineFindings({ Name, Version, Tested, Problems }: Engine): readonly Finding[] {
+  const Check = `engine ${Name}`;
+  const problems = Problems.map(
+    (Found): Finding => ({
+      Check,
+      Level: "problem",
+      Found,
+      Advice: `docs/${Name}.md says what the engine needs`,
+    }),
+  );
+  if (Version === "") return problems;
+  const version: Finding = Tested
+    ? { Check, Level: "ok", Found: `version ${Version}, with which weft is tested`, Advice: "" }
+    : {
+        Check,
+        Level: "warning",
+        Found: `version ${Version}, with which weft is not tested`,
+        Advice: `it may work; weft is tested with the major versions ${testedVersions[Name].join(", ")}`,
+      };
+  return [version, ...problems];
+}

@@ -1,0 +1,100 @@
+import type { Finding } from "../../api/index.ts";
+import type { Controller, Network } from "../../cnm/index.ts";
+import { addressPart, containsPrefix, isWeftError } from "../../core/index.ts";
+import { bridgeOption, probesForConflicts } from "../../drivers/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+
+/** Checks the addresses of networks and sandboxes: whether any are left, and whether others use them too. */
+export async function addressFindings(
+  facts: Pick<HostFacts, "hostSubnets" | "heldAddresses" | "link">,
+  controller: Pick<Controller, "networks" | "twin">,
+): Promise<readonly Finding[]> {
+  const networks = controller.networks();
+  return [
+    ...networks.flatMap(fullPoolFindings),
+    ...networks.flatMap((network) => overlapFindings(facts, network)),
+    ...(await Promise.all(networks.map((network) => heldAddressFindings(facts, network)))).flat(),
+    ...(await newNetworkFindings(controller)),
+  ];
+}
+
+function fullPoolFindings(network: Network): readonly Finding[] {
+  const full = network.status().pools.filter(({ available }) => available === 0n);
+  return full.map(({ pool }) => ({
+    Check: `addresses of ${network.name}`,
+    Level: "note",
+    Found: `no address of ${pool} is free: no further sandbox can join`,
+    Advice: "remove sandboxes that nobody needs, or use a network with a larger --subnet or --ip-range",
+  }));
+}
+
+/** Reports networks whose subnet the host has meanwhile met elsewhere, such as in another LAN or a VPN. */
+function overlapFindings(facts: Pick<HostFacts, "hostSubnets">, network: Network): readonly Finding[] {
+  if (network.driver !== "bridge" || network.underlay() !== undefined) return [];
+  if (network.info().options[bridgeOption.allowOverlap] === "true") return [];
+  return network.info().pools.flatMap(({ pool }) => {
+    const other = facts.hostSubnets().find(({ subnet }) => containsPrefix(pool, subnet));
+    if (other === undefined) return [];
+    return [
+      {
+        Check: `addresses of ${network.name}`,
+        Level: "warning",
+        Found: `the host also has a route to ${other.subnet} by ${other.link}, so it reaches only one of both`,
+        Advice: `create the network again with another --subnet than ${pool}`,
+      } satisfies Finding,
+    ];
+  });
+}
+
+/** How long to wait for answers of other machines, in ms. */
+const windowMs = 300;
+
+/** Asks the physical network whether another machine has the address of a sandbox. */
+async function heldAddressFindings(
+  facts: Pick<HostFacts, "heldAddresses" | "link">,
+  network: Network,
+): Promise<readonly Finding[]> {
+  const underlay = network.underlay();
+  if (underlay === undefined || underlay.routed === true || !probesForConflicts(network.info().options))
+    return [];
+  const endpoints = network
+    .endpoints()
+    .map((endpoint) => endpoint.record())
+    .filter(({ join }) => join !== undefined);
+  const held = await facts.heldAddresses(underlay.link, {
+    addresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
+    ours: [...endpoints.map(({ macAddress }) => macAddress), facts.link(underlay.link)?.mac].filter(
+      (mac) => mac !== undefined,
+    ),
+    windowMs,
+  });
+  return held.map(({ address, mac }) => ({
+    Check: `addresses of ${network.name}`,
+    Level: "problem",
+    Found: `${address} also belongs to ${mac}, another machine on ${underlay.link}`,
+    Advice:
+      "give one of them another address; --ip-range keeps weft to a range that your DHCP server leaves alone",
+  }));
+}
+
+/** Finds out by a dry run whether a subnet is left for another network. */
+async function newNetworkFindings(controller: Pick<Controller, "twin">): Promise<readonly Finding[]> {
+  const twin = await controller.twin();
+  try {
+    await twin.controller.createNetwork("bridge", "one-more");
+    return [];
+  } catch (error) {
+    if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
+    return [
+      {
+        Check: "addresses of new networks",
+        Level: "note",
+        Found: "no subnet is left for another network",
+        Advice:
+          'remove networks that nobody needs (`weft network prune`), name a --subnet, or add pools to "default-address-pools" in weft\'s configuration',
+      },
+    ];
+  } finally {
+    await twin.close();
+  }
+}

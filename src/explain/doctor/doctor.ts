@@ -1,0 +1,258 @@
+import type { Engine, Finding, NodeState } from "../../api/index.ts";
+import type { NodeHealth } from "../../cluster/index.ts";
+import type { Controller, HostDrift } from "../../cnm/index.ts";
+import { isWeftError, messageOf } from "../../core/index.ts";
+import { engineFindings } from "../../engines/index.ts";
+import type { Feature, HostFacts } from "../../facts/index.ts";
+import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.ts";
+import { freeBytes } from "../../store/index.ts";
+import { addressFindings } from "./address-findings.ts";
+import { caFindings } from "./ca-findings.ts";
+import { pathFindings } from "./path-findings.ts";
+import { portFindings } from "./port-findings.ts";
+import { quorumFinding } from "./quorum-finding.ts";
+import { nameserverFinding, tableFindings, wayOutFindings } from "./reach-findings.ts";
+import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
+
+/** The parts of a running daemon that {@link diagnose} checks. */
+export interface DaemonState {
+  readonly controller: Controller;
+  /** The name servers in the daemon's configuration. */
+  readonly dns: readonly string[];
+  /** The folder of the daemon's data. */
+  readonly root: string;
+  /** Undefined if the host is in no cluster. */
+  readonly cluster: NodeHealth | undefined;
+  readonly engines: readonly Engine[];
+}
+
+/** Checks the host, and the networks if a daemon runs. Returns what is there and what is missing, with advice. */
+export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<readonly Finding[]> {
+  const forwards =
+    daemon?.controller.networks().some(({ driver }) => driver === "bridge" || driver === "overlay") ?? false;
+  return [
+    ...facts.features().map(featureFinding),
+    ...runtimeFindings(),
+    ...wayOutFindings(facts, forwards),
+    await nameserverFinding(facts, daemon?.dns ?? []),
+    ...forwardingFindings(facts, forwards),
+    ...firewallFindings(facts),
+    bridgeNetfilterFinding(facts),
+    ...tableFindings(facts),
+    ...(daemon === undefined ? underlayFindings(facts, []) : await daemonFindings(facts, daemon)),
+  ];
+}
+
+async function daemonFindings(
+  facts: HostFacts,
+  { controller, root, cluster, engines }: DaemonState,
+): Promise<readonly Finding[]> {
+  return [
+    ...diskFindings(root),
+    ...(cluster === undefined ? [] : clusterFindings(cluster)),
+    ...engines.flatMap(engineFindings),
+    ...(await addressFindings(facts, controller)),
+    ...portFindings(facts, controller.sandboxes()),
+    ...underlayFindings(facts, underlayNetworksOf(controller)),
+    ...driftFindings(await controller.drift()),
+  ];
+}
+
+function clusterFindings({
+  nodes,
+  silent,
+  paths,
+  problems,
+  quorum,
+  unready,
+  awaitedByCa,
+  droppedEntries,
+}: NodeHealth): readonly Finding[] {
+  const Check = "cluster";
+  const others = [
+    quorumFinding(quorum),
+    ...unready.map(
+      ({ hostname, state, reason }): Finding => ({
+        Check: `${Check}: node ${hostname}`,
+        Level: state === "unready" || state === "disconnected" ? "problem" : "warning",
+        Found: `it is ${state} and gets no tasks: ${reason}`,
+        Advice: nodeAdvice[state],
+      }),
+    ),
+    ...caFindings(awaitedByCa),
+    ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
+    ...pathFindings(paths),
+    ...problems.map(({ what, message }): Finding => {
+      const Advice = "weft tries again by itself; the message says what is missing";
+      return { Check: `${Check}: ${what}`, Level: "problem", Found: message, Advice };
+    }),
+  ];
+  if (silent.length === 0)
+    return [{ Check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];
+  return [
+    {
+      Check,
+      Level: "warning",
+      Found: `${silent.join(", ")} ${silent.length === 1 ? "does" : "do"} not answer`,
+      Advice:
+        "see whether weft runs there, and whether firewalls between the hosts let the cluster's ports through",
+    },
+    ...others,
+  ];
+}
+
+const nodeAdvice: Readonly<Record<NodeState, string>> = {
+  ready: "",
+  unready: "remove the cause on that node; it then takes tasks again by itself",
+  away: "start weft there before the cluster's restart grace ends, or its tasks move",
+  disconnected:
+    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
+  down: "start the node, or remove it with weft node rm",
+};
+
+function droppedFinding(count: number): Finding {
+  return {
+    Check: "cluster: gossip",
+    Level: "note",
+    Found: `${count} entries of other nodes did not count since the daemon's start`,
+    Advice:
+      "a few are normal after a failure; if the number grows, the daemon's log names the node and the reason",
+  };
+}
+
+function featureFinding({ name, available, module, neededFor }: Feature): Finding {
+  const Check = `kernel: ${name}`;
+  if (available) return { Check, Level: "ok", Found: "available", Advice: "" };
+  return {
+    Check,
+    Level: "note",
+    Found: `missing; needed for ${neededFor}`,
+    Advice: `load the module ${module}, or use a kernel that has it`,
+  };
+}
+
+/** Checks the programs that `weft run` needs. Networks for namespaces of other programs work without them. */
+function runtimeFindings(): readonly Finding[] {
+  const Check = "containers";
+  let programs: Programs;
+  try {
+    programs = findPrograms();
+  } catch (error) {
+    if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
+    const Found = "commands cannot run, but networks for existing namespaces work";
+    return [{ Check, Level: "warning", Found, Advice: messageOf(error) }];
+  }
+  const problem = cgroupProblem(programs);
+  return [
+    { Check, Level: "ok", Found: `${programs.runtime}, ${programs.monitor}`, Advice: "" },
+    problem === undefined
+      ? { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" }
+      : { Check: "cgroups", Level: "problem", ...problem },
+  ];
+}
+
+function forwardingFindings(
+  facts: Pick<HostFacts, "sysctl" | "linksWithAdvertisedRoute">,
+  forwards: boolean,
+): readonly Finding[] {
+  const isOn = (key: string) => (facts.sysctl(key) ?? "0") !== "0";
+  const four = isOn("net/ipv4/ip_forward");
+  const routes = facts.linksWithAdvertisedRoute();
+  const findings: Finding[] = [
+    {
+      Check: "forwarding: IPv4",
+      Level: four || !forwards ? "ok" : "problem",
+      Found: four ? "on" : "off",
+      Advice:
+        four || !forwards ? "" : "another program turned it off: `weft drift --repair` turns it on again",
+    },
+  ];
+  if (routes.length === 0) return findings;
+  findings.push({
+    Check: "forwarding: IPv6",
+    Level: "note",
+    Found: `${routes.join(", ")} has its default route from router advertisements`,
+    Advice:
+      "Linux drops such routes when forwarding is turned on, unless accept_ra is 2: weft sets accept_ra before it turns forwarding on",
+  });
+  return findings;
+}
+
+function firewallFindings(
+  facts: Pick<HostFacts, "foreignForwardChains" | "usesLegacyIptables">,
+): readonly Finding[] {
+  const findings = facts.foreignForwardChains().map(({ family, table, chain, acceptIn }): Finding => {
+    const Check = `firewall: ${family} ${table} ${chain}`;
+    if (acceptIn === undefined)
+      return { Check, Level: "ok", Found: "accepts forwarded packets for which it has no rule", Advice: "" };
+    return {
+      Check,
+      Level: "note",
+      Found: "drops forwarded packets for which it has no rule",
+      Advice: `weft adds one rule to the chain ${acceptIn}, which lets its own traffic pass unless a specific rule drops it`,
+    };
+  });
+  if (!facts.usesLegacyIptables()) return findings;
+  return [
+    ...findings,
+    {
+      Check: "firewall: iptables-legacy",
+      Level: "warning",
+      Found: "iptables-legacy has tables in use, which weft cannot read",
+      Advice:
+        "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
+    },
+  ];
+}
+
+function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
+  const Check = "bridge netfilter";
+  const value = facts.sysctl("net/bridge/bridge-nf-call-iptables");
+  if (value !== "1")
+    return { Check, Level: "ok", Found: value === undefined ? "not loaded" : "off", Advice: "" };
+  return {
+    Check,
+    Level: "note",
+    Found: "on: frames between sandboxes of one network pass the host's firewall rules",
+    Advice: "this costs throughput: weft turns it off unless another program needs it",
+  };
+}
+
+/** With less free space than this, in bytes, weft may soon refuse changes. */
+const littleRoom = 64 * 1024 * 1024;
+
+function diskFindings(root: string): readonly Finding[] {
+  const free = freeBytes(root);
+  if (free >= littleRoom) return [];
+  return [
+    {
+      Check: "disk",
+      Level: "problem",
+      Found: `${Math.floor(Math.max(0, free) / 1024 / 1024)} MB are free for ${root}: when the disk is full, nothing new can be created`,
+      Advice: "free some space there",
+    },
+  ];
+}
+
+function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
+  const taken = drifts.filter(({ drift }) => drift === "port taken");
+  const others = drifts.length - taken.length;
+  return [
+    ...taken.map(
+      ({ identity, usedBy }): Finding => ({
+        Check: `port ${identity}`,
+        Level: "problem",
+        Found: `another program has the port of ${usedBy.join(", ")}: it gets no clients, but those that need weft's proxy are refused`,
+        Advice: "stop that program, which `ss -ltunp` names; weft then takes the port back",
+      }),
+    ),
+    others === 0
+      ? { Check: "drift", Level: "ok", Found: "the host is in the wanted state", Advice: "" }
+      : {
+          Check: "drift",
+          Level: "problem",
+          Found: `${others} objects differ from the wanted state`,
+          Advice: "`weft drift` lists them, and `weft drift --repair` repairs them",
+        },
+  ];
+}

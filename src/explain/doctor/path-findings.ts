@@ -1,0 +1,32 @@
+import type { Finding } from "../../api/index.ts";
+import type { NodePath } from "../../cluster/index.ts";
+
+/** Reports the ways to other nodes that lose large packets, or that weft cannot check. */
+export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
+  const sizes = new Set(paths.map(({ result }) => result?.mtu));
+  return [...sizes].flatMap((mtu) => {
+    const same = paths.filter(({ result, linkMtu }) => result && result.mtu === mtu && mtu !== linkMtu);
+    const [path] = same;
+    if (path === undefined) return [];
+    const Check = `path to ${same.map(({ node }) => node.hostname).join(", ")}`;
+    return mtu === undefined ? silent(Check) : narrow(Check, mtu, path.linkMtu);
+  });
+}
+
+function silent(Check: string): Finding {
+  return {
+    Check,
+    Level: "note",
+    Found: "a firewall drops large ICMP echo requests, so weft cannot find the largest packets that arrive",
+    Advice: "let them through between all nodes: until then, weft relies on the MTU of the nodes' links",
+  };
+}
+
+function narrow(Check: string, mtu: number, linkMtu: number): Finding {
+  return {
+    Check,
+    Level: "warning",
+    Found: `packets of more than ${mtu} bytes are lost, although this host's link allows ${linkMtu}`,
+    Advice: `overlay networks use smaller packets and work. Other programs may hang: give the link, or the route, an MTU of ${mtu}, or let the ICMP errors of routers through`,
+  };
+}

@@ -1,0 +1,54 @@
+import type { Finding } from "../../api/index.ts";
+import type { Quorum } from "../../cluster/index.ts";
+
+/** Says how many managers the cluster may lose, and what to do if that is too few. */
+export function quorumFinding({ voters, needed, silent, joining, standing }: Quorum): Finding {
+  const answering = voters - silent.length;
+  const count = `${answering} of ${voters} managers ${answering === 1 ? "answers" : "answer"}`;
+  const finding = (
+    Level: Finding["Level"],
+    Advice: string,
+    state = `${answering - needed} may be lost`,
+  ): Finding => ({
+    Check: "cluster: managers",
+    Level,
+    Found: `${count}: ${state}`,
+    Advice,
+  });
+  const names = silent.join(", ");
+  // A worker cannot tell a lost quorum from its own lost connection, and a restore beside living managers splits the cluster.
+  if (answering < needed && standing === undefined)
+    return finding(
+      "problem",
+      `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp`,
+      "this node reaches too few, so it may get no changes",
+    );
+  if (answering < needed)
+    return finding(
+      "problem",
+      `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/managers.md)`,
+      "the quorum is lost, and the cluster takes no changes",
+    );
+  if (standing === "no quorum")
+    return finding(
+      "problem",
+      "see whether the managers reach each other at etcd's port, by default 2378/tcp",
+      "this manager's etcd has no quorum",
+    );
+  if (silent.length > 0)
+    return finding(
+      "warning",
+      `start or reconnect ${names}; for a lost manager, use weft node demote, then promote another node`,
+    );
+  if (joining.length > 0)
+    return finding(
+      "warning",
+      `${joining.join(", ")} does not vote yet: if this lasts, run weft doctor there, or demote the node`,
+    );
+  if (voters === 2)
+    return finding(
+      "warning",
+      "two managers are worse than one, because the cluster needs both: promote a third node",
+    );
+  return finding("ok", "");
+}

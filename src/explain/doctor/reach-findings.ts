@@ -1,0 +1,137 @@
+import { Resolver } from "node:dns/promises";
+import type { Finding } from "../../api/index.ts";
+import { type Family, isLinkLocal } from "../../core/index.ts";
+import { type HostFacts, parseResolvConf, type WayOut } from "../../facts/index.ts";
+
+/** Checks whether the host itself has a way to the Internet: without it, its sandboxes have none either. */
+export function wayOutFindings(
+  facts: Pick<HostFacts, "wayOut" | "downLinks" | "sysctl">,
+  forwards: boolean,
+): readonly Finding[] {
+  const families = [4, 6] as const;
+  const findings = families.flatMap((family) => {
+    const way = facts.wayOut(family);
+    return way === undefined ? [] : [wayOutFinding(facts, family, way, forwards)];
+  });
+  if (findings.length > 0) return findings;
+  const Check = "way out";
+  const [down] = facts.downLinks();
+  if (down === undefined)
+    return [
+      {
+        Check,
+        Level: "warning",
+        Found: "no route leads to the Internet: the host and its sandboxes reach only networks nearby",
+        Advice: "add a default route (ip route add default via ROUTER), unless this host should have none",
+      },
+    ];
+  return [
+    {
+      Check,
+      Level: "problem",
+      Found: `no route leads to the Internet, and ${down} is down`,
+      Advice: `ip link set ${down} up, then restore the default route (ip route add default via ROUTER)`,
+    },
+  ];
+}
+
+function wayOutFinding(
+  facts: Pick<HostFacts, "sysctl">,
+  family: Family,
+  { link, gateway, source }: WayOut,
+  forwards: boolean,
+): Finding {
+  const Check = `way out: IPv${family}`;
+  const problem = (Found: string, Advice: string): Finding => ({ Check, Level: "problem", Found, Advice });
+  const { name, kind, ours, running } = link;
+  // A bridge of weft may lead to a router. The host's end of a sandbox's interface never does.
+  if (ours && (kind === "veth" || gateway === undefined))
+    return problem(
+      `${name}, which belongs to weft: another program has made a default route there, so the host reaches nothing outside`,
+      `ip -${family} route del default dev ${name}, and tell the program to ignore weft's links: denyinterfaces in dhcpcd.conf, NetworkInterfaceBlacklist in connman's main.conf`,
+    );
+  if (!running)
+    return problem(
+      `${name}, which has no carrier: no cable is plugged in, or the other end is down`,
+      "check the cable and the port of the switch or hypervisor",
+    );
+  if (family === 4 && source !== undefined && isLinkLocal(source))
+    return problem(
+      `${name}, which has only the automatic address ${source}: no DHCP server has answered`,
+      "check the DHCP server, or give the interface an address",
+    );
+  const forwarding = `net/ipv4/conf/${name}/forwarding`;
+  const isOff = facts.sysctl("net/ipv4/ip_forward") === "1" && facts.sysctl(forwarding) === "0";
+  if (family === 4 && forwards && isOff)
+    return problem(
+      `${name}, where forwarding is off: answers to sandboxes are dropped`,
+      `sysctl -w ${forwarding}=1, and remove what turns it off`,
+    );
+  return { Check, Level: "ok", Found: gateway === undefined ? name : `${name}, by ${gateway}`, Advice: "" };
+}
+
+/** Reports tables of the kernel that are nearly full. The kernel drops packets when they are full. */
+export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly Finding[] {
+  return facts
+    .kernelTables()
+    .filter(({ used, limit }) => used > 0.9 * limit)
+    .map(({ holds, used, limit, sysctl }) => ({
+      Check: `kernel table: ${holds}`,
+      Level: "problem",
+      Found: `${used} of ${limit} entries: when it is full, the kernel drops packets`,
+      Advice: `sysctl -w ${sysctl}=${2 * limit}, and write it to /etc/sysctl.d`,
+    }));
+}
+
+/**
+ * Asks the name servers that sandboxes use for names outside: `dns` of weft's configuration, or else those of the host.
+ */
+export async function nameserverFinding(
+  facts: Pick<HostFacts, "resolvConf">,
+  dns: readonly string[],
+): Promise<Finding> {
+  const Check = "external names";
+  const hosts = parseResolvConf(facts.resolvConf()).nameservers.map(({ address, zone }) =>
+    zone === undefined ? address : `${address}%${zone}`,
+  );
+  const servers = dns.length > 0 ? dns : hosts;
+  if (servers.length === 0)
+    return {
+      Check,
+      Level: "warning",
+      Found: "the host's resolv.conf has no name server: sandboxes find each other, but no external names",
+      Advice: `add a name server there, or set "dns" in weft's configuration`,
+    };
+  // Node's resolver ignores the interface of a link-local address, so it cannot ask such a server.
+  const asked = servers.filter((server) => !server.includes("%"));
+  if (asked.length === 0)
+    return { Check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" };
+  const answers = await Promise.all(asked.map(doesAnswer));
+  const silent = asked.filter((_, index) => answers[index] === false);
+  if (silent.length === 0)
+    return {
+      Check,
+      Level: "ok",
+      Found: `${asked.join(", ")} answer${asked.length === 1 ? "s" : ""}`,
+      Advice: "",
+    };
+  return {
+    Check,
+    Level: silent.length === servers.length ? "warning" : "note",
+    Found: `no answer from ${silent.join(", ")}`,
+    Advice: `replace ${silent.length === 1 ? "it" : "them"} in ${dns.length > 0 ? `"dns" of weft's configuration` : "the host's resolv.conf"}, or check the way there`,
+  };
+}
+
+/** Whether a name server answers, even if with an error. Each knows localhost, without asking others (RFC 6761 §6.3). */
+async function doesAnswer(server: string): Promise<boolean> {
+  const resolver = new Resolver({ timeout: 500, tries: 3 }); // doubles the time with each try
+  try {
+    resolver.setServers([server]);
+    await resolver.resolve4("localhost");
+    return true;
+  } catch (error) {
+    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    return code !== "ETIMEOUT" && code !== "ECONNREFUSED";
+  }
+}

@@ -1,0 +1,106 @@
+import type { IpamConfig, Network as NetworkDocument, NetworkParent } from "../api/index.ts";
+import type { NodeEndpoint } from "../cluster/index.ts";
+import type { Network, NetworkRecord, NetworkStatus } from "../cnm/index.ts";
+import { addressOf } from "../containers/index.ts";
+import { addressPart, familyOf, type Id, type Prefix, timeText } from "../core/index.ts";
+
+/** Returns the description of a network for lists, which has no containers. */
+export function networkView(record: NetworkRecord): NetworkDocument {
+  return {
+    Name: record.name,
+    Id: record.id,
+    Created: timeText(record.created),
+    Scope: record.scope,
+    Driver: record.driver,
+    EnableIPv4: record.ipv4,
+    EnableIPv6: record.ipv6,
+    IPAM: {
+      Driver: record.ipamDriver,
+      Options: { ...record.ipamOptions },
+      Config: record.pools.map(ipamConfig),
+    },
+    Internal: record.internal,
+    Attachable: record.attachable ?? false,
+    ConfigOnly: record.configOnly ?? false,
+    ConfigFrom: record.configFrom ?? "",
+    Options: { ...record.options },
+    Labels: { ...record.labels },
+    Containers: {},
+  };
+}
+
+/**
+ * Returns the endpoints of a network by the ids of their sandboxes. `sandboxOf` returns the id and name under which the
+ * daemon knows a sandbox of the controller.
+ */
+export function containersView(
+  network: Network,
+  sandboxOf: (id: Id) => { readonly id: string; readonly name: string } | undefined,
+): NetworkDocument["Containers"] {
+  const entries = network.endpoints().flatMap((endpoint) => {
+    const record = endpoint.record();
+    const sandbox = record.join === undefined ? undefined : sandboxOf(record.join.sandbox);
+    const view = {
+      Name: sandbox?.name ?? record.name,
+      EndpointID: record.id,
+      MacAddress: record.macAddress ?? "",
+      IPv4Address: addressOf(record, 4),
+      IPv6Address: addressOf(record, 6),
+    };
+    return [[sandbox?.id ?? `ep-${record.id}`, view] as const];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Returns the description of an endpoint on any host of the cluster. */
+export function endpointView({
+  names,
+  hostname,
+  addresses,
+  macAddress,
+}: NodeEndpoint): NonNullable<NetworkDocument["Endpoints"]>[number] {
+  const ofFamily = (family: 4 | 6) => addresses.find((address) => familyOf(address) === family) ?? "";
+  return {
+    Name: names[0] ?? "",
+    Node: hostname,
+    IPv4Address: ofFamily(4),
+    IPv6Address: ofFamily(6),
+    MacAddress: macAddress,
+  };
+}
+
+/** Returns the description of a network's parent. */
+export function parentView(parent: NonNullable<NetworkStatus["parent"]>): NetworkParent {
+  const { link, origin, mtu } = parent;
+  const found = { Interface: link, Origin: origin, MTU: mtu };
+  if (parent.origin === "dummy" || parent.vlan === undefined) return found;
+  const { parent: below, id } = parent.vlan;
+  const Protocol = parent.origin === "made" ? "802.1Q" : parent.vlan.protocol;
+  return {
+    ...found,
+    VLAN: { ...(below === undefined ? {} : { Interface: below }), Id: id, Protocol },
+  };
+}
+
+type Pool = NetworkRecord["pools"][number];
+
+function ipamConfig({ pool, gateway, auxAddresses, poolId }: Pool): IpamConfig {
+  const range = subPool(poolId, pool);
+  const aux = Object.entries(auxAddresses).map(([name, address]) => [name, addressPart(address)] as const);
+  return {
+    Subnet: pool,
+    ...(range === undefined ? {} : { IPRange: range }),
+    ...(gateway === undefined ? {} : { Gateway: addressPart(gateway) }),
+    ...(aux.length === 0 ? {} : { AuxiliaryAddresses: Object.fromEntries(aux) }),
+  };
+}
+
+/**
+ * Returns the part of a pool from which addresses are allocated. The ids of the builtin allocator's pools end with it.
+ */
+function subPool(poolId: string, pool: Prefix): string | undefined {
+  const [, address, length, subAddress, subLength] = poolId.split("/");
+  return `${address}/${length}` === pool && subLength !== undefined
+    ? `${subAddress}/${subLength}`
+    : undefined;
+}

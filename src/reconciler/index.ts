@@ -1,0 +1,18 @@
+// Compares the plans with the kernel, and writes the difference.
+// Start with reconciler.ts.
+// May import: kernel, store, core.
+
+export type { Changes } from "./desired.ts";
+export { heldRanks, type Step } from "./diff.ts";
+export type { Drift } from "./drift.ts";
+export { type Journal, type JournalEntry, needsJournal, StoreJournal } from "./journal.ts";
+export {
+  type HeldHandler,
+  type HeldObject,
+  identityOfPlanned,
+  type OwnerId,
+  type PlannedObject,
+  type Wanted,
+} from "./object.ts";
+export * from "./reconciler.ts";
+export type { Applied, ReconcilerEvent } from "./removals.ts";

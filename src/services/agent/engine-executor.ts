@@ -1,0 +1,159 @@
+import { existsSync, statSync } from "node:fs";
+import { z } from "zod";
+import type { HealthCheck } from "../../api/index.ts";
+import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
+import type { Controller, Endpoint } from "../../cnm/index.ts";
+import { isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import type { HostEngines } from "../../engines/index.ts";
+import { EngineApi, publishOption } from "../../engines/index.ts";
+import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
+import type { Executor, TaskContainer } from "./executor.ts";
+
+/** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
+const startPatienceMs = 300_000;
+
+const Created = z.object({ Id: z.string() });
+const Listed = z.array(
+  z.object({ Id: z.string(), Names: z.array(z.string()), Labels: z.record(z.string(), z.string()) }),
+);
+
+/**
+ * Runs tasks from images: by the Docker Engine that was added to weft, or else by Podman. The engine connects the containers to weft's
+ * networks as it connects its other containers.
+ */
+export class EngineExecutor implements Executor {
+  readonly #engines: HostEngines;
+  readonly #controller: Controller;
+
+  constructor(engines: HostEngines, controller: Controller) {
+    this.#engines = engines;
+    this.#controller = controller;
+  }
+
+  get #api(): EngineApi | undefined {
+    const { docker, podmanSocket } = this.#engines;
+    if (docker !== undefined) return docker.api;
+    return existsSync(podmanSocket) ? new EngineApi(podmanSocket, "Podman") : undefined;
+  }
+
+  async tasks(): Promise<readonly string[]> {
+    return (await this.#labelled(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
+  }
+
+  async start(task: TaskRecord, signal: AbortSignal): Promise<void> {
+    const api = this.#api;
+    if (api === undefined || task.image === undefined)
+      throw new WeftError(
+        "ENGINE_NOT_FOUND",
+        "the node has no engine for images: run weft engine add docker there, or systemctl enable --now podman.socket",
+      );
+    const { docker } = this.#engines;
+    const networks = task.sandbox.Networks.map(({ Network }) => Network);
+    await docker?.sync(networks);
+    await pullIfMissing(api, task.image.Name, signal);
+    // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
+    const patience = AbortSignal.timeout(startPatienceMs);
+    // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
+    const EndpointConfig = docker === undefined ? {} : { DriverOpts: { [publishOption]: "true" } };
+    const EndpointsConfig = Object.fromEntries(networks.slice(0, 1).map((name) => [name, EndpointConfig]));
+    const config = {
+      ...containerConfig(task, task.image),
+      ...(docker && { NetworkingConfig: { EndpointsConfig } }),
+    };
+    const { Id } = Created.parse(
+      JSON.parse(await api.post(`/containers/create?name=${task.name}`, config, patience)),
+    );
+    try {
+      for (const network of networks.slice(1))
+        await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, patience);
+      await api.post(`/containers/${Id}/start`, undefined, patience);
+    } catch (error) {
+      await api.delete(`/containers/${Id}?force=1&v=1`);
+      throw error;
+    }
+  }
+
+  async find(task: string): Promise<TaskContainer | undefined> {
+    const api = this.#api;
+    const [listed] = await this.#labelled(`${taskLabel}=${task}`);
+    if (api === undefined || listed === undefined) return undefined;
+    const path = `/containers/${listed.Id}`;
+    const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
+    return {
+      pid: State.Running ? State.Pid : undefined,
+      health: State.Running ? await healthOfImage(api, Image) : undefined,
+      endpoints: () => this.#endpointsOf(State.Pid),
+      async wait(signal) {
+        if (!State.Running) return State.Status === "created" ? null : State.ExitCode;
+        return z
+          .object({ StatusCode: z.number() })
+          .parse(JSON.parse(await api.post(`${path}/wait`, undefined, signal))).StatusCode;
+      },
+      async exec(Cmd, signal) {
+        // The engine waits for the program's end only if the output is attached.
+        const { Id } = Created.parse(
+          JSON.parse(await api.post(`${path}/exec`, { Cmd, AttachStdout: true }, signal)),
+        );
+        await api.run(`/exec/${Id}/start`, signal);
+        return (await api.get(`/exec/${Id}/json`, z.object({ ExitCode: z.number() }))).ExitCode;
+      },
+      async *output({ tail = "all", since = 0, follow }, signal) {
+        const query = `stdout=1&stderr=1&timestamps=1&tail=${tail}&since=${since / 1000}&follow=${follow}`;
+        const chunks = await api.open(`${path}/logs?${query}`, signal);
+        if (chunks !== undefined) yield* outputLines(chunks, Config.Tty);
+      },
+      async stop(signal) {
+        if (State.Running) await api.post(`${path}/stop`, undefined, signal);
+      },
+      remove: () => api.delete(`${path}?force=1&v=1`),
+    };
+  }
+
+  /** A container also gets the labels of its image, which may be a copy of a task. But only a task's name ends with the task's id. */
+  async #labelled(label: string): Promise<z.infer<typeof Listed>> {
+    const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
+    const listed = (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
+    return listed.filter(({ Names, Labels: { [taskLabel]: task = "" } }) =>
+      Names.some((name) => isId(task) && name.endsWith(`.${shortId(task)}`)),
+    );
+  }
+
+  /** Finds the sandbox by its network namespace, because each engine names its sandboxes in another way. */
+  #endpointsOf(pid: number): readonly Endpoint[] {
+    const inodeOf = (path: string) => statSync(path, { throwIfNoEntry: false })?.ino;
+    const netns = inodeOf(`/proc/${pid}/ns/net`);
+    if (netns === undefined) return [];
+    return (
+      this.#controller
+        .sandboxes()
+        .find(({ key }) => inodeOf(key) === netns)
+        ?.endpoints() ?? []
+    );
+  }
+}
+
+/** Podman 4 tells of an image's health check only in its own API. */
+function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
+  if (api.name === "Podman") return api.get(`/v4.0.0/libpod/images/${image}/json`, ImageHealth);
+  return api.get(
+    `/images/${image}/json`,
+    z.object({ Config: ImageHealth.nullish() }).transform(({ Config }) => Config ?? undefined),
+  );
+}
+
+/** Throws ENGINE if the engine cannot get the image. */
+async function pullIfMissing(api: EngineApi, image: string, signal: AbortSignal): Promise<void> {
+  if ((await api.open(`/images/${image}/json`))?.resume() !== undefined) return;
+  const tagged = /[:@][^/]*$/.test(image) ? image : `${image}:latest`; // without a tag, the engine would pull all tags
+  const failure = (reason: unknown) => new WeftError("ENGINE", `cannot pull image ${image}: ${reason}`);
+  const progress = await api
+    .post(`/images/create?fromImage=${encodeURIComponent(tagged)}`, undefined, signal)
+    .catch((error: unknown) => {
+      throw isWeftError(error) && "reason" in error.details ? failure(error.details.reason) : error;
+    });
+  // An error that comes after the first bytes is the last line of the answer.
+  const { error } = z
+    .object({ error: z.string().optional() })
+    .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
+  if (error !== undefined) throw failure(error);
+}

@@ -1,0 +1,184 @@
+import type {
+  Created,
+  Filters,
+  LogQuery,
+  Service,
+  ServiceOperations,
+  ServiceSpec,
+  StackChange,
+  StackSpec,
+  Task,
+  TaskOutput,
+} from "../api/index.ts";
+import { filterBy, hasLabel, identityKeys } from "../api/index.ts";
+import {
+  type ClusterNode,
+  hasEnded,
+  namingPart,
+  type ServiceRecord,
+  type TaskRecord,
+} from "../cluster/index.ts";
+import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
+import { type Clock, compact, type Id, parseTime, shortId, timeText, WeftError } from "../core/index.ts";
+import { overlayRequest } from "../networks/index.ts";
+import { sandboxRequest } from "./agent/runtime-executor.ts";
+import { removeStack } from "./remove-stack.ts";
+
+/** The operations on the services of the cluster. They need a manager. */
+export class HostServices implements ServiceOperations {
+  readonly #node: ClusterNode;
+  readonly #clock: Clock;
+
+  constructor(node: ClusterNode, clock: Clock) {
+    this.#clock = clock;
+    this.#node = node;
+  }
+
+  async createService(spec: ServiceSpec): Promise<Created> {
+    const { services } = this.#node.manager;
+    const Warnings = checkSandbox(spec);
+    return { Id: (await services.create(spec)).id, Warnings };
+  }
+
+  async services(filters: Filters): Promise<readonly Service[]> {
+    const { services } = this.#node.manager;
+    const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
+      ...identityKeys,
+      label: ({ spec }, value) => hasLabel(spec.Labels, value),
+      mode: ({ spec }, value) => spec.Mode === value,
+    });
+    const found = services
+      .all()
+      .filter((service) => passes({ ...service, name: service.spec.Name }))
+      .sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
+    return this.#views(found);
+  }
+
+  async service(reference: string): Promise<Service> {
+    const { services } = this.#node.manager;
+    return this.#views([services.find(reference)])[0] as Service; // one view for each service
+  }
+
+  async tasks(reference: string): Promise<readonly Task[]> {
+    const { services } = this.#node.manager;
+    const service = services.find(reference);
+    const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
+    const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? shortId(node)));
+    const trouble = (task: TaskRecord) => {
+      const status =
+        task.node === undefined || hasEnded(task) ? undefined : this.#node.manager.statusOf(task.node);
+      return status === undefined || status.state === "ready"
+        ? ""
+        : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
+    };
+    return services
+      .tasks()
+      .filter((task) => task.service === service.id)
+      .sort(
+        (a, b) =>
+          a.slot - b.slot || (a.onlyNode ?? "").localeCompare(b.onlyNode ?? "") || b.created - a.created,
+      )
+      .map((task) => ({
+        Id: task.id,
+        Name: task.name,
+        Service: service.spec.Name,
+        Slot: task.slot,
+        Node: hostname(task),
+        Wanted: task.wanted,
+        State: task.state,
+        Message: task.message || trouble(task),
+        Created: timeText(task.created),
+        Changed: timeText(task.changed),
+      }));
+  }
+
+  async *serviceLogs(
+    reference: string,
+    { tail, since, follow, signal }: LogQuery,
+  ): AsyncIterable<TaskOutput> {
+    const { services } = this.#node.manager;
+    const request = {
+      service: services.find(reference).id,
+      manager: this.#node.member?.node as Id, // a manager is a member
+      follow,
+      ...compact({
+        tail,
+        since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
+      }),
+    };
+    yield* services.logs.read(request, signal);
+  }
+
+  async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {
+    checkSandbox(spec);
+    return this.#node.manager.services.update(reference, spec, version);
+  }
+
+  rollBackService(reference: string): Promise<void> {
+    return this.#node.manager.services.rollBack(reference);
+  }
+
+  removeService(reference: string): Promise<void> {
+    return this.#node.manager.services.remove(reference);
+  }
+
+  async deployStack(name: string, { Networks, Services, Prune }: StackSpec): Promise<readonly StackChange[]> {
+    const { services } = this.#node.manager;
+    for (const spec of Services) namingPart("service", spec.Name, () => checkSandbox(spec));
+    return services.deploy({
+      name,
+      networks: Networks.map(overlayRequest),
+      services: Services,
+      prune: Prune,
+    });
+  }
+
+  removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]> {
+    return removeStack(this.#node, this.#clock, name, signal);
+  }
+
+  #views(services: readonly ServiceRecord[]): readonly Service[] {
+    const { manager } = this.#node;
+    const networks = new Map(manager.overlays().map(({ id, name }) => [id, name]));
+    return manager.services.status(services).map(({ update, ...service }) => ({
+      Id: service.id,
+      Created: timeText(service.created),
+      Updated: timeText(service.updated),
+      Version: service.version,
+      Spec: service.spec,
+      Running: service.running,
+      Wanted: service.wanted,
+      VirtualIPs: Object.fromEntries(
+        service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
+      ),
+      Settled: service.isSettled,
+      ClosedPorts: [...service.closedPorts],
+      Problems: [...service.problems],
+      ...(update && {
+        UpdateStatus: { State: update.state, Message: update.message, Changed: timeText(update.changed) },
+      }),
+    }));
+  }
+}
+
+/**
+ * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
+ * {@link checkRequest}.
+ */
+export function checkSandbox({ Name: name, Sandbox, Image, Ports }: ServiceSpec): string[] {
+  const sandbox = { ...Sandbox, Command: { ...Sandbox.Command, Args: ["program"] } }; // an image may bring its own program
+  const config = sandboxRequest({ name, sandbox, ports: [] });
+  checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
+  if (namespacesOf(config).userNamespace !== true) return [];
+  if (Image !== undefined)
+    return [
+      "with NET_ADMIN, a task can enter every network on its node, unless the engine there uses user namespaces: see SECURITY.md",
+    ];
+  if (Ports.some(({ Mode }) => Mode === "ingress")) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host",
+    );
+  }
+  return checkCapabilities(config, config);
+}

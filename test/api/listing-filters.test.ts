@@ -1,0 +1,113 @@
+import assert from "node:assert/strict";
+import { suite, test } from "node:test";
+import { filterBy, hasLabel, identityKeys, parseFlag, parsePorts } from "../../src/api/listing-filters.ts";
+
+interface Thing {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+const things: readonly Thing[] = [
+  { name: "web", labels: { tier: "front", eu: "" } },
+  { name: "db", labels: { tier: "back", eu: "" } },
+  { name: "cache", labels: {} },
+];
+const keys = {
+  name: ({ name }: Thing, value: string) => name.includes(value),
+  label: ({ labels }: Thing, value: string) => hasLabel(labels, value),
+};
+const found = (filters: Record<string, string[]>) =>
+  things.filter(filterBy(filters, keys)).map(({ name }) => name);
+
+suite("filters of lists", () => {
+  test("accept everything if there are none", () => assert.deepEqual(found({}), ["web", "db", "cache"]));
+  test("accept an item that matches one value of a key", () =>
+    assert.deepEqual(found({ name: ["we", "ca"] }), ["web", "cache"]));
+  test("require a match for every key", () =>
+    assert.deepEqual(found({ name: ["b"], label: ["tier=back"] }), ["db"]));
+  test("require all labels", () => assert.deepEqual(found({ label: ["eu", "tier=front"] }), ["web"]));
+  test("exclude an item that matches a value of a negated key", () => {
+    assert.deepEqual(found({ "label!": ["tier=front"] }), ["db", "cache"]);
+    assert.deepEqual(found({ "label!": ["tier=front", "tier=back"] }), ["cache"]);
+    assert.deepEqual(found({ "name!": ["web"], label: ["eu"] }), ["db"]);
+    assert.throws(
+      () => found({ "colour!": ["x"] }),
+      /invalid filter "colour!": it should be one of name, label/,
+    );
+  });
+  test("accept a label by its key", () => assert.deepEqual(found({ label: ["eu"] }), ["web", "db"]));
+  test("accept a label with an empty value", () =>
+    assert.deepEqual(found({ label: ["eu="] }), ["web", "db"]));
+  test("do not take properties of every object for labels", () =>
+    assert.deepEqual(found({ label: ["constructor"] }), []));
+  test("refuse an unknown key and name the known ones", () => {
+    for (const key of ["colour", "constructor"])
+      assert.throws(() => found({ [key]: ["x"] }), {
+        code: "INVALID_OPTION",
+        message: `invalid filter "${key}": it should be one of name, label`,
+      });
+  });
+  test("refuse an invalid value before they are applied", () => {
+    const read = (value: string) => {
+      if (value === "bad") throw new RangeError(value);
+      return ({ name }: Thing) => name === value;
+    };
+    assert.deepEqual(
+      things.filter(filterBy({ is: ["db", "web"] }, { is: { read } })).map(({ name }) => name),
+      ["web", "db"],
+    );
+    assert.throws(() => filterBy({ is: ["bad"] }, { is: { read } }), RangeError);
+  });
+  test("take regular expressions for names, as Docker does", () => {
+    const named = (filters: Record<string, string[]>) =>
+      ["front", "frontier", "a.front", "Front"].filter((name) =>
+        filterBy(filters, identityKeys)({ id: "b93f0a", name }),
+      );
+    for (const [value, names] of [
+      ["front", ["front", "frontier", "a.front"]],
+      ["^front$", ["front"]],
+      ["^/front$", ["front"]],
+      ["(?i)^front$", ["front", "Front"]],
+      ["a\\.|ier", ["frontier", "a.front"]],
+    ] as const)
+      assert.deepEqual(named({ name: [value] }), names, value);
+    for (const [value, isFound] of [
+      ["b9", true],
+      ["^b9", true],
+      ["3f", false],
+      ["b9|3f", true],
+    ] as const)
+      assert.equal(named({ id: [value] }).length > 0, isFound, value);
+    assert.throws(() => named({ name: ["web("] }), {
+      code: "INVALID_OPTION",
+      message: "invalid filter name=web(: it should be a regular expression, such as ^web$",
+    });
+  });
+  test("accept a port or a range, for tcp if there is no protocol", () => {
+    const ports = [
+      { port: 80, protocol: "tcp" },
+      { port: 53, protocol: "udp" },
+    ] as const;
+    for (const [value, has] of [
+      ["80", true],
+      ["80/tcp", true],
+      ["80/udp", false],
+      ["53", false],
+      ["53/udp", true],
+      ["79-81", true],
+      ["81-90", false],
+      ["50-60/UDP", true],
+    ] as const)
+      assert.equal(parsePorts("publish", value)(ports), has, value);
+    for (const value of ["", "x", "0", "70000", "90-80", "80:80", "80/foo", "-1"])
+      assert.throws(() => parsePorts("expose", value), {
+        code: "INVALID_OPTION",
+        message: `invalid filter expose=${value}: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
+      });
+  });
+  test("accept true and false", () => {
+    assert.equal(parseFlag("dangling", "1"), true);
+    assert.equal(parseFlag("dangling", "false"), false);
+    assert.throws(() => parseFlag("dangling", "yes"), /invalid filter dangling=yes/);
+  });
+});

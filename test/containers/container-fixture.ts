@@ -1,0 +1,106 @@
+import { test } from "node:test";
+import type { NewEvent } from "../../src/api/index.ts";
+import { SandboxCreate, type SandboxCreateInput } from "../../src/api/index.ts";
+import { ContainerManager } from "../../src/containers/container-manager.ts";
+import type { ContainerRecord } from "../../src/containers/container-record.ts";
+import { ContainerRegistry } from "../../src/containers/container-registry.ts";
+import { defaultConfig } from "../../src/daemon/config.ts";
+import { seededRandom, TestClock } from "../cnm/deterministic.ts";
+import { type World, type WorldOptions, withTwin } from "../cnm/world.ts";
+import { FakeCommands } from "./fake-commands.ts";
+
+/** The containers of a daemon, with the kernel in memory and commands without processes. */
+export class ContainerFixture {
+  readonly world: World;
+  readonly commands = new FakeCommands();
+  readonly clock = new TestClock();
+  readonly events: string[] = [];
+  readonly errors: string[] = [];
+  readonly #random = seededRandom("sandboxes");
+  #registry: ContainerRegistry | undefined;
+  #manager: ContainerManager | undefined;
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  get registry(): ContainerRegistry {
+    if (this.#registry === undefined) throw new Error("not opened");
+    return this.#registry;
+  }
+
+  get manager(): ContainerManager {
+    if (this.#manager === undefined) throw new Error("not opened");
+    return this.#manager;
+  }
+
+  /** Starts a daemon. */
+  async open(): Promise<ContainerManager> {
+    const { controller } = this.world;
+    await controller.ensurePredefined({ bridge: {} });
+    this.#registry = new ContainerRegistry(controller.own("sandboxes"));
+    this.#manager = new ContainerManager({
+      controller,
+      registry: this.#registry,
+      runner: this.commands,
+      clock: this.clock,
+      random: this.#random,
+      config: { ...defaultConfig, dns: ["192.0.2.53"] }, // must not conflict with any request
+      emit: (one) => this.events.push(eventText(one)),
+      onError: (what, error) =>
+        this.errors.push(`${what}: ${error instanceof Error ? error.message : error}`),
+    });
+    await this.#manager.restore();
+    return this.#manager;
+  }
+
+  /** Kills the daemon and starts another. Commands continue to run. */
+  async crash(): Promise<ContainerManager> {
+    await this.#manager?.close();
+    await this.world.kill();
+    return this.open();
+  }
+
+  /** Returns the controller's sandboxes, by name. */
+  modelled(): readonly string[] {
+    return this.world.controller
+      .sandboxes()
+      .map(({ containerId }) => containerId)
+      .sort();
+  }
+
+  record(name: string): ContainerRecord {
+    return this.registry.find(name);
+  }
+}
+
+function eventText({ Action, Actor }: NewEvent): string {
+  return [Action, ...Object.values(Actor.Attributes ?? {})].join(" "); // the first attribute is the name
+}
+
+/** Returns a request as a client sends it, after the checks. */
+export function request(facts: SandboxCreateInput): SandboxCreate {
+  return SandboxCreate.parse(facts);
+}
+
+/** Returns a request for a sandbox with a command. */
+export function withCommand(name: string, facts: Partial<SandboxCreateInput> = {}): SandboxCreate {
+  return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...facts });
+}
+
+/** Runs `use` with the containers of a daemon, with the kernel in memory. */
+export function containerTest(
+  name: string,
+  use: (kept: ContainerFixture) => Promise<void>,
+  options: WorldOptions = {},
+): void {
+  test(name, () =>
+    withTwin(async (world) => {
+      await world.open();
+      const kept = new ContainerFixture(world);
+      await kept.open();
+      await use(kept);
+      await kept.manager.close();
+    }, options),
+  );
+}

@@ -1,0 +1,684 @@
+import assert from "node:assert/strict";
+import { suite } from "node:test";
+import { statusOf } from "../../src/containers/container-view.ts";
+import { WeftError } from "../../src/core/index.ts";
+import { type ContainerFixture, containerTest, request, withCommand } from "./container-fixture.ts";
+
+const forever = new AbortController().signal;
+const endpointsOf = (fixture: ContainerFixture, name: string) =>
+  (fixture.manager.openSandboxes.get(fixture.record(name).id)?.endpoints() ?? [])
+    .map(({ networkId }) => fixture.world.controller.network(networkId).name)
+    .sort();
+const until = async (isSo: () => boolean) => {
+  for (let turns = 0; turns < 200 && !isSo(); turns++) await new Promise(setImmediate);
+  assert.ok(isSo());
+};
+
+suite("the life of a sandbox", () => {
+  containerTest(
+    "create with start connects the sandbox to its network and runs its command",
+    async (fixture) => {
+      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      const { id } = fixture.record("web");
+      assert.equal(statusOf(fixture.record("web")), "running");
+      assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
+      assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
+      assert.deepEqual(fixture.events, ["create web", "start web"]);
+    },
+  );
+
+  containerTest("create without start does not open the sandbox, start does", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    assert.equal(statusOf(fixture.record("web")), "created");
+    assert.deepEqual(fixture.modelled(), []);
+    await fixture.manager.startSandbox("web");
+    assert.deepEqual(fixture.modelled(), ["web"]);
+    await fixture.manager.startSandbox("web"); // it is already running
+    assert.equal(fixture.commands.running.size, 1);
+  });
+
+  containerTest("a sandbox without a command is always open and cannot be started", async (fixture) => {
+    await fixture.manager.createSandbox(request({ Name: "pod" }), { start: false });
+    assert.deepEqual(endpointsOf(fixture, "pod"), ["bridge"]);
+    await assert.rejects(fixture.manager.startSandbox("pod"), { code: "NO_COMMAND" });
+    await fixture.manager.removeSandbox("pod", { force: false });
+    assert.deepEqual(fixture.modelled(), []);
+  });
+
+  containerTest(
+    "remove needs four digits of an id, because fewer may be a mistyped name",
+    async (fixture) => {
+      const { manager } = fixture;
+      const { Id } = await manager.createSandbox(withCommand("web"), { start: false });
+      const digits = Id.slice(0, 3);
+      await assert.rejects(manager.removeSandbox(digits, { force: true }), {
+        code: "SANDBOX_NOT_FOUND",
+        message: `sandbox ${digits} not found: to remove sandbox web by its id, give at least 4 digits`,
+      });
+      await manager.removeSandbox(Id.slice(0, 4), { force: false });
+      await manager.createSandbox(withCommand("db"), { start: false });
+      await manager.removeSandbox("db", { force: false });
+    },
+  );
+
+  containerTest("the end of a command closes its sandbox and is recorded", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("job", { Ports: ["8080:80"] }), {
+      start: true,
+    });
+    const { id } = fixture.record("job");
+    const status = fixture.manager.wait("job", forever);
+    fixture.commands.only().finish(3);
+    assert.equal(await status, 3);
+    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.record("job").ending?.code, 3);
+    assert.equal(await fixture.manager.wait("job", forever), 3);
+    // The port is free for another sandbox.
+    await fixture.manager.createSandbox(withCommand("next", { Ports: ["8080:80"] }), { start: true });
+    assert.equal(fixture.record(id).name, "job");
+  });
+
+  containerTest(
+    "a sandbox with AutoRemove disappears with its command, and callers of wait get the exit code",
+    async (fixture) => {
+      await fixture.manager.createSandbox(withCommand("once", { AutoRemove: true }), { start: true });
+      const status = fixture.manager.wait("once", forever);
+      fixture.commands.only().finish(7);
+      assert.equal(await status, 7);
+      assert.throws(() => fixture.record("once"), { code: "SANDBOX_NOT_FOUND" });
+      assert.equal(fixture.commands.removed.length, 1);
+      await fixture.manager.createSandbox(withCommand("once"), { start: false }); // its name is free
+    },
+  );
+
+  containerTest("stop sends the stop signal and prevents restarts", async (fixture) => {
+    const config = withCommand("web", { StopSignal: "SIGINT", RestartPolicy: { Name: "always" } });
+    await fixture.manager.createSandbox(config, { start: true });
+    const command = fixture.commands.only();
+    await fixture.manager.stopSandbox("web", { timeout: undefined });
+    assert.deepEqual(command.signals, ["SIGINT"]);
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    await fixture.manager.stopSandbox("web", { timeout: undefined }); // nothing to do
+    fixture.clock.wakeAll();
+    await new Promise(setImmediate);
+    assert.equal(fixture.commands.running.size, 0);
+  });
+
+  containerTest("restart runs the command again in the same namespace", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    const { id } = fixture.record("web");
+    const before = fixture.manager.openSandboxes.get(id);
+    await fixture.manager.restartSandbox("web", { timeout: 1 });
+    assert.equal(fixture.manager.openSandboxes.get(id), before);
+    assert.equal(fixture.commands.running.size, 1);
+    assert.equal(statusOf(fixture.record("web")), "running");
+  });
+
+  containerTest(
+    "the restart policy restarts the command, with growing delays, and counts the restarts",
+    async (fixture) => {
+      const config = withCommand("flaky", { RestartPolicy: { Name: "on-failure", MaximumRetryCount: 2 } });
+      await fixture.manager.createSandbox(config, { start: true });
+      for (const restarts of [1, 2]) {
+        fixture.commands.only().finish(1);
+        await until(() => statusOf(fixture.record("flaky")) === "restarting");
+        assert.deepEqual(fixture.modelled(), ["flaky"]); // it keeps its addresses
+        fixture.clock.wakeAll();
+        await until(() => statusOf(fixture.record("flaky")) === "running");
+        assert.equal(fixture.record("flaky").restarts, restarts);
+      }
+      fixture.commands.only().finish(1);
+      await until(() => statusOf(fixture.record("flaky")) === "exited");
+      assert.deepEqual(fixture.modelled(), []);
+      assert.deepEqual(fixture.clock.sleeps.slice(-2), [100, 200]);
+    },
+  );
+
+  containerTest("stop during the delay before a restart prevents the restart", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    fixture.commands.only().finish(1);
+    await until(() => statusOf(fixture.record("web")) === "restarting");
+    await fixture.manager.stopSandbox("web", { timeout: undefined });
+    fixture.clock.wakeAll();
+    await new Promise(setImmediate);
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    assert.equal(fixture.commands.running.size, 0);
+  });
+
+  containerTest("kill sends signals to a running command and is refused for others", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.killSandbox("web", { signal: "SIGHUP" });
+    assert.deepEqual(fixture.commands.only().signals, ["SIGHUP"]);
+    await fixture.manager.stopSandbox("web", { timeout: 0 });
+    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGKILL" }), {
+      code: "SANDBOX_NOT_RUNNING",
+    });
+    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGNONE" }), {
+      code: "INVALID_SIGNAL",
+    });
+  });
+
+  const lasting = (name: string) =>
+    withCommand(name, { StopSignal: "SIGINT", RestartPolicy: { Name: "always" } });
+
+  containerTest(
+    "kill with SIGKILL or the stop signal, by name or number, prevents restarts; other signals do not",
+    async (fixture) => {
+      await fixture.manager.createSandbox(lasting("web"), { start: true });
+      for (const signal of ["SIGKILL", "9", "int"]) {
+        await fixture.manager.killSandbox("web", { signal });
+        if (signal !== "SIGKILL") fixture.commands.only().finish(1);
+        await until(() => statusOf(fixture.record("web")) === "exited");
+        assert.equal(fixture.record("web").stopped, true);
+        await fixture.manager.startSandbox("web");
+      }
+      await fixture.manager.killSandbox("web", { signal: "SIGTERM" });
+      fixture.commands.only().finish(143);
+      await until(() => statusOf(fixture.record("web")) === "restarting");
+    },
+  );
+
+  containerTest(
+    "a command that was killed to stop it is not restarted by the next daemon",
+    async (fixture) => {
+      await fixture.manager.createSandbox(lasting("web"), { start: true });
+      await fixture.manager.killSandbox("web", { signal: "SIGINT" }); // the command takes its time to end
+      await fixture.manager.close();
+      fixture.commands.only().finish(130);
+      await new Promise(setImmediate);
+      await fixture.crash();
+      assert.equal(statusOf(fixture.record("web")), "exited");
+      fixture.clock.wakeAll();
+      await new Promise(setImmediate);
+      assert.equal(fixture.commands.running.size, 0);
+    },
+  );
+
+  containerTest("kill during the delay before a restart prevents the restart", async (fixture) => {
+    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    const status = fixture.manager.wait("web", forever);
+    fixture.commands.only().finish(3);
+    await until(() => statusOf(fixture.record("web")) === "restarting");
+    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGHUP" }), {
+      code: "SANDBOX_NOT_RUNNING",
+    });
+    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    assert.equal(await status, 3);
+    assert.deepEqual(fixture.modelled(), []);
+    fixture.clock.wakeAll();
+    await new Promise(setImmediate);
+    assert.equal(fixture.commands.running.size, 0);
+    assert.equal(fixture.events.at(-1), "kill web SIGKILL");
+  });
+
+  containerTest("kill with another signal during a restart does not prevent the restart", async (fixture) => {
+    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    const first = fixture.commands.only();
+    first.isDeaf = true;
+    const restarted = fixture.manager.restartSandbox("web", { timeout: 60 });
+    await until(() => first.signals.length === 1);
+    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    await restarted;
+    assert.equal(statusOf(fixture.record("web")), "running");
+    assert.equal(fixture.record("web").stopped, false);
+  });
+
+  containerTest("closing the daemon interrupts a slow stop, which still counts", async (fixture) => {
+    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    const command = fixture.commands.only();
+    command.isDeaf = true;
+    const stopped = assert.rejects(fixture.manager.stopSandbox("web", { timeout: 600 }), {
+      code: "ABORTED",
+      message: "the daemon is shutting down",
+    });
+    await fixture.manager.close();
+    await stopped;
+    await assert.rejects(fixture.manager.stopSandbox("web", { timeout: 600 }), { code: "ABORTED" });
+    await fixture.crash();
+    assert.deepEqual(command.signals, ["SIGINT"]);
+    assert.equal(statusOf(fixture.record("web")), "running");
+    command.finish(0);
+    await until(() => statusOf(fixture.record("web")) === "exited");
+  });
+
+  containerTest("a running sandbox can only be removed with force", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await assert.rejects(fixture.manager.removeSandbox("web", { force: false }), { code: "SANDBOX_RUNNING" });
+    await fixture.manager.removeSandbox("web", { force: true });
+    assert.deepEqual(fixture.modelled(), []);
+    assert.equal(fixture.commands.running.size, 0);
+    assert.deepEqual(fixture.events.slice(-2), ["die web 137", "destroy web"]);
+  });
+});
+
+suite("a failed create leaves nothing behind", () => {
+  const nothingLeft = async (fixture: ContainerFixture) => {
+    assert.deepEqual([...fixture.registry.all()], []);
+    assert.deepEqual(fixture.modelled(), []);
+    assert.equal(fixture.commands.running.size, 0);
+    await fixture.manager.createSandbox(withCommand("web"), { start: true }); // the name is free
+  };
+
+  containerTest("a command that cannot be created", async (fixture) => {
+    fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
+    await assert.rejects(fixture.manager.createSandbox(withCommand("web"), { start: true }), {
+      code: "INVALID_COMMAND",
+    });
+    await nothingLeft(fixture);
+  });
+
+  containerTest("a command that cannot start, after it was recorded", async (fixture) => {
+    fixture.commands.refuseLate = new WeftError("INVALID_COMMAND", "exec failed");
+    await assert.rejects(fixture.manager.createSandbox(withCommand("web"), { start: true }), {
+      code: "INVALID_COMMAND",
+    });
+    await nothingLeft(fixture);
+  });
+
+  containerTest("a missing network, a taken port, a taken address", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("first", { Ports: ["8080:80"] }), { start: true });
+    await fixture.world.controller.createNetwork("bridge", "net", {
+      ipam: { subnets: [{ subnet: "10.9.0.0/24" }] },
+    });
+    const refused = [
+      [withCommand("web", { Networks: [{ Network: "nowhere" }] }), "NETWORK_NOT_FOUND"],
+      [withCommand("web", { Ports: ["8080:80"] }), "PORT_IN_USE"],
+      [withCommand("web", { Networks: [{ Network: "net", IPv4Address: "10.8.0.2" }] }), "INVALID_OPTION"],
+      [withCommand("web", { NetworkMode: "hosts" }), "INVALID_OPTION"],
+      [withCommand("web", { NetworkMode: "container:nobody" }), "SANDBOX_NOT_FOUND"],
+      [withCommand("web", { NetworkMode: "host", Networks: [{ Network: "net" }] }), "INVALID_OPTION"],
+      [withCommand("web", { AutoRemove: true, RestartPolicy: { Name: "always" } }), "INVALID_OPTION"],
+      [withCommand("we/b"), "INVALID_NAME"],
+      [withCommand("first"), "SANDBOX_EXISTS"],
+      [withCommand("First"), "SANDBOX_EXISTS"], // the same name in DNS
+    ] as const;
+    for (const [config, code] of refused) {
+      const words = JSON.stringify([config.Name, config.Ports, config.NetworkMode, config.Networks]);
+      const error = await fixture.manager
+        .createSandbox(config, { start: true })
+        .catch((reason: unknown) => reason);
+      assert.ok(error instanceof WeftError, words);
+      if (code !== "INVALID_OPTION") assert.equal(error.code, code, words);
+    }
+    await fixture.manager.removeSandbox("first", { force: true });
+    await nothingLeft(fixture);
+  });
+
+  containerTest("a failed start is recorded with its error", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
+    await assert.rejects(fixture.manager.startSandbox("web"), /no such command/);
+    assert.equal(fixture.record("web").ending?.error, "no such command");
+    assert.deepEqual(fixture.modelled(), []);
+    await fixture.manager.startSandbox("web");
+    assert.equal(fixture.record("web").ending, undefined);
+  });
+});
+
+suite("networks of a sandbox", () => {
+  const withNet = async (fixture: ContainerFixture) => {
+    await fixture.world.controller.createNetwork("bridge", "back", {});
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+  };
+
+  containerTest(
+    "connect and disconnect work on running sandboxes and are remembered for others",
+    async (fixture) => {
+      await withNet(fixture);
+      await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
+      assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
+      await fixture.manager.disconnect("web", "bridge");
+      await fixture.manager.restartSandbox("web", { timeout: 0 });
+      await fixture.manager.stopSandbox("web", { timeout: 0 });
+      await fixture.manager.startSandbox("web");
+      assert.deepEqual(endpointsOf(fixture, "web"), ["back"]);
+      assert.deepEqual(fixture.record("web").networks, [{ Network: "back", Aliases: ["w"] }]);
+    },
+  );
+
+  containerTest(
+    "connect refuses a network that the sandbox is on, and disconnect one that it is not on",
+    async (fixture) => {
+      await withNet(fixture);
+      await assert.rejects(fixture.manager.connect("web", { Network: "bridge" }), {
+        code: "ENDPOINT_EXISTS",
+      });
+      await assert.rejects(fixture.manager.disconnect("web", "back"), { code: "ENDPOINT_NOT_FOUND" });
+      await assert.rejects(fixture.manager.connect("web", { Network: "nowhere" }), {
+        code: "NETWORK_NOT_FOUND",
+      });
+    },
+  );
+
+  containerTest("connect brings back a network that the sandbox lost with its cluster", async (fixture) => {
+    await withNet(fixture);
+    await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
+    for (const endpoint of fixture.world.controller.network("back").endpoints())
+      await endpoint.delete({ force: true }); // as ClusterNode.leave() does
+    await fixture.manager.connect("web", { Network: "back" });
+    assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
+    assert.deepEqual(fixture.record("web").networks, [{ Network: "bridge" }, { Network: "back" }]);
+  });
+
+  containerTest(
+    "a network that was removed while a sandbox was stopped can be replaced by another",
+    async (fixture) => {
+      const { manager, world } = fixture;
+      await withNet(fixture);
+      const { id } = await world.controller.createNetwork("bridge", "gone", {});
+      for (const name of ["one", "two"])
+        await manager.createSandbox(withCommand(name, { Networks: [{ Network: id.slice(0, 12) }] }), {
+          start: false,
+        });
+      await world.controller.network(id).delete();
+      await assert.rejects(manager.startSandbox("one"), {
+        code: "NETWORK_NOT_FOUND",
+        message: "network gone not found: create it again, or run `weft network disconnect gone one`",
+      });
+      await manager.connect("one", { Network: "back" });
+      assert.equal(await manager.disconnect("one", "gone"), "gone");
+      await assert.rejects(manager.disconnect("one", "gone"), { code: "NETWORK_NOT_FOUND" });
+      await manager.startSandbox("one");
+      assert.deepEqual(endpointsOf(fixture, "one"), ["back"]);
+      await world.controller.createNetwork("bridge", "gone", {});
+      await manager.startSandbox("two");
+      assert.deepEqual(endpointsOf(fixture, "two"), ["gone"]);
+    },
+  );
+
+  containerTest(
+    "a sandbox in another one's namespace has the same key and cannot be connected to networks",
+    async (fixture) => {
+      await withNet(fixture);
+      await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+        start: true,
+      });
+      const [first, second] = [...fixture.commands.running.values()];
+      assert.equal(second?.netnsPath, first?.netnsPath);
+      await assert.rejects(fixture.manager.connect("side", { Network: "back" }), { code: "INVALID_OPTION" });
+    },
+  );
+
+  containerTest("a stopped sandbox keeps its namespace while another one uses it", async (fixture) => {
+    await withNet(fixture);
+    const { id } = fixture.record("web");
+    const before = fixture.manager.openSandboxes.get(id)?.id;
+    for (const [name, NetworkMode] of [
+      ["side", "container:web"],
+      ["third", "container:side"],
+    ] as const)
+      await fixture.manager.createSandbox(withCommand(name, { NetworkMode }), { start: true });
+    await fixture.manager.stopSandbox("web", { timeout: 0 });
+    await fixture.manager.restartSandbox("side", { timeout: 0 });
+    await fixture.crash();
+    await fixture.manager.stopSandbox("side", { timeout: 0 });
+    await fixture.manager.connect("web", { Network: "back" });
+    await assert.rejects(fixture.manager.removeSandbox("web", { force: false }), {
+      code: "SANDBOX_RUNNING",
+      message:
+        "cannot remove sandbox web: sandbox third uses its network: stop that sandbox first, or use force",
+    });
+    await fixture.manager.startSandbox("web");
+    assert.equal(fixture.manager.openSandboxes.get(id)?.id, before);
+    assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
+    assert.equal(new Set([...fixture.commands.running.values()].map(({ netnsPath }) => netnsPath)).size, 1);
+
+    await fixture.manager.stopSandbox("web", { timeout: 0 });
+    await fixture.manager.stopSandbox("third", { timeout: 0 });
+    await until(() => fixture.modelled().length === 0);
+    await assert.rejects(fixture.manager.startSandbox("side"), { code: "SANDBOX_NOT_RUNNING" });
+  });
+
+  containerTest("a sandbox is not removed while another one starts in its namespace", async (fixture) => {
+    const { commands, manager } = fixture;
+    await manager.createSandbox(request({ Name: "pod" }), { start: false });
+    const create = commands.create.bind(commands);
+    commands.create = async (init) => {
+      await assert.rejects(manager.removeSandbox("pod", { force: false }), { code: "SANDBOX_RUNNING" });
+      return create(init);
+    };
+    await manager.createSandbox(withCommand("web", { NetworkMode: "container:pod" }), { start: true });
+  });
+
+  containerTest(
+    "a new sandbox does not take the place of a removed one whose namespace others used",
+    async (fixture) => {
+      await withNet(fixture);
+      await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+        start: true,
+      });
+      await fixture.manager.removeSandbox("web", { force: true });
+      await fixture.manager.createSandbox(withCommand("web", {}), { start: true });
+      await fixture.crash();
+      await fixture.manager.stopSandbox("web", { timeout: 0 });
+      await fixture.manager.removeSandbox("web", { force: false });
+    },
+  );
+
+  containerTest("a removed sandbox takes its namespace from those that use it", async (fixture) => {
+    await withNet(fixture);
+    await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+      start: true,
+    });
+    const { id } = fixture.record("side");
+    assert.equal(fixture.manager.openSandboxes.hasNamespace(id), true);
+    await fixture.manager.removeSandbox("web", { force: true });
+    assert.deepEqual(fixture.modelled(), []);
+    assert.equal(fixture.manager.openSandboxes.hasNamespace(id), false);
+    await fixture.crash();
+    assert.equal(fixture.manager.openSandboxes.hasNamespace(id), false);
+    assert.deepEqual(fixture.errors, []);
+  });
+});
+
+suite("a client that attaches before the start", () => {
+  containerTest("gets a prepared container, starts it, and learns its exit code", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("shell", { AutoRemove: true }), { start: false });
+    await fixture.manager.attach("shell");
+    await fixture.manager.attach("shell"); // a second call does no harm
+    const command = fixture.commands.only();
+    assert.equal(statusOf(fixture.record("shell")), "created");
+    const status = fixture.manager.run("shell", forever);
+    await until(() => statusOf(fixture.record("shell")) === "running");
+    assert.equal(fixture.commands.only(), command);
+    command.finish(5);
+    assert.equal(await status, 5);
+    assert.deepEqual(fixture.modelled(), []);
+  });
+
+  containerTest("learns the exit code of this run, even if others follow", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: false,
+    });
+    const status = fixture.manager.run("web", forever);
+    await until(() => fixture.commands.running.size === 1);
+    await until(() => statusOf(fixture.record("web")) === "running");
+    fixture.commands.only().finish(2);
+    assert.equal(await status, 2);
+    assert.equal(statusOf(fixture.record("web")), "restarting");
+  });
+
+  containerTest("leaves a closed sandbox if it never starts the command", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("shell"), { start: false });
+    await fixture.manager.attach("shell");
+    assert.deepEqual(fixture.modelled(), ["shell"]);
+    fixture.clock.wakeAll();
+    await until(() => fixture.modelled().length === 0);
+    assert.equal(fixture.commands.running.size, 0);
+    await fixture.manager.startSandbox("shell");
+  });
+
+  containerTest(
+    "cannot attach after the end of the command, or during the delay before a restart",
+    async (fixture) => {
+      await fixture.manager.createSandbox(withCommand("job"), { start: true });
+      const ended = fixture.manager.wait("job", forever);
+      fixture.commands.only().finish(1);
+      await ended;
+      const refused = { code: "SANDBOX_NOT_RUNNING", message: "sandbox job is not running" };
+      await assert.rejects(fixture.manager.attach("job"), refused);
+      assert.deepEqual(fixture.modelled(), [], "it has no address again");
+
+      await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+        start: true,
+      });
+      fixture.commands.only().finish(1);
+      await until(() => statusOf(fixture.record("web")) === "restarting");
+      const waits = "sandbox web is restarting, wait until it is running";
+      await assert.rejects(fixture.manager.attach("web"), { code: "SANDBOX_NOT_RUNNING", message: waits });
+      fixture.clock.wakeAll();
+      await until(() => statusOf(fixture.record("web")) === "running");
+    },
+  );
+
+  containerTest("cannot start a running command", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("shell"), { start: true });
+    await assert.rejects(fixture.manager.run("shell", forever), { code: "SANDBOX_RUNNING" });
+  });
+});
+
+suite("after a crash, the daemon", () => {
+  containerTest("finds running commands and learns of their ends", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.crash();
+    assert.equal(statusOf(fixture.record("web")), "running");
+    assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
+    fixture.commands.only().finish(4);
+    assert.equal(await fixture.manager.wait("web", forever), 4);
+  });
+
+  containerTest("reports an unknown exit code for commands that ended in the meantime", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.close();
+    fixture.commands.only().finish(0);
+    await new Promise(setImmediate);
+    await fixture.crash();
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    assert.equal(fixture.record("web").ending?.code, null);
+    assert.deepEqual(fixture.modelled(), []);
+  });
+
+  containerTest("restarts commands according to their policies", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    await fixture.manager.close();
+    fixture.commands.only().finish(0);
+    await new Promise(setImmediate);
+    await fixture.crash();
+    fixture.clock.wakeAll();
+    await until(() => statusOf(fixture.record("web")) === "running");
+  });
+
+  containerTest(
+    "restarts a command in the namespace of a sandbox whose command ended for good",
+    async (fixture) => {
+      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      const config = withCommand("side", { NetworkMode: "container:web", RestartPolicy: { Name: "always" } });
+      await fixture.manager.createSandbox(config, { start: true });
+      await fixture.manager.close();
+      for (const command of fixture.commands.running.values()) command.finish(0);
+      await new Promise(setImmediate);
+      await fixture.crash();
+      fixture.clock.wakeAll();
+      await until(() => statusOf(fixture.record("side")) === "running");
+      assert.equal(statusOf(fixture.record("web")), "exited");
+      const { id } = fixture.record("web");
+      assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
+    },
+  );
+
+  containerTest(
+    "removes the remains of an interrupted create, so that the network can be deleted",
+    async (fixture) => {
+      // The crash came between the creation of the sandbox in the controller and its record.
+      await fixture.world.controller.createSandbox("web", {});
+      await fixture.crash();
+      assert.deepEqual(fixture.modelled(), []);
+      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    },
+  );
+
+  containerTest("removes the endpoint of an interrupted connect", async (fixture) => {
+    await fixture.world.controller.createNetwork("bridge", "back", {});
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    const { id } = fixture.record("web");
+    await fixture.manager.openSandboxes.get(id)?.connect(fixture.world.controller.network("back"));
+    await fixture.crash();
+    assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
+  });
+
+  containerTest(
+    "finishes an interrupted disconnect whose endpoint had left but still existed",
+    async (fixture) => {
+      const back = await fixture.world.controller.createNetwork("bridge", "back", {});
+      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      const { id } = fixture.record("web");
+      const endpoint = await fixture.manager.openSandboxes.get(id)?.connect(back);
+      await endpoint?.leave();
+      await fixture.crash();
+      const { controller } = fixture.world;
+      await controller.network("back").delete(); // it has no endpoint
+      await fixture.manager.removeSandbox("web", { force: true });
+      await controller.idle();
+      assert.deepEqual(fixture.errors, []);
+    },
+  );
+});
+
+const refusal = async (work: Promise<unknown>) =>
+  (await work.then(() => assert.fail("disconnect was not refused"), String)).replace(/^WeftError: /, "");
+
+containerTest("a sandbox in network mode host stays on this network only", async ({ manager, registry }) => {
+  await manager.createSandbox(withCommand("web", { NetworkMode: "host" }), { start: true });
+  const before = registry.find("web");
+  assert.equal(
+    await refusal(manager.disconnect("web", "host")),
+    "cannot disconnect container from host network - container was created in host network mode",
+  );
+  assert.equal(
+    await refusal(manager.connect("web", { Network: "bridge" })),
+    "container sharing network namespace with another container or host cannot be connected to any other network",
+  );
+  assert.equal(
+    await refusal(manager.connect("web", { Network: "host" })),
+    "endpoint with name web already exists in network host",
+  );
+  assert.equal(
+    await refusal(manager.disconnect("web", "bridge")),
+    "sandbox web is not connected to network bridge",
+  );
+  assert.deepEqual(registry.find("web"), before);
+});
+
+containerTest(
+  "other sandboxes cannot be connected to the network host, nor shared namespaces to any network",
+  async (fixture) => {
+    const { manager, registry } = fixture;
+    await manager.createSandbox(withCommand("web"), { start: true });
+    await manager.createSandbox(withCommand("beside", { NetworkMode: "container:web" }), { start: true });
+    const before = [registry.find("web"), registry.find("beside")];
+    assert.equal(
+      await refusal(manager.connect("web", { Network: "host" })),
+      "cannot connect container to host network - container must be created in host network mode",
+    );
+    assert.equal(
+      await refusal(manager.disconnect("web", "host")),
+      "sandbox web is not connected to network host",
+    );
+    assert.equal(
+      await refusal(manager.connect("web", { Network: "none" })),
+      "container cannot be connected to multiple networks with one of the networks in private (none) mode",
+    );
+    assert.equal(
+      await refusal(manager.connect("beside", { Network: "bridge" })),
+      "container sharing network namespace with another container or host cannot be connected to any other network",
+    );
+    assert.equal(
+      await refusal(manager.disconnect("beside", "bridge")),
+      "sandbox beside is not connected to network bridge",
+    );
+    assert.deepEqual([registry.find("web"), registry.find("beside")], before);
+  },
+);

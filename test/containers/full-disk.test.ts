@@ -1,0 +1,140 @@
+import assert from "node:assert/strict";
+import { suite } from "node:test";
+import { statusOf } from "../../src/containers/container-view.ts";
+import { Fault, FaultyStore } from "../cnm/recovery/faults.ts";
+import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
+
+const forever = new AbortController().signal;
+const until = async (isSo: () => boolean) => {
+  for (let turns = 0; turns < 200 && !isSo(); turns++) await new Promise(setImmediate);
+  assert.ok(isSo());
+};
+const turns = async () => {
+  for (let i = 0; i < 20; i++) await new Promise(setImmediate);
+};
+
+/** A disk that is full while a test says so. */
+function fullDiskTest(
+  name: string,
+  use: (fixture: ContainerFixture, disk: { fill(): void; makeRoom(): void }) => Promise<void>,
+): void {
+  const fault = new Fault();
+  const disk = { fill: () => fault.arm(1, "refused from then on"), makeRoom: () => fault.disarm() };
+  containerTest(name, (fixture) => use(fixture, disk), { store: (store) => new FaultyStore(store, fault) });
+}
+
+suite("while the disk is full", () => {
+  fullDiskTest(
+    "the end of a command counts at once and is written when there is room",
+    async (fixture, disk) => {
+      await fixture.manager.createSandbox(withCommand("job", { Ports: ["8080:80"] }), { start: true });
+      const status = fixture.manager.wait("job", forever);
+      disk.fill();
+      fixture.commands.only().finish(3);
+      assert.equal(await status, 3);
+      assert.equal(statusOf(fixture.record("job")), "exited");
+      await assert.rejects(fixture.manager.killSandbox("job", { signal: "SIGKILL" }), {
+        code: "SANDBOX_NOT_RUNNING",
+      });
+      const before = fixture.clock.sleeps.length;
+      for (let i = 0; i < 9; i++) {
+        fixture.clock.wakeAll();
+        await turns();
+      }
+      const pauses = fixture.clock.sleeps.slice(before);
+      assert.deepEqual(pauses, [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000, 10_000]);
+      assert.equal(fixture.errors.length, 1); // for all attempts together
+      assert.deepEqual(fixture.modelled(), ["job"]);
+      disk.makeRoom();
+      fixture.clock.wakeAll();
+      await until(() => fixture.modelled().length === 0);
+      await fixture.crash();
+      assert.equal(fixture.record("job").ending?.code, 3);
+      assert.deepEqual(fixture.modelled(), []);
+    },
+  );
+
+  fullDiskTest("a sandbox with AutoRemove disappears and does not come back", async (fixture, disk) => {
+    await fixture.manager.createSandbox(withCommand("once", { AutoRemove: true }), {
+      start: true,
+    });
+    const { id } = fixture.record("once");
+    const status = fixture.manager.wait("once", forever);
+    disk.fill();
+    fixture.commands.only().finish(7);
+    assert.equal(await status, 7);
+    assert.throws(() => fixture.record(id), { code: "SANDBOX_NOT_FOUND" });
+    disk.makeRoom();
+    fixture.clock.wakeAll();
+    await until(() => fixture.modelled().length === 0);
+    await fixture.crash();
+    assert.throws(() => fixture.record(id), { code: "SANDBOX_NOT_FOUND" });
+    await fixture.manager.createSandbox(withCommand("once"), { start: true });
+  });
+
+  fullDiskTest("a restart waits until it can be recorded", async (fixture, disk) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    disk.fill();
+    fixture.commands.only().finish(1);
+    await until(() => statusOf(fixture.record("web")) === "restarting");
+    for (const delayMs of [100, 200, 400]) {
+      await until(() => fixture.record("web").lastDelayMs === delayMs);
+      fixture.clock.wakeAll();
+      await turns();
+      assert.equal(statusOf(fixture.record("web")), "restarting");
+      assert.equal(fixture.commands.running.size, 0);
+    }
+    assert.equal(fixture.record("web").restarts, 0);
+    disk.makeRoom();
+    fixture.clock.wakeAll();
+    await until(() => statusOf(fixture.record("web")) === "running");
+    assert.equal(fixture.record("web").restarts, 1);
+    await fixture.crash();
+    assert.equal(statusOf(fixture.record("web")), "running");
+    assert.equal(fixture.commands.running.size, 1);
+  });
+
+  fullDiskTest("a stop counts, and the closing daemon writes it at last", async (fixture, disk) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    disk.fill();
+    await fixture.manager.stopSandbox("web", { timeout: 1 });
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    disk.makeRoom();
+    await fixture.crash(); // it closes first
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    assert.deepEqual(fixture.modelled(), []);
+  });
+
+  fullDiskTest("a kill that prevents restarts counts", async (fixture, disk) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    disk.fill();
+    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    await until(() => statusOf(fixture.record("web")) === "exited");
+  });
+
+  fullDiskTest("a start fails, and works when there is room", async (fixture, disk) => {
+    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    disk.fill();
+    await assert.rejects(fixture.manager.restartSandbox("web", { timeout: 1 }), { code: "STORE" });
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    assert.match(fixture.record("web").ending?.error ?? "", /full/);
+    await assert.rejects(fixture.manager.startSandbox("web"), { code: "STORE" });
+    await assert.rejects(fixture.manager.createSandbox(withCommand("new"), { start: true }), {
+      code: "STORE",
+    });
+    assert.throws(() => fixture.record("new"), { code: "SANDBOX_NOT_FOUND" });
+    assert.equal(fixture.commands.running.size, 0);
+    disk.makeRoom();
+    await fixture.manager.startSandbox("web");
+    fixture.clock.wakeAll();
+    await turns();
+    assert.ok(fixture.modelled().includes("web"));
+    assert.equal(statusOf(fixture.record("web")), "running");
+  });
+});

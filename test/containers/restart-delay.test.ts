@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { suite, test } from "node:test";
+import type { RestartPolicy } from "../../src/api/index.ts";
+import { type EndedRun, restartDelay } from "../../src/containers/restart-delay.ts";
+
+const run = (facts: Partial<EndedRun>): EndedRun => ({
+  code: 1,
+  ranMs: 0,
+  restarts: 0,
+  lastDelayMs: 0,
+  ...facts,
+});
+const policy = (Name: RestartPolicy["Name"], MaximumRetryCount = 0): RestartPolicy => ({
+  Name,
+  MaximumRetryCount,
+});
+
+suite("restartDelay", () => {
+  const table: readonly (readonly [why: string, RestartPolicy, Partial<EndedRun>, number | undefined])[] = [
+    ["no restart by default", policy("no"), {}, undefined],
+    ["policy always: also after success", policy("always"), { code: 0 }, 100],
+    ["policy always: also if the exit code is unknown", policy("always"), { code: undefined }, 100],
+    ["policy on-failure: after a failure", policy("on-failure"), { code: 3 }, 100],
+    ["policy on-failure: not after success", policy("on-failure"), { code: 0 }, undefined],
+    [
+      "policy on-failure: not if the exit code is unknown",
+      policy("on-failure"),
+      { code: undefined },
+      undefined,
+    ],
+    [
+      "policy on-failure: the last allowed restart",
+      policy("on-failure", 2),
+      { restarts: 1, lastDelayMs: 100 },
+      200,
+    ],
+    [
+      "policy on-failure: not more often than allowed",
+      policy("on-failure", 2),
+      { restarts: 2, lastDelayMs: 200 },
+      undefined,
+    ],
+    ["twice the last delay", policy("always"), { lastDelayMs: 800 }, 1600],
+    ["at most a minute", policy("always"), { lastDelayMs: 60_000 }, 60_000],
+    ["the shortest delay after a long run", policy("always"), { lastDelayMs: 60_000, ranMs: 10_000 }, 100],
+  ];
+  for (const [why, wanted, facts, delay] of table)
+    test(why, () => assert.equal(restartDelay(wanted, run(facts)), delay));
+});

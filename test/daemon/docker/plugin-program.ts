@@ -1,4 +1,0 @@
-// A plugin without methods, on the socket that it inherits.
-import { servePlugin } from "../../../src/daemon/docker/plugin-server.ts";
-
-await servePlugin("/not/there/weft.sock", {});

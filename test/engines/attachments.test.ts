@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { Attach, type AttachInput, containerLabel } from "../../src/api/index.ts";
+import { request } from "../containers/container-fixture.ts";
+import { type EngineFixture, engineTest } from "./engine-fixture.ts";
+
+const Container = "ad42";
+
+function attach(
+  { engines }: EngineFixture,
+  Network: string,
+  ifname: string,
+  facts: Partial<AttachInput> = {},
+) {
+  const Endpoint = { Network, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
+  return engines.attachContainer(
+    Attach.parse({ Container, Name: "web", Netns: "/run/netns/cni-1", Endpoint, ...facts }),
+  );
+}
+
+/** Returns each sandbox with its networks. */
+const listed = ({ containers }: EngineFixture) =>
+  [...containers.registry.all()].map(({ name, networks }) =>
+    [name, ...networks.map(({ Network }) => Network)].join(" "),
+  );
+
+engineTest("a container has one sandbox from its first network to its last", async (fixture) => {
+  await fixture.createNetwork("app");
+  await fixture.createNetwork("back");
+  const [first, second] = await Promise.all([
+    attach(fixture, "app", "eth0"),
+    attach(fixture, "back", "eth1"),
+  ]);
+  assert.deepEqual([first.Interface, second.Interface, listed(fixture)], ["eth0", "eth1", ["web app back"]]);
+  for (const [Interface, left] of [
+    ["eth2", ["web app back"]],
+    ["eth0", ["web back"]],
+    ["eth0", ["web back"]],
+    ["eth1", []],
+    ["eth1", []],
+  ] as const) {
+    await fixture.engines.detachContainer({ Container, Interface });
+    assert.deepEqual(listed(fixture), left, Interface);
+  }
+});
+
+engineTest("a container in a new namespace gets a new sandbox", async (fixture) => {
+  await fixture.createNetwork("app");
+  await attach(fixture, "app", "eth0");
+  await attach(fixture, "app", "eth0", { Netns: "/run/netns/cni-2" });
+  assert.deepEqual(
+    [...fixture.containers.registry.all()].map(({ config }) => config.Netns),
+    ["/run/netns/cni-2"],
+  );
+});
+
+engineTest("a further network cannot publish further ports", async (fixture) => {
+  for (const name of ["app", "back"]) await fixture.createNetwork(name);
+  await attach(fixture, "app", "eth0", { Ports: ["8080:80/tcp"] });
+  await assert.rejects(
+    attach(fixture, "back", "eth1", { Ports: ["8080:80/tcp", "81:80/tcp"] }),
+    /cannot publish port 81:80/,
+  );
+  await attach(fixture, "back", "eth1", { Ports: ["8080:80/tcp"] });
+});
+
+engineTest("no label makes a container pass for another one", async (fixture) => {
+  await fixture.createNetwork("app");
+  await fixture.containers.manager.createSandbox(
+    request({ Name: "own", Labels: { [containerLabel]: Container } }),
+    { start: false },
+  );
+  await attach(fixture, "app", "eth0", { Labels: { [containerLabel]: "other", tier: "front" } });
+  assert.deepEqual(fixture.containers.registry.find("web").config.Labels, {
+    [containerLabel]: Container,
+    tier: "front",
+  });
+  await fixture.engines.detachContainer({ Container, Interface: "eth0" });
+  assert.deepEqual(listed(fixture), ["own bridge"]);
+});

@@ -1,0 +1,247 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import path from "node:path";
+import { test } from "node:test";
+import {
+  Attach,
+  containerLabel,
+  type EndpointConfig,
+  type Sandbox,
+  SandboxCreate,
+} from "../../../src/api/index.ts";
+import { runPlugin } from "../../../src/cli/plugins.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import {
+  type AllOperations,
+  sampleEndpoint as endpoint,
+  sampleSandbox,
+  sampleSummary,
+} from "../../api/fake-service.ts";
+import { weft } from "../../cli/cli-fixture.ts";
+import { repositoryFolder } from "../../fixture-file.ts";
+
+const container = "ad42".repeat(16);
+const netns = "/run/netns/netns-6b0b";
+const environment = { CNI_CONTAINERID: container, CNI_IFNAME: "eth0", CNI_NETNS: netns };
+
+/** The sandbox of the container, on the network `app`. */
+const sandbox: Sandbox = {
+  ...sampleSandbox,
+  Name: "web",
+  Labels: { [containerLabel]: container },
+  Config: SandboxCreate.parse({
+    Name: "web",
+    Netns: netns,
+    Labels: { [containerLabel]: container },
+    Ports: ["8080:80/tcp"],
+  }),
+  Networks: { app: endpoint },
+};
+
+const none: Partial<AllOperations> = { sandboxes: () => [], attachContainer: async () => endpoint };
+const there = (one: Sandbox): Partial<AllOperations> => ({
+  sandboxes: () => [sampleSummary],
+  sandbox: async () => one,
+});
+
+/** Sends a CNI request. Returns the answer, and the requests that change something. */
+async function cni(
+  command: string,
+  {
+    service = none,
+    env = {},
+    config = {},
+  }: { service?: Partial<AllOperations>; env?: Record<string, string>; config?: object } = {},
+) {
+  const { status, stdout, stderr, calls } = await weft(["cni"], {
+    run: runPlugin,
+    service,
+    env: { CNI_COMMAND: command, ...environment, ...env },
+    input: JSON.stringify({ cniVersion: "1.0.0", name: "app", type: "weft-cni", ...config }),
+  });
+  assert.equal(stderr, "");
+  const changes = calls.filter(([name]) => !["sandboxes", "sandbox", "network", "drift"].includes(name));
+  return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
+}
+
+/** The fields of the request, and those of its endpoint. */
+type Expected = Partial<Attach> & { readonly endpoint?: Partial<EndpointConfig> };
+
+/** What engines send for a new container, and what the plugin asks of weft. */
+const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof cni>[1]>, Expected]>> = {
+  Podman: [
+    {
+      env: { CNI_ARGS: "IgnoreUnknown=1;K8S_POD_NAME=web;MAC=02:11:22:33:44:66;IP=10.55.0.50" },
+      config: {
+        cniVersion: "0.4.0",
+        capabilities: { portMappings: true, aliases: true },
+        runtimeConfig: {
+          aliases: { app: ["www", "shop", "ad428cb01bf9"] },
+          portMappings: [
+            { hostPort: 8080, containerPort: 80, protocol: "tcp" },
+            { hostPort: 5300, containerPort: 53, protocol: "udp", hostIP: "127.0.0.1" },
+            { hostPort: 5300, containerPort: 53, protocol: "udp", hostIP: "::1" },
+          ],
+        },
+      },
+    },
+    {
+      Name: "web",
+      Ports: ["8080:80/tcp", "127.0.0.1:5300:53/udp", "[::1]:5300:53/udp"],
+      endpoint: {
+        Aliases: ["www", "shop", "ad428cb01bf9"],
+        IPv4Address: "10.55.0.50",
+        MacAddress: "02:11:22:33:44:66",
+      },
+    },
+  ],
+  ctr: [{ env: { CNI_CONTAINERID: "default-t1", CNI_NETNS: "/proc/47/ns/net" } }, { Name: "default-t1" }],
+  nerdctl: [
+    {
+      env: { CNI_ARGS: "NERDCTL_CNI_DHCP_HOSTNAME=shop;IgnoreUnknown=1;IP=10.55.0.50" },
+      config: { args: { cni: { labels: [{ key: "tier", value: "front" }] } } },
+    },
+    { Name: container, Hostname: "shop", Labels: { tier: "front" }, endpoint: { IPv4Address: "10.55.0.50" } },
+  ],
+  Kubernetes: [
+    {
+      env: {
+        CNI_ARGS: `IgnoreUnknown=1;K8S_POD_NAMESPACE=prod;K8S_POD_NAME=web-0;K8S_POD_INFRA_CONTAINER_ID=${container};K8S_POD_UID=7`,
+      },
+      config: {
+        runtimeConfig: {
+          ips: ["10.55.0.50/24", "fd00::32"],
+          mac: "02:11:22:33:44:66",
+          portMappings: [
+            { hostPort: 0, containerPort: 81, protocol: "tcp", hostIP: "" },
+            { HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "" }, // as containerd writes them
+          ],
+          dns: { servers: ["127.0.0.11", "10.96.0.10"], searches: ["prod.svc"], options: ["ndots:5"] },
+        },
+      },
+    },
+    {
+      Name: "web-0.prod",
+      Labels: { "io.kubernetes.pod.name": "web-0", "io.kubernetes.pod.namespace": "prod" },
+      Ports: ["8080:80/tcp"],
+      Dns: ["10.96.0.10"],
+      DnsSearch: ["prod.svc"],
+      DnsOptions: ["ndots:5"],
+      endpoint: { IPv4Address: "10.55.0.50", IPv6Address: "fd00::32", MacAddress: "02:11:22:33:44:66" },
+    },
+  ],
+};
+
+for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries(additions))
+  test(`ADD of ${engine} attaches the container`, async () => {
+    const { status, changes } = await cni("ADD", request);
+    assert.equal(status, 0);
+    const { CNI_CONTAINERID: id, CNI_NETNS: Netns } = { ...environment, ...request.env };
+    const Endpoint = {
+      Network: "app",
+      Aliases: [],
+      DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
+      ...own,
+    };
+    assert.deepEqual(changes, [
+      ["attachContainer", Attach.parse({ ...expected, Container: id, Netns, Endpoint })],
+    ]);
+  });
+
+test("the result has the format of the configuration's version, after the results of earlier plugins", async () => {
+  const resolver = { nameservers: ["127.0.0.11", "127.0.0.11", "127.0.0.11"] };
+  const own = { name: "eth0", mac: "02:11:22:33:44:66", sandbox: netns };
+  const four = { address: "10.55.0.50/24", gateway: "10.55.0.1" };
+  const six = { address: "fd00::32/64", gateway: "fd00::1" };
+  assert.deepEqual((await cni("ADD", { config: { cniVersion: "0.3.1" } })).answer, {
+    cniVersion: "0.3.1",
+    interfaces: [own],
+    ips: [
+      { version: "4", ...four, interface: 0 },
+      { version: "6", ...six, interface: 0 },
+    ],
+    dns: resolver,
+  });
+  const former = { interfaces: [{ name: "lo" }], ips: [{ address: "127.0.0.1/8", interface: 0 }] };
+  assert.deepEqual((await cni("ADD", { config: { cniVersion: "1.1.0", prevResult: former } })).answer, {
+    cniVersion: "1.1.0",
+    interfaces: [{ name: "lo" }, own],
+    ips: [...former.ips, { ...four, interface: 1 }, { ...six, interface: 1 }],
+    dns: resolver,
+  });
+});
+
+const detached = ["detachContainer", { Container: container, Interface: "eth0" }];
+
+test("DEL detaches the container, also without a namespace", async () => {
+  assert.deepEqual(await cni("DEL", { env: { CNI_NETNS: "" } }), {
+    status: 0,
+    answer: undefined,
+    changes: [detached],
+  });
+});
+
+test("GC removes the containers that the engine does not list and whose namespace is gone", async () => {
+  const alive = { ...sandbox, Config: { ...sandbox.Config, Netns: "/proc/self/ns/net" } };
+  const listed = { "cni.dev/valid-attachments": [{ containerID: container, ifname: "eth0" }] };
+  const changesOf = async (one: Sandbox, config: object) =>
+    (await cni("GC", { service: there(one), config: { cniVersion: "1.1.0", ...config } })).changes;
+  assert.deepEqual(await changesOf(sandbox, listed), []);
+  assert.deepEqual(await changesOf(alive, {}), []);
+  assert.deepEqual(await changesOf(sandbox, {}), [detached]);
+  const starting = { ...sandbox, Networks: { app: { ...endpoint, Interface: "" } } };
+  assert.deepEqual(await changesOf(starting, {}), []);
+});
+
+test("CHECK compares the container's addresses with those that ADD answered", async () => {
+  const { answer: prevResult } = await cni("ADD");
+  const checked = (service: Partial<AllOperations>, ips = prevResult.ips) =>
+    cni("CHECK", { service, config: { prevResult: { ...prevResult, ips } } });
+  assert.equal((await checked(there(sandbox))).status, 0);
+  assert.equal((await checked(none)).answer.code, 3);
+  assert.match((await checked(there(sandbox), [])).answer.msg, /eth0 has the address 10\.55\.0\.50\/24/);
+});
+
+test("errors have the codes of the specification", async () => {
+  const fails = (error: WeftError) => ({
+    ...none,
+    network: () => Promise.reject(error),
+    attachContainer: () => Promise.reject(error),
+  });
+  const full = fails(new WeftError("NO_AVAILABLE_ADDRESSES", "the pool is full"));
+  const missing = fails(new WeftError("NETWORK_NOT_FOUND", "network app not found"));
+  const cases = [
+    [1, /unsupported cniVersion "0\.2\.0"/, "ADD", { config: { cniVersion: "0.2.0" } }],
+    [4, /unknown CNI_COMMAND "MOVE"/, "MOVE", {}],
+    [4, /CNI_CONTAINERID is not set/, "DEL", { env: { CNI_CONTAINERID: "" } }],
+    [4, /CNI_NETNS is not set/, "ADD", { env: { CNI_NETNS: "" } }],
+    [4, /unknown key "SIZE"/, "ADD", { env: { CNI_ARGS: "SIZE=7" } }],
+    [7, /no name/, "ADD", { config: { name: "" } }],
+    [11, /the pool is full/, "ADD", { service: full }],
+    [50, /network app not found/, "STATUS", { service: missing }],
+    [100, /network app not found/, "ADD", { service: missing }],
+  ] as const;
+  for (const [code, message, command, use] of cases) {
+    const { status, answer, changes } = await cni(command, use);
+    assert.equal(status, 1);
+    assert.match(answer.msg, message);
+    assert.equal(answer.code, code, answer.msg);
+    assert.ok(changes.every(([name]) => name === "attachContainer"));
+  }
+});
+
+test("a configuration that is not JSON has an error code of its own", async () => {
+  const { status, stdout } = await weft(["cni"], { run: runPlugin, env: { CNI_COMMAND: "ADD" }, input: "{" });
+  assert.equal(status, 1);
+  assert.equal(JSON.parse(stdout).code, 6);
+});
+
+test("the program weft-cni names the versions that weft supports", async () => {
+  const program = path.join(repositoryFolder(), "scripts/package/weft-cni");
+  const { supportedVersions } = JSON.parse(
+    execFileSync(program, { env: { CNI_COMMAND: "VERSION" }, encoding: "utf8" }),
+  );
+  assert.equal(supportedVersions.length, 4);
+  for (const cniVersion of supportedVersions)
+    assert.equal((await cni("STATUS", { config: { cniVersion } })).status, 0);
+});

@@ -1,0 +1,253 @@
+import assert from "node:assert/strict";
+import { containerLabel, type NetworkCreateInput } from "../../../src/api/index.ts";
+import { request } from "../../containers/container-fixture.ts";
+import type { EngineFixture } from "../engine-fixture.ts";
+import { dockerTest, type Start, sandboxKey } from "./docker-fixture.ts";
+
+const published = [{ Proto: 6, Port: 80, HostPort: 8080 }];
+const gateways = {
+  Gateway: "10.66.0.1",
+  GatewayIPv6: "fd66::1",
+  StaticRoutes: [],
+  DisableGatewayService: false,
+};
+const onlySandbox = ({ controller }: EngineFixture) => controller.sandboxes()[0] ?? assert.fail("no sandbox");
+const interfaceOf = (host: EngineFixture) => onlySandbox(host).endpoints()[0]?.record().join?.ifname;
+const hasResolver = ({ containers }: EngineFixture) =>
+  containers.world.held.all.some(({ type }) => type === "dns-redirect");
+
+dockerTest(
+  "Docker gets a link, gateways and a MAC address, and weft asks its API nothing meanwhile",
+  async (docker, host) => {
+    const asked = host.engine.requests.length;
+    const { ids, created, joined, addresses } = await docker.connect();
+    assert.deepEqual(joined, {
+      InterfaceName: { SrcName: "weft1eeeeeeeeee", DstPrefix: "eth" },
+      ...gateways,
+    });
+    const endpoint = onlySandbox(host).endpoints()[0]?.record();
+    assert.deepEqual(created, { Interface: { MacAddress: endpoint?.macAddress } });
+    assert.deepEqual(
+      [endpoint?.id, endpoint?.addresses.map(({ address }) => address)],
+      [ids.EndpointID, addresses],
+    );
+    for (const method of ["EndpointOperInfo", "Leave", "DeleteEndpoint", "Leave", "DeleteEndpoint"])
+      await host.engine.plugin(`NetworkDriver.${method}`, ids);
+    assert.deepEqual([host.controller.sandboxes(), host.engine.requests.length], [[], asked]);
+  },
+);
+
+dockerTest(
+  "the user's MAC address and name of the interface count, and a missing family stays away",
+  async (docker, host) => {
+    const ifname = (name: string) => ({ "com.docker.network.endpoint.ifname": name });
+    const { created, joined } = await docker.connect({
+      mac: "02:11:22:33:44:55",
+      driverOptions: ifname("lan0"),
+      families: [4],
+    });
+    assert.deepEqual(
+      [created, joined.InterfaceName],
+      [{ Interface: {} }, { SrcName: "weft1eeeeeeeeee", DstPrefix: "lan" }],
+    );
+    const { macAddress, addresses } = onlySandbox(host).endpoints()[0]?.record() ?? {};
+    assert.deepEqual([macAddress, addresses?.length], ["02:11:22:33:44:55", 1]);
+    for (const name of ["lan", "lan1", "lan10", "0"])
+      await assert.rejects(
+        docker.connect({ key: "b2", driverOptions: ifname(name) }),
+        /end in a single 0/,
+        name,
+      );
+  },
+);
+
+const bridge = (name: string, value: string) => ({
+  Options: { [`com.docker.network.bridge.${name}`]: value },
+});
+const loopback = bridge("host_binding_ipv4", "127.0.0.1");
+const listing = { Labels: { "weft.docker.list-exposed-ports": "true" } };
+const exposed = [{ Proto: 6, Port: 80 }];
+
+/** A network and a container, and who publishes the ports. Docker does if it gets no gateway and may look for another one. */
+const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, Start, string])[] = [
+  ["no ports", {}, {}, "nobody"],
+  ["a published port", {}, { published }, "docker"],
+  ["an exposed port", {}, { exposed }, "nobody"],
+  ["an exposed port on a network that lists them", listing, { exposed }, "docker"],
+  ["no ports on a network that lists them", listing, {}, "nobody"],
+  ["a task", {}, { published, driverOptions: { "weft.publish": "true" } }, "weft"],
+  ["a routed network", bridge("gateway_mode_ipv4", "routed"), { published }, "weft"],
+  ["an internal network", { Internal: true }, { published }, "nobody"],
+  ["a network for loopback", loopback, { published: [{ ...published[0], HostIP: "127.0.0.1" }] }, "docker"],
+  ["a network for all addresses", bridge("host_binding_ipv4", "0.0.0.0"), { published }, "docker"],
+];
+for (const [what, network, start, expected] of publishers)
+  dockerTest(`with ${what}, ${expected} publishes`, async (docker, host) => {
+    await docker.createNetwork("other", network);
+    const { joined } = await docker.connect({ ...start, network: "other" });
+    const byDocker = joined.Gateway === undefined && joined.DisableGatewayService !== true;
+    const sandbox = onlySandbox(host);
+    assert.equal(byDocker ? "docker" : sandbox.info().ports.length > 0 ? "weft" : "nobody", expected);
+    assert.equal(sandbox.endpoints()[0]?.record().join?.handover?.ipv6Route, byDocker);
+  });
+
+dockerTest(
+  "a start whose ports would not be published as the network says fails, and leaves nothing",
+  async (docker, host) => {
+    await docker.createNetwork("private", loopback);
+    await assert.rejects(docker.connect({ network: "private", published }), /use -p 127.0.0.1:8080:80\/tcp/);
+    assert.deepEqual(
+      host.controller
+        .network("private")
+        .status()
+        .pools.map(({ inUse }) => Number(inUse)),
+      [3],
+    );
+    await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
+    await docker.connect({ network: "routed", published });
+    await assert.rejects(docker.connect({ published }), /one of them is routed/);
+    await docker.connect({ key: "b2", published });
+    await assert.rejects(
+      docker.connect({ key: "b2", network: "routed", published }),
+      /one of them is routed/,
+    );
+  },
+);
+
+dockerTest("Docker 28 gets its answers only when weft has done its share", async (docker, host) => {
+  docker.setUp("a1");
+  const { ids, addresses } = await docker.connect();
+  assert.deepEqual([hasResolver(host), interfaceOf(host)], [true, ""]);
+  docker.setUp("a1", addresses);
+  await host.engine.plugin("NetworkDriver.EndpointOperInfo", ids);
+  assert.equal(interfaceOf(host), "eth0");
+  await host.engine.plugin("NetworkDriver.Leave", ids);
+  assert.equal(interfaceOf(host), "");
+});
+
+for (const crashes of [false, true])
+  dockerTest(
+    `weft finds the namespace of an older Docker by itself${crashes ? ", also after a crash" : ""}`,
+    async (docker, host) => {
+      const { ids, addresses } = await docker.connect();
+      host.engine.members.set("c1", ids.EndpointID);
+      if (crashes) await host.crash();
+      assert.equal(hasResolver(host), false);
+      docker.setUp("a1");
+      await host.until(() => hasResolver(host), { wake: true });
+      docker.setUp("a1", addresses);
+      await host.until(() => interfaceOf(host) === "eth0", { wake: true });
+    },
+  );
+
+dockerTest("weft says so if Docker never takes a link", async (docker, host) => {
+  await docker.connect();
+  host.containers.clock.pass(120_000);
+  await host.until(() => host.logged.some((line) => line.includes("has not moved the links of docker-a1")), {
+    wake: true,
+  });
+});
+
+dockerTest("a Join after a restart of weft says what to do", async (_docker, { engine }) => {
+  const join = { EndpointID: "e".repeat(64), SandboxKey: sandboxKey("a1") };
+  await assert.rejects(engine.plugin("NetworkDriver.Join", join), /weft has restarted .*: try again/);
+});
+
+/** Returns what Docker says about a container on `app`. */
+const inspected = (name: string) => ({
+  Name: `/${name}`,
+  Config: { Labels: { tier: "front", [containerLabel]: "forged" } },
+  NetworkSettings: {
+    SandboxKey: sandboxKey("a1"),
+    Networks: { app: { Aliases: ["www", "no name"], DNSNames: [name, "myhost"] }, own: { Aliases: null } },
+  },
+});
+
+for (const [event, attributes] of [
+  [["container", "start", "c1"], {}],
+  [["container", "rename", "c1"], {}],
+  [["network", "connect", "n1"], { type: "weft", container: "c1" }],
+] as const)
+  dockerTest(
+    `a sandbox gets its container's name, labels and aliases at the event ${event[1]}`,
+    async (docker, host) => {
+      await docker.connect();
+      host.engine.containers.set("c1", inspected("web"));
+      host.engine.emit("container", "start", "gone");
+      host.engine.emit(event[0], event[1], event[2], attributes);
+      await host.until(() => [...host.containers.registry.all()][0]?.name === "web");
+      assert.deepEqual(host.containers.registry.find("web").config.Labels, {
+        tier: "front",
+        [containerLabel]: "docker-a1",
+      });
+      const { name, aliases } = host.controller.sandbox("web").endpoints()[0]?.record() ?? {};
+      assert.deepEqual([name, aliases, host.logged], ["web", ["web", "www", "myhost"], []]);
+      // The former name is free.
+      await host.containers.manager.createSandbox(
+        request({ Name: "docker-a1", Networks: [{ Network: "app" }] }),
+        { start: false },
+      );
+    },
+  );
+
+dockerTest("a container whose name a container of weft has gets a longer one", async (docker, host) => {
+  await host.containers.manager.createSandbox(request({ Name: "web" }), { start: false });
+  await docker.connect();
+  host.engine.containers.set("c1", inspected("web"));
+  host.engine.emit("container", "start", "c1");
+  await host.until(() => host.containers.modelled().some((name) => /^web-[0-9a-f]{12}$/.test(name)));
+});
+
+dockerTest(
+  "after a restart, weft removes what Docker has removed meanwhile, and learns the names of the rest",
+  async (docker, host) => {
+    const { ids } = await docker.connect();
+    await docker.connect({ key: "b2" });
+    await host.crash(() => {
+      host.engine.members.set("c1", ids.EndpointID);
+      host.engine.containers.set("c1", inspected("web"));
+    });
+    await host.until(
+      () => host.containers.registry.size === 1 && [...host.containers.registry.all()][0]?.name === "web",
+    );
+    await host.crash();
+    assert.deepEqual(host.containers.modelled(), ["web"]);
+  },
+);
+
+dockerTest(
+  "weft's own commands take a container off its network only by force, and leave nothing",
+  async (docker, host) => {
+    const { ids } = await docker.connect();
+    await assert.rejects(
+      host.containers.manager.removeSandbox("docker-a1", { force: false }),
+      /use docker rm/,
+    );
+    await assert.rejects(
+      host.networks.disconnect("app", { Sandbox: "docker-a1", Force: false }),
+      /use docker network disconnect/,
+    );
+    await host.networks.disconnect("app", { Sandbox: "docker-a1", Force: true });
+    await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
+    assert.deepEqual(host.containers.modelled(), []);
+  },
+);
+
+for (const networks of [
+  ["inner", "routed"],
+  ["routed", "inner"],
+])
+  dockerTest(
+    `weft publishes on a routed network if Docker connects ${networks.join(" before ")}`,
+    async (docker, host) => {
+      await docker.createNetwork("inner", { Internal: true });
+      await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
+      for (const network of networks) await docker.connect({ network, published });
+      assert.deepEqual(
+        onlySandbox(host)
+          .ports()
+          .map(({ port }) => port),
+        [80],
+      );
+    },
+  );

@@ -1,0 +1,121 @@
+import type { NetworkCreateInput } from "../../../src/api/index.ts";
+import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
+import { type EngineFixture, engineTest } from "../engine-fixture.ts";
+
+/** What Docker sends about a container on one network. */
+export interface Start {
+  /** The last part of the namespace's path. Default: `a1`. */
+  readonly key?: string;
+  readonly network?: string;
+  readonly mac?: string;
+  readonly driverOptions?: Readonly<Record<string, string>>;
+  readonly published?: readonly object[];
+  readonly exposed?: readonly object[];
+  /** Default: all of the network's. */
+  readonly families?: readonly (4 | 6)[];
+}
+
+/** A daemon to which a Docker Engine was added. It has the dual-stack network `app`. */
+export class DockerFixture {
+  readonly host: EngineFixture;
+  #lastEndpoint = 0;
+
+  constructor(host: EngineFixture) {
+    this.host = host;
+  }
+
+  /** Creates a network of weft, and waits until Docker has it. */
+  async createNetwork(name: string, request: Partial<NetworkCreateInput> = {}): Promise<void> {
+    await this.host.createNetwork(name, request);
+    await this.host.engines.docker?.sync();
+  }
+
+  /** Returns weft's id of a pool of one of its networks. */
+  async poolId(network: string, family: 4 | 6): Promise<unknown> {
+    const { id, pools } = this.host.controller.network(network).info();
+    const Pool = pools.find((pool) => pool.family === family)?.pool;
+    return (
+      await this.host.engine.plugin("IpamDriver.RequestPool", { Pool, Options: { "weft.network": id } })
+    ).PoolID;
+  }
+
+  /** Sends what Docker sends when it connects a container. */
+  async connect({
+    key = "a1",
+    network = "app",
+    mac = "",
+    driverOptions,
+    published,
+    exposed,
+    families,
+  }: Start = {}) {
+    const { engine, controller } = this.host;
+    const addresses: Record<number, string> = { 4: "", 6: "" };
+    for (const family of families ??
+      controller
+        .network(network)
+        .info()
+        .pools.map((pool) => pool.family)) {
+      const request = { PoolID: await this.poolId(network, family), Address: "", Options: null };
+      addresses[family] = String((await engine.plugin("IpamDriver.RequestAddress", request)).Address);
+    }
+    const ids = { NetworkID: engine.idOf(network), EndpointID: String(++this.#lastEndpoint).padEnd(64, "e") };
+    const Interface = { Address: addresses[4], AddressIPv6: addresses[6], MacAddress: mac };
+    const created = await engine.plugin("NetworkDriver.CreateEndpoint", {
+      ...ids,
+      Interface,
+      Options: driverOptions,
+    });
+    const Options = {
+      "com.docker.network.portmap": published,
+      "com.docker.network.endpoint.exposedports": exposed,
+    };
+    const joined = await engine
+      .plugin("NetworkDriver.Join", { ...ids, SandboxKey: sandboxKey(key), Options })
+      .catch(async (error) => {
+        await engine.plugin("NetworkDriver.DeleteEndpoint", ids);
+        throw error;
+      });
+    return { ids, created, joined, addresses: Object.values(addresses).filter((address) => address !== "") };
+  }
+
+  /** Creates a container's namespace, with an interface `eth0` if it gets `addresses`. */
+  setUp(key: string, addresses: readonly string[] = []): void {
+    const { facts, containers } = this.host;
+    const path = sandboxKey(key);
+    const links = [
+      { name: "eth0", addresses: addresses.map((one) => parseAddress(one.replace(/\/.*/, ""))) },
+    ];
+    facts.linksInSandboxes.set(path, addresses.length === 0 ? [] : links);
+    const sandbox = this.host.controller.sandboxes().find((one) => one.info().externalNetns === path);
+    const netns = sandbox?.info().externalIdentity === undefined ? path : sandbox.key;
+    const link = { kind: "link", netns, name: "eth0", spec: { type: "adopted" } } as const;
+    containers.world.twin.addForeign([
+      { kind: "netns", netns: path },
+      ...(addresses.length === 0 ? [] : [link, { kind: "up", netns, link: "eth0" } as const]),
+      ...addresses.map(
+        (address) =>
+          ({ kind: "address", netns, link: "eth0", address: parseInterfaceAddress(address) }) as const,
+      ),
+    ]);
+  }
+}
+
+export const sandboxKey = (key: string) => `/var/run/docker/netns/${key}`;
+
+/** Runs `use` with a Docker Engine that weft follows. */
+export function dockerTest(
+  name: string,
+  use: (docker: DockerFixture, host: EngineFixture) => Promise<void>,
+): void {
+  engineTest(name, async (host) => {
+    await host.createNetwork("app", {
+      EnableIPv6: true,
+      IPAM: { Config: [{ Subnet: "10.66.0.0/24" }, { Subnet: "fd66::/64" }] },
+    });
+    await host.engines.addEngine({ Name: "docker", Socket: host.socket });
+    // The last question of the first catch-up.
+    await host.until(() => host.engine.requests.includes(`GET /networks/${host.engine.idOf("app")}`));
+    await use(new DockerFixture(host), host);
+  });
+}

@@ -1,0 +1,217 @@
+import assert from "node:assert/strict";
+import { type EngineFixture, engineTest } from "../engine-fixture.ts";
+import { dockerTest } from "./docker-fixture.ts";
+
+const NetworkID = "a".repeat(64);
+const namesInDocker = ({ engine }: EngineFixture) =>
+  [...engine.networks.values()].map(({ Name }) => Name).sort();
+const problems = async ({ engines }: EngineFixture) =>
+  (await engines.engines()).flatMap(({ Problems }) => Problems);
+
+/** Sends what Docker sends for `docker network create`, up to the event. Returns the id of the pool. */
+async function createByDocker(
+  { engine }: EngineFixture,
+  Name: string,
+  options: object = {},
+): Promise<unknown> {
+  const { PoolID } = await engine.plugin("IpamDriver.RequestPool", { Pool: "10.77.0.0/16" });
+  const ask = async (request: object) =>
+    (await engine.plugin("IpamDriver.RequestAddress", { PoolID, ...request })).Address;
+  const Gateway = await ask({ Options: { RequestAddressType: "com.docker.network.gateway" } });
+  const IPv4Data = [
+    { Pool: "10.77.0.0/16", Gateway, AuxAddresses: { router: await ask({ Address: "10.77.5.0" }) } },
+  ];
+  await engine.plugin("NetworkDriver.CreateNetwork", {
+    NetworkID,
+    IPv4Data,
+    Options: { "com.docker.network.generic": options },
+  });
+  const Config = [{ Subnet: "10.77.0.0/16", IPRange: "10.77.5.0/24" }];
+  engine.networks.set(NetworkID, { Name, Driver: "weft", Labels: { team: "a" }, IPAM: { Config } });
+  return PoolID;
+}
+
+dockerTest(
+  "Docker has weft's networks and the bridge for published ports, until the engine is removed",
+  async (_docker, host) => {
+    const { engine, engines } = host;
+    assert.deepEqual(namesInDocker(host), ["app", "docker_gwbridge"]);
+    const bridge = engine.networks.get(engine.idOf("docker_gwbridge"));
+    assert.equal(bridge?.Options?.["com.docker.network.bridge.enable_icc"], "false");
+    await host.createNetwork("only6", { EnableIPv4: false, EnableIPv6: true, Internal: true });
+    await host.networks.removeNetwork("app");
+    await host.until(() => namesInDocker(host).join() === "docker_gwbridge,only6", { wake: true });
+    const { EnableIPv4, Internal } = engine.networks.get(engine.idOf("only6")) ?? {};
+    assert.deepEqual([EnableIPv4, Internal], [false, true]);
+
+    engine.networks.clear(); // a prune
+    engine.emit("network", "destroy", NetworkID, { type: "bridge" });
+    await host.until(() => namesInDocker(host).length === 2);
+    assert.deepEqual((await engines.removeEngine("docker")).Changes, [
+      "removed Docker's network only6",
+      "removed Docker's network docker_gwbridge",
+    ]);
+    assert.deepEqual([namesInDocker(host), await engines.engines()], [[], []]);
+  },
+);
+
+engineTest("a docker_gwbridge that weft has not created stays", async (host) => {
+  host.engine.networks.set(NetworkID, { Name: "docker_gwbridge", Driver: "bridge", IPAM: { Config: [] } });
+  assert.deepEqual(await host.engines.addEngine({ Name: "docker", Socket: host.socket }), {
+    Changes: [],
+    Warnings: [],
+  });
+  await host.engines.removeEngine("docker");
+  assert.deepEqual(namesInDocker(host), ["docker_gwbridge"]);
+});
+
+dockerTest(
+  "an Engine that does not answer is not added, and the former one goes on",
+  async (docker, host) => {
+    await assert.rejects(
+      host.engines.addEngine({ Name: "docker", Socket: "/nowhere" }),
+      /Docker does not answer at \/nowhere/,
+    );
+    assert.deepEqual(await host.engines.engines(), [
+      { Name: "docker", Socket: host.socket, Version: "28.5.2", Tested: true, Problems: [] },
+    ]);
+    await docker.connect();
+  },
+);
+
+dockerTest(
+  "a network that Docker refuses is reported once, and hinders only those that need it",
+  async (docker, host) => {
+    host.engine.networks.set(NetworkID, { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
+    await docker.createNetwork("alike");
+    await docker.createNetwork("later");
+    const message = "Docker refuses the network alike: network with name alike already exists";
+    assert.deepEqual([await problems(host), host.logged.length], [[message], 1]);
+    await host.engines.docker?.sync(["app", "later"]);
+    await assert.rejects(async () => host.engines.docker?.sync(["app", "alike"]), { message });
+    host.engine.networks.delete(NetworkID);
+    await host.engines.docker?.sync(["alike"]);
+    assert.deepEqual(await problems(host), []);
+  },
+);
+
+dockerTest(
+  "a network of Docker becomes one of weft when its name is known, and ends with it",
+  async (_docker, host) => {
+    const { engine, controller } = host;
+    const PoolID = await createByDocker(host, "mine");
+    const waiting = engine.plugin("IpamDriver.RequestAddress", { PoolID });
+    await host.until(() => host.containers.clock.sleeps.includes(10));
+    engine.emit("network", "create", NetworkID, { type: "weft" });
+    let address: unknown;
+    void waiting.then(({ Address }) => {
+      address = Address;
+    });
+    await host.until(() => controller.networks().some(({ name }) => name === "mine"));
+    await host.until(() => address !== undefined, { wake: true });
+    const { labels, pools } = controller.network("mine").info();
+    assert.deepEqual([address, labels, pools[0]?.gateway], ["10.77.5.1/16", { team: "a" }, "10.77.0.1/16"]);
+    await host.engines.docker?.sync();
+    assert.deepEqual([await problems(host), namesInDocker(host)], [[], ["app", "docker_gwbridge", "mine"]]);
+    await engine.plugin("NetworkDriver.DeleteNetwork", { NetworkID });
+    assert.throws(() => controller.network("mine"), { code: "NETWORK_NOT_FOUND" });
+  },
+);
+
+dockerTest(
+  "a network that weft cannot create fails in Docker, or says why when a container needs it",
+  async (_docker, host) => {
+    await assert.rejects(createByDocker(host, "mine", { colour: "red" }), /unknown option "colour"/);
+    const PoolID = await createByDocker(host, "no name");
+    await host.engines.docker?.sync();
+    const message = /weft cannot create Docker's network no name: invalid network name/;
+    assert.match((await problems(host)).join(), message);
+    await assert.rejects(host.engine.plugin("IpamDriver.RequestAddress", { PoolID }), message);
+  },
+);
+
+dockerTest(
+  "Docker's new networks get different subnets, far from those that Docker takes itself",
+  async (_docker, { engine }) => {
+    const ask = () => engine.plugin("IpamDriver.RequestPool", { Pool: "" });
+    const [first, second] = await Promise.all([ask(), ask()]);
+    assert.deepEqual([first.Pool, second.Pool].sort(), ["192.168.224.0/20", "192.168.240.0/20"]);
+    await engine.plugin("IpamDriver.ReleasePool", first);
+    assert.equal((await ask()).Pool, first.Pool);
+    const withoutIpv4 = engine.plugin("IpamDriver.RequestPool", {
+      Pool: "",
+      Options: { "weft.network": NetworkID },
+    });
+    await assert.rejects(withoutIpv4, /needs Docker 28/);
+  },
+);
+
+dockerTest("an address is reserved until Docker gives it back, or for a minute", async (docker, host) => {
+  const PoolID = await docker.poolId("app", 4);
+  const ask = async (Address = "") =>
+    (await host.engine.plugin("IpamDriver.RequestAddress", { PoolID, Address })).Address;
+  const inUse = () => Number(host.controller.network("app").status().pools[0]?.inUse);
+  const before = inUse();
+  // Docker asks again for a fixed address after a crash has cut its first try short.
+  assert.deepEqual(
+    [await ask(), await ask(), await ask("10.66.0.3")],
+    ["10.66.0.2/24", "10.66.0.3/24", "10.66.0.3/24"],
+  );
+  await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
+  await docker.connect();
+  await assert.rejects(ask("10.66.0.2"), /belongs to sandbox docker-a1/);
+  await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
+  assert.equal(inUse(), before + 2);
+  await host.until(() => inUse() === before + 1, { wake: true });
+});
+
+dockerTest("the engine goes whole or not at all, and its networks stay in weft", async (_docker, host) => {
+  await createByDocker(host, "mine");
+  await host.engines.docker?.sync();
+  host.engine.members.set("web", "e".repeat(64));
+  await assert.rejects(host.engines.removeEngine("docker"), /stop web first/);
+  assert.ok(!host.engine.requests.some((request) => request.startsWith("DELETE")));
+  host.engine.members.clear();
+  await host.engines.removeEngine("docker");
+  assert.deepEqual([namesInDocker(host), host.controller.network("mine").name], [[], "mine"]);
+});
+
+for (const isInUse of [false, true])
+  dockerTest(
+    `a network that Docker has removed while weft was down ${isInUse ? "comes back if weft uses it" : "ends"}`,
+    async (_docker, host) => {
+      await createByDocker(host, "mine");
+      await host.engines.docker?.sync();
+      if (isInUse) await host.controller.network("mine").createEndpoint("user");
+      host.engine.networks.delete(NetworkID);
+      await host.engines.docker?.sync();
+      const inWeft = host.controller.networks().some(({ name }) => name === "mine");
+      assert.deepEqual([inWeft, namesInDocker(host).includes("mine")], [isInUse, isInUse]);
+    },
+  );
+
+dockerTest(
+  "a creation that Docker has not finished does not hide the next one with its subnet",
+  async (_docker, host) => {
+    const unfinished = { NetworkID: "0".repeat(64), IPv4Data: [{ Pool: "10.77.0.0/16" }], Options: {} };
+    await host.engine.plugin("NetworkDriver.CreateNetwork", unfinished);
+    await host.engine.plugin("NetworkDriver.CreateNetwork", { ...unfinished, NetworkID });
+    host.engine.networks.set(NetworkID, { Name: "mine", Driver: "weft", IPAM: { Config: [] } });
+    await host.engines.docker?.sync();
+    const { PoolID } = await host.engine.plugin("IpamDriver.RequestPool", { Pool: "10.77.0.0/16" });
+    assert.equal((await host.engine.plugin("IpamDriver.RequestAddress", { PoolID })).Address, "10.77.0.2/16");
+  },
+);
+
+dockerTest("only stopped containers are connected to a network that comes back", async (docker, host) => {
+  const on = (Id: string, State: string) => ({
+    Id,
+    State,
+    NetworkSettings: { Networks: { back: { NetworkID } } },
+  });
+  host.engine.listed = [on("stopped", "exited"), on("running", "running")];
+  for (const id of ["stopped", "running"])
+    host.engine.containers.set(id, { NetworkSettings: { Networks: { back: { Aliases: [id] } } } });
+  await docker.createNetwork("back");
+  assert.deepEqual(host.engine.bodies, [{ Container: "stopped", EndpointConfig: { Aliases: ["stopped"] } }]);
+});

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, realpathSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { pino } from "pino";
+import { NetworkCreate, type NetworkCreateInput } from "../../src/api/index.ts";
+import { Attachments } from "../../src/engines/attachments.ts";
+import { HostEngines } from "../../src/engines/host-engines.ts";
+import { HostNetworks } from "../../src/networks/host-networks.ts";
+import { type ContainerFixture, containerTest } from "../containers/container-fixture.ts";
+import { FixedFacts } from "../facts/fixed-facts.ts";
+import { FakeEngine } from "./fake-engine.ts";
+
+const refuse = async () => assert.fail("this host is in no cluster");
+
+/** A daemon's engines with the kernel in memory, and an engine's API. */
+export class EngineFixture {
+  readonly containers: ContainerFixture;
+  /** Stands for the host's root folder. */
+  readonly root = mkdtempSync(join(realpathSync(tmpdir()), "weft-engines-"));
+  readonly socket = join(this.root, "engine.sock");
+  readonly engine = new FakeEngine(join(this.root, "plugin.sock"));
+  /** The messages of the log, each with its error. */
+  readonly logged: string[] = [];
+  networks: HostNetworks;
+  engines: HostEngines;
+
+  constructor(containers: ContainerFixture) {
+    this.containers = containers;
+    [this.networks, this.engines] = this.#assemble();
+  }
+
+  get controller() {
+    return this.containers.world.controller;
+  }
+
+  get facts(): FixedFacts {
+    const { facts } = this.containers.world.bare;
+    assert.ok(facts instanceof FixedFacts);
+    return facts;
+  }
+
+  /** Creates a network of weft. */
+  async createNetwork(Name: string, request: Partial<NetworkCreateInput> = {}): Promise<string> {
+    return (await this.networks.createNetwork(NetworkCreate.parse({ Name, ...request }))).Id;
+  }
+
+  /** Kills the daemon and starts another. */
+  async crash(meanwhile = () => {}): Promise<void> {
+    await this.engines.close();
+    await this.until(() => !this.engine.isFollowed);
+    await this.containers.crash();
+    meanwhile();
+    [this.networks, this.engines] = this.#assemble();
+    await this.engines.restore();
+  }
+
+  /** Waits until work in the background has had an effect. With `wake`, ends all sleeps meanwhile. */
+  async until(isSo: () => boolean, { wake = false } = {}): Promise<void> {
+    for (const end = Date.now() + 30_000; !isSo(); await setImmediate()) {
+      assert.ok(Date.now() < end, `not so: ${isSo}\n${this.logged.join("\n")}`);
+      if (wake) this.containers.clock.wakeAll();
+    }
+  }
+
+  #assemble(): [HostNetworks, HostEngines] {
+    const { registry, manager, clock } = this.containers;
+    const { controller } = this;
+    const cluster = { createNetwork: refuse, removeNetwork: refuse, endpoints: refuse };
+    const networks = new HostNetworks({ controller, registry, manager, cluster, clock, emit: () => {} });
+    const write = (line: string) =>
+      this.logged.push(`${JSON.parse(line).msg}: ${JSON.parse(line).err?.message}`);
+    const engines = new HostEngines({
+      controller,
+      hostNetworks: networks,
+      registry,
+      attachments: new Attachments({ controller, registry, manager, networks }),
+      records: controller.own("engines"),
+      engineFolders: {},
+      clock,
+      log: pino({}, { write }),
+      root: this.root,
+      pluginSocket: join(this.root, "plugin.sock"),
+    });
+    return [networks, engines];
+  }
+}
+
+/** Runs `use` with a daemon's engines, none of which is added yet. */
+export function engineTest(name: string, use: (fixture: EngineFixture) => Promise<void>): void {
+  containerTest(name, async (containers) => {
+    const fixture = new EngineFixture(containers);
+    await fixture.engine.listen(fixture.socket);
+    try {
+      await use(fixture);
+    } finally {
+      await fixture.engines.close();
+      await fixture.engine.close();
+      rmSync(fixture.root, { recursive: true });
+    }
+  });
+}

@@ -1,0 +1,136 @@
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { Attach } from "../../src/api/index.ts";
+import { podmanVersion } from "../../src/engines/podman-version.ts";
+import { engineFindings } from "../../src/engines/tested-versions.ts";
+import { type EngineFixture, engineTest } from "./engine-fixture.ts";
+
+const settings = "etc/containers/containers.conf.d/weft.conf";
+
+function put({ root }: EngineFixture, file: string, content: string | Buffer): string {
+  mkdirSync(dirname(join(root, file)), { recursive: true });
+  writeFileSync(join(root, file), content);
+  return join(root, file);
+}
+
+const add = ({ engines, socket }: EngineFixture) => engines.addEngine({ Name: "podman", Socket: socket });
+const networkFiles = ({ containers, root }: EngineFixture) =>
+  containers.world.held.all
+    .filter(({ type }) => type === "engine-file")
+    .map(({ id }) => id.slice(root.length));
+
+for (const [version, plugin, file, usesCni] of [
+  ["4.3.1", "cni/weft-cni", "/etc/cni/net.d/weft-app.conflist", true],
+  ["5.8.2", "netavark/weft", "/etc/containers/networks/app.json", false],
+] as const)
+  engineTest(
+    `Podman ${version} is set up once, stays so after a restart, and is left as it was`,
+    async (fixture) => {
+      const { root, engine } = fixture;
+      engine.version = version;
+      await fixture.createNetwork("app");
+      const { Changes, Warnings } = await add(fixture);
+      assert.deepEqual(
+        [Changes.map((line) => line.split(" ")[0]), Warnings],
+        [["linked", "wrote", "keeps"], []],
+      );
+      const link = join(root, "usr/local/lib", plugin);
+      assert.match(
+        readFileSync(realpathSync(link), "utf8"),
+        usesCni ? /exec weft cni/ : /exec weft netavark/,
+      );
+      const written = readFileSync(join(root, settings), "utf8");
+      assert.match(written, /^enable_port_reservation = false$/m);
+      assert.equal(written.includes('network_backend = "cni"'), usesCni);
+      assert.deepEqual(await add(fixture), { Changes: [], Warnings: [] });
+      await fixture.crash();
+      assert.deepEqual(networkFiles(fixture), [file]);
+
+      assert.deepEqual((await fixture.engines.removeEngine("podman")).Changes, [
+        `removed ${link}`,
+        `removed ${join(root, settings)}`,
+      ]);
+      assert.deepEqual(
+        [existsSync(link), networkFiles(fixture), await fixture.engines.engines()],
+        [false, [], []],
+      );
+    },
+  );
+
+engineTest(
+  "weft links no plugin beside its package's, and names the networks that Podman 4 loses",
+  async (fixture) => {
+    fixture.engine.version = "4.9.3";
+    put(fixture, "usr/lib/cni/weft-cni", "");
+    put(fixture, "etc/containers/networks/old.json", "{}");
+    const { Changes, Warnings } = await add(fixture);
+    assert.doesNotMatch(Changes.join(), /linked/);
+    assert.match(Warnings.join(), /does not know its networks old:/);
+  },
+);
+
+engineTest("the listing and the doctor say what has changed since Podman was set up", async (fixture) => {
+  const found = async () =>
+    (await fixture.engines.engines()).flatMap(engineFindings).map(({ Level, Found }) => `${Level}: ${Found}`);
+  fixture.engine.version = "4.3.1";
+  await add(fixture);
+  assert.deepEqual(await found(), ["ok: version 4.3.1, with which weft is tested"]);
+  fixture.engine.version = "6.1.1";
+  assert.deepEqual(await found(), [
+    "warning: version 6.1.1, with which weft is not tested",
+    "problem: Podman was set up for another major version: run weft engine add podman again",
+  ]);
+  assert.deepEqual((await add(fixture)).Warnings, ["weft is not tested with version 6.1.1 of podman"]);
+  rmSync(join(fixture.root, settings));
+  assert.match((await found()).join(), /problem: Podman lacks weft's plugin or settings/);
+});
+
+engineTest("a container of Podman gets its labels and name servers from Podman's API", async (fixture) => {
+  const { engines, engine, controller } = fixture;
+  engine.version = "5.8.2";
+  await add(fixture);
+  await fixture.createNetwork("app");
+  const attach = (Name: string, netns: string, Dns: string[] = []) => {
+    engine.containers.set(Name, {
+      Config: { Labels: { tier: "front" } },
+      HostConfig: { Dns: ["192.0.2.9"] },
+    });
+    return engines.attachContainer(
+      Attach.parse({
+        Container: Name,
+        Name,
+        Netns: `/run/netns/${netns}`,
+        Dns,
+        Endpoint: { Network: "app" },
+      }),
+    );
+  };
+  await attach("pod", "cni-1");
+  await attach("web", "netns-2");
+  await attach("db", "netns-3", ["192.0.2.7"]);
+  const tierOf = (name: string) => fixture.containers.registry.find(name).config.Labels.tier;
+  await fixture.until(() => tierOf("web") === "front" && tierOf("db") === "front");
+  assert.deepEqual(
+    ["web", "db"].map((name) => controller.sandbox(name).info().dns),
+    [["192.0.2.9"], ["192.0.2.7"]],
+  );
+  assert.ok(!engine.requests.includes("GET /containers/pod/json"));
+  await assert.rejects(engines.removeEngine("podman"), /stop web, db first/);
+});
+
+engineTest("Podman's version comes from its Debian package, or else from the program", async (fixture) => {
+  const packaged = put(fixture, "usr/bin/podman", "");
+  const own = put(fixture, "opt/podman", `${"x".repeat(2_000_000)}github.com/containers/podman/v5/libpod`);
+  assert.equal(await podmanVersion(packaged, fixture.root), "");
+  put(
+    fixture,
+    "usr/share/doc/podman/changelog.Debian.gz",
+    gzipSync("libpod (2:4.3.1+ds1-8) bookworm; urgency=medium"),
+  );
+  assert.deepEqual(
+    [await podmanVersion(packaged, fixture.root), await podmanVersion(own, fixture.root)],
+    ["4.3.1", "5"],
+  );
+});

@@ -1,0 +1,12 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { quorumFinding } from "../../../src/explain/doctor/quorum-finding.ts";
+
+test("only a manager advises a restore: a worker may itself be cut off", () => {
+  const lost = { voters: 3, needed: 2, silent: ["node2", "node3"], joining: [] };
+  assert.match(quorumFinding({ ...lost, standing: "no quorum" }).Advice, /weft cluster restore/);
+  assert.match(
+    quorumFinding({ ...lost, standing: undefined }).Advice,
+    /^run weft doctor on a manager; .* node2, node3 at the managers' port[^:]*$/,
+  );
+});

@@ -1,0 +1,128 @@
+import assert from "node:assert/strict";
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import {
+  nameserverFinding,
+  tableFindings,
+  wayOutFindings,
+} from "../../../src/explain/doctor/reach-findings.ts";
+import type { HostLink, WayOut } from "../../../src/facts/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
+
+const eth0: HostLink = {
+  name: "eth0",
+  kind: "device",
+  mtu: 1500,
+  loopback: false,
+  up: true,
+  running: true,
+  ours: false,
+};
+const gateway = parseAddress("192.0.2.1");
+const router6 = parseAddress("fe80::1");
+
+/** Returns the findings of a host as `CHECK LEVEL: FOUND`. */
+function found(ways: { readonly 4?: WayOut; readonly 6?: WayOut }, more: Partial<FixedFacts> = {}, off = "") {
+  const facts = Object.assign(new FixedFacts(), more);
+  if (ways[4] !== undefined) facts.waysOut.set(4, ways[4]);
+  if (ways[6] !== undefined) facts.waysOut.set(6, ways[6]);
+  facts.sysctls.set("net/ipv4/ip_forward", "1");
+  facts.sysctls.set(`net/ipv4/conf/${off}/forwarding`, "0");
+  return wayOutFindings(facts, true).map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
+}
+
+const table: readonly (readonly [
+  what: string,
+  ways: Parameters<typeof found>[0],
+  expected: readonly RegExp[],
+])[] = [
+  ["a router", { 4: { link: eth0, gateway } }, [/^way out: IPv4 ok: eth0, by 192\.0\.2\.1$/]],
+  ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^way out: IPv6 ok: eth0, by fe80::1$/]],
+  ["a tunnel", { 4: { link: { ...eth0, kind: "wireguard" } } }, [/^way out: IPv4 ok: eth0$/]],
+  [
+    "a cable that is not plugged in, and IPv6 by another link",
+    { 4: { link: { ...eth0, running: false }, gateway }, 6: { link: eth0, gateway: router6 } },
+    [/^way out: IPv4 problem: eth0, which has no carrier/, /^way out: IPv6 ok/],
+  ],
+  [
+    "a default route on the host's end of a sandbox's interface",
+    { 4: { link: { ...eth0, name: "veth1", kind: "veth", ours: true } } },
+    [/^way out: IPv4 problem: veth1, which belongs to weft/],
+  ],
+  [
+    "a default route on a bridge of weft without a router",
+    { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true } } },
+    [/^way out: IPv4 problem: br-1, which belongs to weft/],
+  ],
+  [
+    "a router in a sandbox or behind a bridge of weft",
+    { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true }, gateway } },
+    [/^way out: IPv4 ok/],
+  ],
+  [
+    "no DHCP server",
+    { 4: { link: eth0, source: parseAddress("169.254.7.7") } },
+    [/^way out: IPv4 problem: eth0, which has only the automatic address 169\.254\.7\.7/],
+  ],
+  ["no default route", {}, [/^way out warning: no route leads to the Internet/]],
+];
+
+for (const [what, ways, expected] of table)
+  test(`the way out: ${what}`, () => {
+    const lines = found(ways);
+    assert.equal(lines.length, expected.length, lines.join("\n"));
+    for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? "", pattern);
+  });
+
+test("the way out: an interface that is down, or that does not forward", () => {
+  assert.match(found({}, { down: ["eth1"] }).join(), /^way out problem: .* eth1 is down$/);
+  assert.match(
+    found({ 4: { link: eth0, gateway } }, {}, "eth0").join(),
+    /problem: eth0, where forwarding is off/,
+  );
+});
+
+test("a nearly full table of the kernel is a problem, with the sysctl that enlarges it", () => {
+  const tables = [
+    { holds: "connections", used: 950, limit: 1000, sysctl: "net/netfilter/nf_conntrack_max" },
+    { holds: "IPv4 neighbours", used: 900, limit: 1024, sysctl: "net/ipv4/neigh/default/gc_thresh3" },
+  ] as const;
+  const findings = tableFindings(Object.assign(new FixedFacts(), { tables }));
+  assert.deepEqual(
+    findings.map(({ Check, Level, Advice }) => [Check, Level, Advice]),
+    [
+      [
+        "kernel table: connections",
+        "problem",
+        "sysctl -w net/netfilter/nf_conntrack_max=2000, and write it to /etc/sysctl.d",
+      ],
+    ],
+  );
+});
+
+test("a name server that refuses questions answers, and one that nobody runs does not", async () => {
+  const socket = createSocket("udp4");
+  socket.on("message", (message, { port, address }) => {
+    const reply = Buffer.from(message);
+    reply.writeUInt16BE(0x8105, 2); // a response with REFUSED
+    socket.send(reply, port, address);
+  });
+  socket.bind(0, "127.0.0.1");
+  await once(socket, "listening");
+  const server = `127.0.0.1:${socket.address().port}`;
+  const facts = new FixedFacts();
+  const levelOf = async (...dns: readonly string[]) => (await nameserverFinding(facts, dns)).Level;
+  try {
+    assert.equal(await levelOf(server), "ok");
+    assert.equal(await levelOf(server, "127.0.0.1:1"), "note");
+    assert.equal(await levelOf("127.0.0.1:1"), "warning");
+    assert.equal(await levelOf(), "warning");
+    facts.resolvConfText = "nameserver fe80::1%eth0";
+    const { Found } = await nameserverFinding(facts, []);
+    assert.equal(Found, "cannot check fe80::1%eth0: link-local");
+  } finally {
+    socket.close();
+  }
+});

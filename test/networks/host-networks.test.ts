@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { suite } from "node:test";
+import { NetworkConnect, NetworkCreate, type NetworkCreateInput } from "../../src/api/index.ts";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { HostNetworks } from "../../src/networks/host-networks.ts";
+import { type ContainerFixture, containerTest, withCommand } from "../containers/container-fixture.ts";
+import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
+
+const refuse = async () => {
+  throw new Error("this host is in no cluster");
+};
+const noCluster = { createNetwork: refuse, removeNetwork: refuse, endpoints: refuse };
+
+const networksOf = ({ world, registry, manager, clock, events }: ContainerFixture) =>
+  new HostNetworks({
+    controller: world.controller,
+    registry,
+    manager,
+    cluster: noCluster,
+    clock,
+    emit: ({ Action, Actor: { Name, Attributes } }) =>
+      events.push(["network", Action, Name, Attributes?.sandbox ?? ""].join(" ").trimEnd()),
+  });
+
+const create = (networks: HostNetworks, Name: string, facts: Partial<NetworkCreateInput> = {}) =>
+  networks.createNetwork(NetworkCreate.parse({ Name, ...facts }));
+
+suite("the networks of a host", () => {
+  containerTest("are removed by four digits of their id, but not by fewer", async (fixture) => {
+    const networks = networksOf(fixture);
+    const { Id } = await create(networks, "front");
+    const digits = Id.slice(0, 3);
+    await assert.rejects(networks.removeNetwork(digits), {
+      code: "NETWORK_NOT_FOUND",
+      message: `network ${digits} not found: to remove network front by its id, give at least 4 digits`,
+    });
+    await networks.removeNetwork(Id.slice(0, 4));
+    await create(networks, "b9");
+    await networks.removeNetwork("b9");
+  });
+
+  containerTest("are listed by their type, and a wrong type is refused", async (fixture) => {
+    const networks = networksOf(fixture);
+    await create(networks, "front");
+    const named = (type: string) => networks.networks({ type: [type] }).map(({ Name }) => Name);
+    assert.deepEqual(named("custom"), ["front"]);
+    assert.deepEqual(named("builtin").toSorted(), ["bridge", "host", "none"]);
+    assert.throws(() => named("built-in"), {
+      code: "INVALID_OPTION",
+      message: "invalid filter type=built-in: it should be one of builtin, custom",
+    });
+  });
+
+  containerTest(
+    "are listed by their scope",
+    async (fixture) => {
+      const networks = networksOf(fixture);
+      await create(networks, "near");
+      const options = { [overlayOption.vni]: "70000" };
+      await fixture.world.controller.createNetwork("overlay", "far", { options });
+      const named = (scope: string) => networks.networks({ scope: [scope] }).map(({ Name }) => Name);
+      assert.deepEqual(named("global"), ["far"]);
+      assert.ok(named("local").includes("near"));
+      assert.equal((await networks.network("far", { verbose: false })).Scope, "global");
+    },
+    { overlay: overlayFacts() },
+  );
+
+  containerTest("stay at a prune if a negated filter matches", async (fixture) => {
+    const networks = networksOf(fixture);
+    for (const label of ["keep", "test", "old"]) await create(networks, label, { Labels: { [label]: "" } });
+    const filters = { "label!": ["keep", "test"] };
+    assert.deepEqual(await networks.pruneNetworks(filters), { NetworksDeleted: ["old"] });
+  });
+
+  containerTest("can be removed, and a stopped sandbox disconnected from them", async (fixture) => {
+    const networks = networksOf(fixture);
+    await create(networks, "mary");
+    const config = withCommand("web", { Networks: [{ Network: "mary" }] });
+    await fixture.manager.createSandbox(config, { start: false });
+    await networks.removeNetwork("mary");
+    const request = { Sandbox: "web", Force: false };
+    await assert.rejects(networks.disconnect("marry", request), { code: "NETWORK_NOT_FOUND" });
+    await networks.disconnect("mary", request);
+    assert.deepEqual(fixture.record("web").networks, []);
+    assert.deepEqual(fixture.events.slice(-2), ["network destroy mary", "disconnect web mary"]);
+  });
+
+  containerTest("are described while the command of a new sandbox starts", async (fixture) => {
+    const networks = networksOf(fixture);
+    const { commands, manager } = fixture;
+    const create = commands.create.bind(commands);
+    const names: string[] = [];
+    commands.create = async (init) => {
+      const { Containers } = await networks.network("bridge", { verbose: false });
+      names.push(...Object.values(Containers).map(({ Name }) => Name));
+      return create(init);
+    };
+    await manager.createSandbox(withCommand("web"), { start: true });
+    assert.deepEqual(names, ["web"]);
+  });
+
+  containerTest("name a sandbox in their events, however the client has named it", async (fixture) => {
+    const networks = networksOf(fixture);
+    await create(networks, "front");
+    const { Id } = await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    await networks.connect("front", NetworkConnect.parse({ Sandbox: Id }));
+    await networks.disconnect("front", { Sandbox: Id.slice(0, 6), Force: false });
+    const own = fixture.events.filter((event) => event.startsWith("network "));
+    assert.deepEqual(own.slice(-2), ["network connect front web", "network disconnect front web"]);
+  });
+});

@@ -1,0 +1,185 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MacAddress, parseMac } from "../../src/core/index.ts";
+import {
+  type DeleteFlowsEffect,
+  hostNetns,
+  identityOf,
+  type KernelObject,
+  type LinkObject,
+  type NetnsObject,
+  type NftElementObject,
+} from "../../src/kernel/index.ts";
+import type { Changes, Wanted } from "../../src/reconciler/index.ts";
+import {
+  address,
+  adopted,
+  bridge,
+  element,
+  file,
+  held,
+  netns,
+  sandbox,
+  sysctl,
+  table,
+  up,
+  wanted,
+} from "./objects.ts";
+import { assertObjects, newWorld, operations, refusing, type World } from "./reconciler-fixture.ts";
+
+const give = (owner: string, ...objects: readonly Wanted["object"][]): Changes =>
+  new Map([[owner, wanted(...objects)]]);
+
+const runtimes: NetnsObject = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net", identity: "7" };
+
+const moved = (from: string, mac: MacAddress, name = "eth0"): LinkObject => ({
+  kind: "link",
+  netns: sandbox,
+  name,
+  spec: { type: "moved", from },
+  mac,
+});
+const mac = parseMac("02:00:00:00:00:01");
+const otherMac = parseMac("02:00:00:00:00:02");
+
+const forget: DeleteFlowsEffect = {
+  effect: "delete-flows",
+  netns: hostNetns,
+  family: 4,
+  originalPort: 53,
+};
+const port: Wanted = { object: element("p53"), effectsWhenGone: [forget] };
+
+/** Returns a host on which a former process made `changes` and then died. */
+async function afterCrash(changes: Changes, prepare: (world: World) => void = () => {}): Promise<World> {
+  const world = newWorld();
+  prepare(world);
+  await world.reconciler.change(changes);
+  operations(world);
+  world.kernel.effects.splice(0);
+  return world.restarted();
+}
+
+/** Runs a sync with interrupted removals, and waits until they have ended. */
+async function resume(world: World, ...interrupted: readonly Changes[]): Promise<void> {
+  const { failures, takenDown } = await world.reconciler.sync({ interrupted });
+  assert.deepEqual(failures, []);
+  for (const { removed } of takenDown) await removed;
+}
+
+test("a sync removes what remains of an interrupted removal and creates none of it again", async () => {
+  const objects = [netns(), file("hosts", "a\n"), bridge(), address("br0", "10.0.0.1/24"), table()];
+  const first = await afterCrash(give("a", ...objects, held("dns")));
+  await resume(first, give("a", ...objects, held("dns")));
+  assertObjects(first);
+  assert.deepEqual(first.things.log, []);
+  operations(first);
+  const second = first.restarted();
+  await resume(second, give("a", ...objects));
+  assert.deepEqual(operations(second), []);
+  assert.deepEqual([...second.reconciler.desired.owners()], []);
+});
+
+test("a moved link is returned to the host if it still exists", async () => {
+  const objects = [netns(), moved("pg0", mac), address("eth0", "10.0.0.2/24", sandbox), up("eth0", sandbox)];
+  const plan = give("a", ...objects);
+  const world = await afterCrash(plan, ({ kernel }) => kernel.addForeign([adopted("pg0")]));
+  await resume(world, plan);
+  assertObjects(world, adopted("pg0"));
+  operations(world);
+  await resume(world.restarted(), plan);
+  assert.deepEqual(operations(world), []);
+});
+
+test("weft's objects are removed from a runtime's namespace before it is unmounted, and the runtime's own stay", async () => {
+  const plan = give("a", runtimes, up("lo", sandbox), table(sandbox), element("x", sandbox));
+  const world = await afterCrash(plan);
+  const tunnel: LinkObject = { ...adopted("tun0"), netns: sandbox };
+  world.kernel.addForeign([tunnel]);
+  await resume(world, plan);
+  assert.deepEqual(operations(world), [
+    `delete ${identityOf(table(sandbox))}`,
+    `delete ${identityOf(runtimes)}`,
+  ]);
+  const inside = "/proc/7/ns/net";
+  assertObjects(world, { ...tunnel, netns: inside }, up("lo", inside));
+});
+
+test("the effects of a removal run whether the crash came before or after the removal", async () => {
+  const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
+  const before = await afterCrash(plan);
+  await resume(before, plan);
+  assert.deepEqual(before.kernel.effects.splice(0), [forget]);
+  const after = before.restarted();
+  await resume(after, plan);
+  assert.deepEqual(after.kernel.effects, [forget]);
+});
+
+test("an object that another owner wants with the same value stays, and no effect runs", async () => {
+  const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
+  const world = await afterCrash(plan);
+  world.reconciler.stage(new Map([["b", [{ object: table() }, port]]]));
+  await resume(world, plan);
+  assert.deepEqual(operations(world), []);
+  assert.deepEqual(world.kernel.effects, []);
+  assertObjects(world, table(), element("p53"));
+});
+
+test("an object that another owner wants with another value belongs to that owner", async () => {
+  const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
+  const world = await afterCrash(plan);
+  const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], comment: "elsewhere" } };
+  world.reconciler.stage(give("b", table(), other));
+  await resume(world, plan);
+  assert.deepEqual(world.kernel.effects, [forget]);
+  const existing = world.kernel.all().find(({ object }) => identityOf(object) === identityOf(other));
+  assert.deepEqual(existing?.object, other);
+});
+
+test("a moved link and another owner's link of the same name are distinguished by their MAC addresses", async () => {
+  const plan = give("a", moved("pg0", mac));
+  for (const [own, comes] of [
+    [mac, ["pg0"]],
+    [otherMac, []],
+  ] as const) {
+    const world = await afterCrash(give("box", netns()), ({ kernel }) =>
+      kernel.addForeign([adopted("pg0"), adopted("pg1")]),
+    );
+    const existing = own === mac ? moved("pg0", mac) : moved("pg1", otherMac);
+    await world.kernel.apply([{ op: "create", object: existing }]);
+    world.reconciler.stage(new Map([...give("box", netns()), ...give("b", moved("pg1", otherMac))]));
+    operations(world);
+    await resume(world, plan);
+    const expected = own === mac ? ["delete", "create"].map((op) => `${op} ${identityOf(existing)}`) : [];
+    assert.deepEqual(operations(world), expected);
+    const names = world.kernel.all().flatMap(({ object }) => (object.kind === "link" ? [object.name] : []));
+    assert.deepEqual(names.sort(), own === mac ? ["eth0", ...comes] : ["eth0", "pg0"]);
+  }
+});
+
+test("objects of other programs are not removed in place of the interrupted removal's objects", async () => {
+  const world = newWorld();
+  const theirs: readonly KernelObject[] = [bridge(), up("br0"), sysctl("net/ipv4/ip_forward", "0")];
+  world.kernel.addForeign(theirs);
+  await resume(world, give("a", bridge(), sysctl("net/ipv4/ip_forward", "1")));
+  assert.deepEqual(operations(world), []);
+  assertObjects(world, ...theirs);
+});
+
+test("a removal that fails is reported, does not block others, and succeeds at the next sync", async () => {
+  const first = give("a", netns(), moved("pg0", mac));
+  const second = give("b", bridge());
+  const world = await afterCrash(new Map([...first, ...second]), ({ kernel }) =>
+    kernel.addForeign([adopted("pg0")]),
+  );
+  refusing(world, ({ op, object }) => op === "delete" && object.kind === "link" && object.name === "eth0");
+  const { takenDown } = await world.reconciler.sync({ interrupted: [first, second] });
+  const [one, other] = takenDown;
+  await assert.rejects(one?.removed ?? Promise.resolve(), /netns .* is kept because link .* eth0 in it/);
+  await other?.removed;
+  // The link would be lost with the namespace.
+  assertObjects(world, netns(), { ...moved("pg0", mac), spec: { type: "adopted" } });
+  world.kernel.onOperation = () => undefined;
+  await resume(world, first);
+  assertObjects(world, adopted("pg0"));
+});

@@ -1,0 +1,359 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { identityOf, type KernelObject } from "../../src/kernel/index.ts";
+import { needsJournal, StoreJournal } from "../../src/reconciler/index.ts";
+import { MemoryStore } from "../../src/store/index.ts";
+import {
+  address,
+  adopted,
+  bridge,
+  element,
+  file,
+  held,
+  netns,
+  port,
+  sandbox,
+  sysctl,
+  table,
+  up,
+  wanted,
+} from "./objects.ts";
+import { assertObjects, newWorld, operations, refusing } from "./reconciler-fixture.ts";
+
+const forward = (value: string) => sysctl("net/ipv4/conf/all/log_martians", value);
+
+const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
+  world.kernel.all().find((found) => identityOf(found.object) === identityOf(object))?.object;
+
+test("objects that cannot carry weft's mark need the journal", () => {
+  const own = (link: string) => link === "br0";
+  const journaled = [
+    forward("1"),
+    sysctl("k", "1", "eth9"),
+    port("eth9"),
+    address("eth9", "10.0.0.1/24"),
+    up("eth9"),
+  ];
+  for (const object of journaled) assert.ok(needsJournal(object, own), identityOf(object));
+  const marked = [
+    sysctl("k", "1", "br0"),
+    address("br0", "10.0.0.1/24"),
+    up("br0"),
+    up("eth0", sandbox),
+    bridge(),
+    netns(),
+    file("a", ""),
+    port("br0"),
+    table(),
+    element("a"),
+    held("a"),
+  ];
+  for (const object of marked) assert.ok(!needsJournal(object, own), object.kind);
+});
+
+test("the former value is recorded before the write, and restored when the last owner is gone", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([forward("0")]);
+  world.kernel.onOperation = ({ object }) => {
+    if (object.kind === "sysctl" && object.value === "1")
+      assert.deepEqual(world.journal.get(identityOf(object))?.former, forward("0"));
+    return undefined;
+  };
+  await world.reconciler.change(
+    new Map([
+      ["a", wanted(forward("1"))],
+      ["b", wanted(forward("1"))],
+    ]),
+  );
+  assert.deepEqual(objectOn(world, forward("1")), forward("1"));
+  await world.reconciler.takeDown(new Map([["a", []]]));
+  assert.deepEqual(objectOn(world, forward("1")), forward("1"));
+  await world.reconciler.takeDown(new Map([["b", []]]));
+  assert.deepEqual(objectOn(world, forward("1")), forward("0"));
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("an adopted link gets its former addresses and state back", async () => {
+  const world = newWorld();
+  const before = [adopted("eth9"), address("eth9", "10.0.0.1/24")];
+  world.kernel.addForeign(before);
+  const plan = wanted(
+    adopted("eth9"),
+    address("eth9", "10.0.0.1/24"),
+    address("eth9", "10.9.0.1/24"),
+    up("eth9"),
+  );
+  await world.reconciler.change(new Map([["a", plan]]));
+  assertObjects(world, ...plan.map(({ object }) => object));
+  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  await removed;
+  assertObjects(world, ...before);
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("objects on a link that the same change creates are not journaled", async () => {
+  const world = newWorld();
+  await world.reconciler.change(
+    new Map([["a", wanted(bridge(), address("br0", "10.0.0.1/24"), up("br0"), sysctl("k", "1", "br0"))]]),
+  );
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("a change that fails leaves nothing in the journal", async () => {
+  const world = newWorld();
+  for (const fails of ["link", "sysctl", "nft-table"]) {
+    const error = refusing(world, ({ object, op }) => op === "create" && object.kind === fails);
+    await assert.rejects(
+      world.reconciler.change(new Map([["a", wanted(bridge(), forward("1"), table())]])),
+      error,
+    );
+    assert.deepEqual([...world.journal.entries()], [], fails);
+    assert.deepEqual(
+      operations(world).filter((one) => one.includes("sysctl")).length % 2,
+      0,
+      "each value that was written has been restored",
+    );
+  }
+});
+
+test("a crash between the journal entry and the write is repaired at the next start", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([forward("0")]);
+  world.kernel.apply = () => new Promise(() => {}); // the process dies here
+  void world.reconciler.change(new Map([["a", wanted(forward("1"))]]));
+  while ([...world.journal.entries()].length === 0) await new Promise((resolve) => setImmediate(resolve));
+  const { kernel } = newWorld();
+  kernel.addForeign([forward("1")]); // as if the write had happened before the crash
+  const next = newWorld(kernel, world.store);
+  assert.deepEqual((await next.reconciler.sync()).failures, []);
+  assert.deepEqual(objectOn(next, forward("1")), forward("0"));
+  assert.deepEqual([...next.journal.entries()], []);
+});
+
+test("a restart keeps the value from before the first start", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([forward("0")]);
+  await world.reconciler.change(new Map([["a", wanted(forward("1"))]]));
+  const next = world.restarted();
+  next.reconciler.stage(new Map([["a", wanted(forward("1"))]]));
+  await next.reconciler.sync();
+  await next.reconciler.takeDown(new Map([["a", []]]));
+  assert.deepEqual(objectOn(next, forward("1")), forward("0"));
+});
+
+test("a former value is not restored when its link no longer exists", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9"), sysctl("k", "0", "eth9")]);
+  const other = wanted(bridge());
+  await world.reconciler.change(
+    new Map([
+      ["a", wanted(sysctl("k", "1", "eth9"))],
+      ["b", other],
+    ]),
+  );
+  world.kernel.removeForeign([adopted("eth9")]);
+  const { removed } = await world.reconciler.change(
+    new Map([
+      ["a", []],
+      ["b", wanted(bridge("br1"))],
+    ]),
+  );
+  await removed;
+  assert.deepEqual([...world.journal.entries()], []);
+  assertObjects(world, bridge("br1"));
+});
+
+test("the journal has one durable entry for each identity, whatever characters the identity has", async () => {
+  const store = new MemoryStore();
+  const journal = new StoreJournal(store);
+  const odd = file("näme with ümläuts/and spaces", "");
+  await journal.record([
+    { object: odd, former: null },
+    { object: forward("1"), former: forward("0") },
+  ]);
+  await journal.record([{ object: odd, former: null }]);
+  const again = new StoreJournal(store);
+  assert.deepEqual(again.get(identityOf(odd)), { object: odd, former: null });
+  assert.equal([...again.entries()].length, 2);
+  await again.forget([identityOf(odd)]);
+  assert.deepEqual(
+    [...journal.entries()].map(({ former }) => former),
+    [forward("0")],
+  );
+});
+
+test("entries of another host, or from before the last boot, are deleted", async () => {
+  const store = new MemoryStore();
+  const former = (value: string) => ({ object: forward("1"), former: forward(value) });
+  await new StoreJournal(store).record([former("0")]); // written by an older version, without a host
+  const journal = new StoreJournal(store);
+  await journal.startOn("first boot");
+  assert.deepEqual([...journal.entries()], [former("0")]);
+  const same = new StoreJournal(store);
+  await same.startOn("first boot");
+  assert.deepEqual([...same.entries()], [former("0")]);
+  const next = new StoreJournal(store);
+  await next.startOn("second boot");
+  assert.deepEqual([...next.entries()], []);
+  await next.record([former("1")]);
+  assert.deepEqual(next.get(identityOf(forward("1"))), former("1"));
+  await next.startOn("second boot");
+  assert.deepEqual([...next.entries()], [former("1")]);
+});
+
+/** weft's bridge with a port that somebody else created. */
+const adoptedPort = wanted(bridge(), adopted("eth9"), port("eth9"), up("eth9"));
+
+test("an adopted bridge port is detached, and its entry deleted, before the bridge is deleted", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  assert.deepEqual(
+    [...world.journal.entries()],
+    [
+      { object: port("eth9"), former: null },
+      { object: up("eth9"), former: null },
+    ],
+  );
+  const done = world.kernel.operations.length;
+  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  assert.deepEqual([...world.journal.entries()], []);
+  await removed;
+  const undone = world.kernel.operations.slice(done).map(({ op, object }) => `${op} ${identityOf(object)}`);
+  assert.deepEqual(undone, [
+    "delete up host eth9",
+    "delete port host eth9",
+    "delete link host br0",
+    "delete link host eth9",
+  ]);
+  assertObjects(world, adopted("eth9"));
+});
+
+test("an adopted link returns to its former bridge", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  assert.deepEqual(objectOn(world, port("eth9")), port("eth9"));
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9"));
+});
+
+test("an adopted link that somebody moved to another bridge stays there", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  world.kernel.addForeign([bridge("theirs"), port("eth9", "theirs")]);
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"));
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("the next start detaches an adopted link that no owner wants any more", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  const next = world.restarted();
+  const { failures } = await next.reconciler.sync();
+  assert.deepEqual(failures, []);
+  assertObjects(next, adopted("eth9"));
+  assert.deepEqual([...next.journal.entries()], []);
+});
+
+/** Plugs the network card back in and sets it up by hand. */
+const cardComesBack = (world: ReturnType<typeof newWorld>) =>
+  world.kernel.addForeign([adopted("eth9"), up("eth9")]);
+
+test("entries of a link that was removed are deleted when its owner gives it up, and a new link of that name is not touched", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  world.kernel.removeForeign([adopted("eth9")]);
+  await world.reconciler.sync();
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assert.deepEqual([...world.journal.entries()], []);
+  cardComesBack(world);
+  assert.deepEqual((await world.reconciler.sync()).failures, []);
+  assertObjects(world, adopted("eth9"), up("eth9"));
+});
+
+test("a link that was unplugged and plugged in again keeps the state that it came back with", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  world.kernel.removeForeign([adopted("eth9")]);
+  await world.reconciler.sync();
+  assert.deepEqual([...world.journal.entries()], []);
+  cardComesBack(world);
+  await world.reconciler.sync();
+  assertObjects(world, ...adoptedPort.map(({ object }) => object));
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assertObjects(world, adopted("eth9"), up("eth9"));
+});
+
+test("a card that comes back down is set up by weft, and set down in the end", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  world.kernel.removeForeign([adopted("eth9")]);
+  await world.reconciler.sync();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.sync();
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assertObjects(world, adopted("eth9"));
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("the entry of a state that somebody reset and that weft could not set again is deleted when its owner gives it up", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  await world.reconciler.change(new Map([["a", adoptedPort]]));
+  world.kernel.removeForeign([up("eth9")]);
+  refusing(world, ({ op, object }) => op === "create" && object.kind === "up");
+  assert.equal((await world.reconciler.sync()).failures.length, 1);
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assert.deepEqual([...world.journal.entries()], []);
+  world.kernel.addForeign([up("eth9")]);
+  await world.reconciler.sync();
+  assertObjects(world, adopted("eth9"), up("eth9"));
+});
+
+test("deleting somebody else's bridge also ends the journal entries of the objects on it", async () => {
+  const world = newWorld();
+  const theirs = wanted(adopted("br9"), address("br9", "10.9.0.1/24"), sysctl("k", "1", "br9"), up("br9"));
+  world.kernel.addForeign([adopted("br9")]);
+  await world.reconciler.change(new Map([["a", theirs]]));
+  assert.equal([...world.journal.entries()].length, 3);
+  world.kernel.removeForeign([adopted("br9")]);
+  await world.reconciler.sync();
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assert.deepEqual([...world.journal.entries()], []);
+});
+
+test("a value that was written by a request with an unknown outcome is restored when its owner gives it up", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9")]);
+  const { apply, read } = world.kernel;
+  world.reconciler.stage(new Map([["a", adoptedPort]]));
+  let broken = false;
+  world.kernel.apply = async (operations) => {
+    await apply.call(world.kernel, operations);
+    broken = true;
+    throw new Error("broken off");
+  };
+  world.kernel.read = (query) =>
+    broken ? Promise.reject(new Error("still broken")) : read.call(world.kernel, query);
+  await world.reconciler.sync();
+  Object.assign(world.kernel, { apply, read });
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assert.equal(objectOn(world, up("eth9")), undefined);
+  assert.equal(objectOn(world, port("eth9")), undefined);
+});
+
+test("a link that was up before weft recorded it stays up after a crash", async () => {
+  const world = newWorld();
+  world.kernel.addForeign([adopted("eth9"), up("eth9")]);
+  world.reconciler.stage(new Map([["a", wanted(adopted("eth9"), up("eth9"))]]));
+  await world.reconciler.sync();
+  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  assertObjects(world, adopted("eth9"), up("eth9"));
+});

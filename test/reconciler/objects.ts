@@ -1,0 +1,190 @@
+import { createSecretKey } from "node:crypto";
+import {
+  type IpAddress,
+  type Prefix,
+  parseAddress,
+  parseInterfaceAddress,
+  parseMac,
+} from "../../src/core/index.ts";
+import {
+  hostNetns,
+  type IpsecPolicyObject,
+  type IpsecStateObject,
+  type IpvlanSpec,
+  type KernelObject,
+  type LinkObject,
+  type MacvlanSpec,
+  type NetnsRef,
+  type NftElementObject,
+  type NftTableObject,
+  type PortObject,
+  type SysctlObject,
+  tableName,
+} from "../../src/kernel/index.ts";
+import type { HeldObject, Wanted } from "../../src/reconciler/index.ts";
+
+/** The folder of the test reconcilers' namespaces. */
+export const netnsFolder = "/run/test/netns";
+/** The folder of the test reconcilers' files. */
+export const fileFolder = "/run/test/files";
+/** The namespace of a sandbox. */
+export const sandbox: NetnsRef = `${netnsFolder}/one`;
+
+export const netns = (path: NetnsRef = sandbox): KernelObject => ({ kind: "netns", netns: path });
+
+export const bridge = (name = "br0", more: Partial<LinkObject> = {}): LinkObject => ({
+  kind: "link",
+  netns: hostNetns,
+  name,
+  spec: { type: "bridge" },
+  ...more,
+});
+
+export const adopted = (name: string): LinkObject => bridge(name, { spec: { type: "adopted" } });
+
+export const veth = (name = "veth0", peer = "eth0", place: NetnsRef = sandbox): LinkObject =>
+  bridge(name, { spec: { type: "veth", peer: { netns: place, name: peer } } });
+
+export const vlan = (id: number, parent = "eth9"): LinkObject =>
+  bridge(`${parent}.${id}`, { spec: { type: "vlan", parent, id, protocol: "802.1Q" } });
+
+export const macvlan = (mode: MacvlanSpec["mode"], parent = "eth9", place: NetnsRef = sandbox): LinkObject =>
+  bridge("eth0", { netns: place, spec: { type: "macvlan", parent, mode } });
+
+export const ipvlan = (
+  mode: IpvlanSpec["mode"],
+  flag: IpvlanSpec["flag"],
+  parent = "eth9",
+  place: NetnsRef = sandbox,
+): LinkObject => bridge("eth0", { netns: place, spec: { type: "ipvlan", parent, mode, flag } });
+
+export const address = (link: string, text: string, place: NetnsRef = hostNetns): KernelObject => ({
+  kind: "address",
+  netns: place,
+  link,
+  address: parseInterfaceAddress(text),
+});
+
+export const up = (link: string, place: NetnsRef = hostNetns): KernelObject => ({
+  kind: "up",
+  netns: place,
+  link,
+});
+
+export const port = (link = "veth0", master = "br0"): PortObject => ({
+  kind: "port",
+  netns: hostNetns,
+  link,
+  master,
+  hairpin: false,
+  isolated: false,
+});
+
+/** A tunnel from 192.0.2.1. */
+export const vxlan = (vni = 70_000): LinkObject =>
+  bridge("vx0", { spec: { type: "vxlan", vni, local: parseAddress("192.0.2.1"), port: 4789 } });
+
+/** The entry of a remote MAC address in the link's own table, or without `destination` in the table of its bridge. */
+export const fdb = (link: string, destination?: string): KernelObject => ({
+  kind: "fdb",
+  netns: hostNetns,
+  link,
+  mac: parseMac("02:42:0a:58:00:03"),
+  ...(destination === undefined ? {} : { destination: parseAddress(destination) }),
+});
+
+export const neighbour = (link: string, text: string, mac = "02:42:0a:58:00:03"): KernelObject => ({
+  kind: "neighbour",
+  netns: hostNetns,
+  link,
+  address: parseAddress(text),
+  mac: parseMac(mac),
+});
+
+/** An ESP state from 192.0.2.1 to 192.0.2.2, whose key consists of bytes `fill`. */
+export const ipsecState = (spi = 0x1000, fill = 1): IpsecStateObject => ({
+  kind: "ipsec-state",
+  netns: hostNetns,
+  source: parseAddress("192.0.2.1"),
+  destination: parseAddress("192.0.2.2"),
+  spi,
+  key: createSecretKey(Buffer.alloc(36, fill)),
+});
+
+/** Sends the tunnel's marked packets to 192.0.2.2 by the state with this SPI. */
+export const ipsecPolicy = (spi = 0x1000): IpsecPolicyObject => ({
+  kind: "ipsec-policy",
+  netns: hostNetns,
+  source: parseAddress("192.0.2.1"),
+  destination: parseAddress("192.0.2.2"),
+  port: 4789,
+  mark: 0x8000000,
+  spi,
+});
+
+/** A bridge with a tunnel, and the entries of one remote endpoint. */
+export const overlay: readonly KernelObject[] = [
+  bridge("ov0", { mac: parseMac("02:57:00:00:00:01") }),
+  vxlan(),
+  { ...port("vx0", "ov0"), tunnel: true },
+  up("ov0"),
+  up("vx0"),
+  fdb("vx0", "192.0.2.2"),
+  fdb("vx0"),
+  neighbour("ov0", "10.88.0.3"),
+  neighbour("ov0", "fd88::3"),
+];
+
+export const route = (link: string, gateway: string, destination = "0.0.0.0/0"): KernelObject => ({
+  kind: "route",
+  netns: sandbox,
+  link,
+  destination: destination as Prefix, // the tests write prefixes in canonical form
+  gateway: gateway as IpAddress,
+  metric: 0,
+});
+
+export const sysctl = (key: string, value: string, link?: string): SysctlObject => ({
+  kind: "sysctl",
+  netns: hostNetns,
+  key,
+  value,
+  ...(link === undefined ? {} : { link }),
+});
+
+export const file = (name: string, content: string): KernelObject => ({
+  kind: "file",
+  path: `${fileFolder}/one/${name}`,
+  content,
+});
+
+const setType = { key: ["ifname"] } as const;
+
+export const table = (place: NetnsRef = hostNetns, comment = "first"): NftTableObject => ({
+  kind: "nft-table",
+  netns: place,
+  definition: { family: "inet", table: tableName, comment, sets: { icc: setType }, chains: {} },
+});
+
+export const element = (name: string, place: NetnsRef = hostNetns): NftElementObject => ({
+  kind: "nft-element",
+  netns: place,
+  family: "inet",
+  table: tableName,
+  set: "icc",
+  type: setType,
+  element: { key: [name] },
+});
+
+export const held = (id: string, more: Partial<HeldObject> = {}): HeldObject => ({
+  kind: "held",
+  type: "thing",
+  id,
+  spec: {},
+  within: [],
+  ...more,
+});
+
+/** Returns the objects as wanted objects without effects. */
+export const wanted = (...objects: readonly Wanted["object"][]): readonly Wanted[] =>
+  objects.map((object) => ({ object }));

@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { Attach, SandboxCreate } from "../../../src/api/index.ts";
+import { type TaskRecord, taskLabel } from "../../../src/cluster/index.ts";
+import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
+import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
+import { dockerTest } from "../../engines/docker/docker-fixture.ts";
+
+const { signal } = new AbortController();
+
+function taskOn(...networks: readonly string[]): TaskRecord {
+  const sandbox = SandboxCreate.parse({
+    Command: { Args: ["sleep"] },
+    Networks: networks.map((Network) => ({ Network })),
+  });
+  // The executor reads nothing else of a task.
+  return { name: "web.1", sandbox, ports: [], image: { Name: "box", Volumes: [] } } as unknown as TaskRecord;
+}
+
+dockerTest(
+  "weft publishes a task's ports on each of its networks, and needs no other network in Docker",
+  async (_docker, host) => {
+    host.engine.networks.set("1", { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
+    for (const name of ["alike", "back"]) await host.createNetwork(name);
+    const executor = new EngineExecutor(host.engines, host.controller);
+    await assert.rejects(executor.start(taskOn("app", "alike"), signal), /Docker refuses the network alike/);
+    await executor.start(taskOn("app", "back"), signal);
+    const marked = { DriverOpts: { "weft.publish": "true" } };
+    const [created, connected] = host.engine.bodies;
+    assert.deepEqual(
+      [created?.NetworkingConfig, connected?.EndpointConfig],
+      [{ EndpointsConfig: { app: marked } }, marked],
+    );
+  },
+);
+
+dockerTest("the sandbox of an engine's task is no task of weft's own runtime", async (_docker, host) => {
+  const Labels = { [taskLabel]: "t1" };
+  await host.engines.attachContainer(
+    Attach.parse({
+      Container: "c1",
+      Name: "web",
+      Netns: "/run/netns/web",
+      Labels,
+      Endpoint: { Network: "app" },
+    }),
+  );
+  const { registry, manager } = host.containers;
+  const executor = new RuntimeExecutor({ registry, manager } as RuntimeExecutorInit); // it needs the rest only for a task that it finds
+  assert.deepEqual([await executor.tasks(), await executor.find("t1")], [[], undefined]);
+});
+
+dockerTest("a user's container is no task, whatever labels it has", async (_docker, host) => {
+  const [own, copied] = ["a".repeat(64), "b".repeat(64)];
+  const container = (name: string, task: string) => ({
+    Id: name,
+    Names: [`/${name}`],
+    Labels: { [taskLabel]: task },
+  });
+  host.engine.listed = [
+    container("mine", copied),
+    container("odd.abc", "abc"),
+    container("web.1.aaaaaaaaaaaa", own),
+  ];
+  assert.deepEqual(await new EngineExecutor(host.engines, host.controller).tasks(), [own]);
+});

@@ -1,0 +1,34 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { HealthCheck } from "../../../src/api/index.ts";
+import { Health } from "../../../src/services/agent/health.ts";
+
+const { signal } = new AbortController();
+
+/** Returns a check whose program exits with `statuses`, and then always with 9. Pauses take no time, and no check is too slow. */
+function healthOf(statuses: number[], fields: Partial<HealthCheck>) {
+  const check = HealthCheck.parse({ Args: ["check"], Timeout: 77, ...fields });
+  let time = 0;
+  const sleep = async (ms: number) => {
+    if (ms === 77_000) await new Promise(() => {});
+    time += ms;
+  };
+  const clock = { now: () => time, monotonic: () => time, sleep };
+  return { clock, health: new Health({ exec: async () => statuses.shift() ?? 9 }, check, clock) };
+}
+
+test("a starting task is checked more often than its interval says", async () => {
+  const { health, clock } = healthOf([1, 1, 1, 1, 0], {});
+  assert.deepEqual([await health.untilHealthy(signal), clock.now()], [undefined, 2000]);
+});
+
+test("a task has its start period and all retries to become healthy", async () => {
+  const { health, clock } = healthOf([], { StartPeriod: 10, Interval: 2, Retries: 3 });
+  assert.match((await health.untilHealthy(signal)) ?? "", /status 9/);
+  assert.equal(clock.now(), 16_000);
+});
+
+test("only failures in a row make a task unhealthy", async () => {
+  const { health } = healthOf([1, 2, 0, 3, 4, 5], { Retries: 3 });
+  assert.match(await health.untilUnhealthy(signal), /status 5/);
+});

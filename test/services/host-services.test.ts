@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../src/api/index.ts";
+import { checkSandbox } from "../../src/services/host-services.ts";
+
+function check(
+  CapAdd: readonly string[],
+  Mode: "ingress" | "host",
+  Image?: { Name: string },
+): readonly string[] {
+  const Ports = [{ Published: 8080, Target: 80, Mode }];
+  return checkSandbox(
+    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"], CapAdd } }, Image, Ports }),
+  );
+}
+
+test("a service with NET_ADMIN cannot use the routing mesh, and is warned of idle capabilities", () => {
+  assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
+  assert.deepEqual(check(["NET_ADMIN"], "host"), []);
+  assert.throws(() => check(["NET_ADMIN"], "ingress"), /publish with mode=host/);
+  assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
+});
+
+test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is warned of their power", () => {
+  assert.deepEqual(check([], "ingress", { Name: "pihole" }), []);
+  assert.match(
+    check(["NET_ADMIN"], "ingress", { Name: "pihole" }).join(),
+    /can enter every network on its node/,
+  );
+});
