@@ -4,7 +4,7 @@
 
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { connectTls } from "./client/connect-tls.ts";
-export { type ApiRequest, Connection, type ServerAddress } from "./client/connection.ts";
+export { type ApiRequest, Connection } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export { containerLabel } from "./container-label.ts";
 export type {
@@ -18,13 +18,10 @@ export type {
   NetworkOperations,
   ServiceOperations,
 } from "./host-service.ts";
-export { Application, type Dispatched } from "./http/app.ts";
-export {
-  defaultLimits,
-  type HttpLimits,
-  type HttpLog,
-  type HttpOptions,
-  type Observe,
+export { Application } from "./http/app.ts";
+export type {
+  HttpLog,
+  HttpOptions,
 } from "./http/http-options.ts";
 export { type AnyRoute, type RequestHead, routeFor } from "./http/route.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";

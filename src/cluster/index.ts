@@ -18,7 +18,6 @@ export {
   taskLabel,
   virtualIdOf,
 } from "./manager/services/service-records.ts";
-export type { ServiceStatus } from "./manager/services/service-status.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
 export { ClusterNode, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";

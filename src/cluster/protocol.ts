@@ -180,7 +180,7 @@ export const TaskReports = z.object({
 export type TaskReports = z.infer<typeof TaskReports>;
 
 /** The most lines in one {@link LogBatch}, and the longest line in characters. */
-export const mostLines = 1000;
+const mostLines = 1000;
 export const longestLine = 8192;
 
 const OutputLine = z.object({

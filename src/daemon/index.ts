@@ -2,13 +2,11 @@
 // Start with run-daemon.ts.
 // May import: services, explain, engines, networks, containers, cluster, api, runtime, cnm, ports, facts, kernel, core.
 
-export { type DaemonConfig, readConfig } from "./config.ts";
 export {
   checkConfig,
   checkStore,
   examineHost,
   refuseOtherFiles,
   restoreStore,
-  type StoreReport,
 } from "./offline-operations.ts";
-export { type DaemonOptions, purgeHost, runDaemon } from "./run-daemon.ts";
+export { purgeHost, runDaemon } from "./run-daemon.ts";

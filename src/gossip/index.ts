@@ -7,21 +7,8 @@ export * from "./cluster.ts";
 export * from "./environment.ts";
 export * from "./membership/index.ts";
 export {
-  type DatabaseNode,
-  defaultOptions as networkDbDefaults,
   NetworkDb,
-  type NetworkDbCounters,
-  type NetworkDbOptions,
-  type NetworkStatus,
   type TableChange,
-  type TableEntry,
-  type WatchFilter,
 } from "./networkdb/index.ts";
 export * from "./transport/index.ts";
-export {
-  Keyring,
-  MalformedMessage,
-  type NonceSource,
-  type SealVersion,
-  wireLimits,
-} from "./wire/index.ts";
+export { Keyring } from "./wire/index.ts";

@@ -3,23 +3,17 @@
 // May import: plugins, store, core.
 
 export {
-  type AddressPool,
   type AddressPoolConfig,
   globalAddressSpace,
-  globalIpv4Pools,
-  localAddressSpace,
-  localIpv4Pools,
-  type PredefinedPools,
   parseAddressPools,
   uniqueLocalPool,
 } from "./builtin/address-spaces.ts";
-export { BuiltinAllocator, type BuiltinOptions, type PoolStatus } from "./builtin/builtin-allocator.ts";
+export { BuiltinAllocator, type PoolStatus } from "./builtin/builtin-allocator.ts";
 export * from "./ipam-driver.ts";
 export * from "./ledger.ts";
 export * from "./network-allocation.ts";
 export {
   defaultGatewayName,
-  type NetworkIpamConfig,
   type PoolConfig,
   parseNetworkConfig,
   type SubnetConfig,

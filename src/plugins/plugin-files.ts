@@ -23,7 +23,7 @@ export type PluginAddress =
   | { readonly host: string; readonly port: number; readonly tls?: ConnectionOptions };
 
 /** Returns the files that could announce a plugin, in the order in which they count. */
-export function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly string[] {
+function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly string[] {
   const inFolder = (folder: string, kind: string) => [
     join(folder, `${name}.${kind}`),
     join(folder, name, `${name}.${kind}`),

@@ -8,7 +8,7 @@ export { EtcdStore } from "./etcd-store.ts";
 export { FolderStore } from "./folder-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";
-export { LmdbStore, type LmdbStoreOptions } from "./lmdb-store.ts";
+export { LmdbStore } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
 export { formerFile, restoreStore } from "./restore-store.ts";
@@ -20,7 +20,6 @@ export type {
   StoreKey,
   StoreReader,
   StoreValue,
-  StoreWrite,
   Transaction,
 } from "./store.ts";
 export { replaceEntries } from "./store.ts";

@@ -2,7 +2,7 @@ import { WeftError } from "../core/index.ts";
 import type { StoreKey } from "./store.ts";
 
 /** Maximum length of a key in bytes, which is also its number of characters, because keys are ASCII. */
-export const maxKeyLength = 500;
+const maxKeyLength = 500;
 
 const printable = /^[ -~]*$/;
 

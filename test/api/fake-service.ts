@@ -95,7 +95,7 @@ export const sampleSandbox: Sandbox = {
   Ports: { "80/tcp": [{ HostIp: "0.0.0.0", HostPort: "8080" }] },
 };
 
-export const sampleAttachment: Attachment = {
+const sampleAttachment: Attachment = {
   Id: id,
   Socket: "/var/lib/weft/containers/db/attach",
   Control: "/var/lib/weft/containers/db/ctl",
@@ -104,14 +104,14 @@ export const sampleAttachment: Attachment = {
   OpenStdin: false,
 };
 
-export const sampleExecCall: ExecCall = {
+const sampleExecCall: ExecCall = {
   Program: "/usr/sbin/runc",
   Args: ["exec"],
   Id: id,
   Process: { args: ["true"] },
 };
 
-export const sampleProcess = {
+const sampleProcess = {
   Pid: 7,
   ParentPid: 1,
   Uid: 0,
@@ -120,7 +120,7 @@ export const sampleProcess = {
   Command: "sleep 1",
 };
 
-export const sampleCluster: Cluster = {
+const sampleCluster: Cluster = {
   Id: "c1".repeat(32),
   Created: time,
   DataPathPort: 4789,
@@ -167,7 +167,7 @@ export const sampleWebService: Service = {
   ClosedPorts: [],
 };
 
-export const sampleTask: Task = {
+const sampleTask: Task = {
   Id: id,
   Name: "web.1.1f1f1f1f1f1f",
   Service: "web",

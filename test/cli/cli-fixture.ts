@@ -33,7 +33,7 @@ export interface Use {
 }
 
 /** The current time in tests: some hours after the times in the samples. */
-export const now = Date.parse("2026-11-21T19:07:06.123Z");
+const now = Date.parse("2026-11-21T19:07:06.123Z");
 
 /** Runs a command line with a fake daemon behind a real socket. */
 export async function weft(argv: readonly string[], use: Use = {}): Promise<Outcome> {

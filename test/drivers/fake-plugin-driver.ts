@@ -36,7 +36,7 @@ export type Misdeed =
   | "names a link that is not there";
 
 /** Returns the name of the host's end of the link that the plugin creates for an endpoint. */
-export function pluginLink(endpoint: Id): string {
+function pluginLink(endpoint: Id): string {
   return `pg-${endpoint.slice(0, 8)}`;
 }
 

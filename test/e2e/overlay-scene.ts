@@ -46,7 +46,7 @@ export interface OverlayHost {
 
 export const vni = 70_000;
 /** The port of each host that leads to the port 7777 of its sandbox. */
-export const publishedPort = 8080;
+const publishedPort = 8080;
 export const neighbourAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
 /** The bridge of the stranger's network, its addresses and the stranger's. */
 export const strangerBridge = "plain0";

@@ -24,7 +24,7 @@ import { Agent, agentCommand, agentProcessOf } from "./agent.ts";
 import { startInSandbox } from "./sandbox-program.ts";
 
 /** What the host's resolv.conf says in these tests, whatever the machine's own says. */
-export const hostResolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
+const hostResolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 
 /** A network namespace that plays a host with weft on it, and two that play neighbours of the host. */
 export interface TestHost {

@@ -64,7 +64,7 @@ export class DockerApi {
 }
 
 /** A refusal by the engine, in its words. */
-export class DockerError extends Error {}
+class DockerError extends Error {}
 
 /** Far more than any call takes: publishing 100 ports takes 6 s. */
 const callLimitMs = 120_000;

@@ -39,7 +39,7 @@ export const newestDocker = unpacked("forky");
 export const dockerReleases: readonly DockerRelease[] = [oldestDocker, trixieDocker, newestDocker];
 
 /** Returns a PATH in which the release's programs come first. */
-export function pathWith(release: DockerRelease): string {
+function pathWith(release: DockerRelease): string {
   return [...release.folders(), process.env.PATH].join(path.delimiter);
 }
 

@@ -24,10 +24,10 @@ export function hostPortOf(text: string): HostPort {
 }
 
 export const anyPort = fc.integer({ min: 1, max: 65_535 });
-export const anyProtocol = fc.constantFrom(...portProtocols);
+const anyProtocol = fc.constantFrom(...portProtocols);
 
 /** Generates addresses on which a port can be published. */
-export const anyHostAddress = fc
+const anyHostAddress = fc
   .oneof(fc.uint8Array({ minLength: 4, maxLength: 4 }), fc.uint8Array({ minLength: 16, maxLength: 16 }))
   .map(addressFromBytes)
   .filter((address) => !address.startsWith("::ffff:") && !(address.includes(":") && isLinkLocal(address)));

@@ -1,4 +1,3 @@
-export { type DebianKernel, debianKernel } from "./debian-kernel.ts";
-export { type GuestCommand, runInGuest } from "./guest.ts";
-export { cacheFolder } from "./kept-folder.ts";
-export { divide, findTestFiles, kernelTests, type TestFile } from "./test-files.ts";
+export { debianKernel } from "./debian-kernel.ts";
+export { runInGuest } from "./guest.ts";
+export { divide, findTestFiles, kernelTests } from "./test-files.ts";

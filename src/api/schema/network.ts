@@ -55,7 +55,7 @@ export const Created = z
 export type Created = z.infer<typeof Created>;
 
 /** An endpoint in the description of its network. */
-export const NetworkEndpoint = z
+const NetworkEndpoint = z
   .strictObject({
     Name: z.string(),
     EndpointID: z.string(),
@@ -68,7 +68,7 @@ export const NetworkEndpoint = z
   .meta({ id: "NetworkEndpoint" });
 
 /** An endpoint of a cluster's network, on any node. */
-export const ClusterEndpoint = z
+const ClusterEndpoint = z
   .strictObject({
     Name: z.string(),
     Node: z.string().meta({ description: "The hostname of the endpoint's node." }),
@@ -77,7 +77,6 @@ export const ClusterEndpoint = z
     MacAddress: z.string(),
   })
   .meta({ id: "ClusterEndpoint" });
-export type ClusterEndpoint = z.infer<typeof ClusterEndpoint>;
 
 /** The link of the host that a network is built on. */
 export const NetworkParent = z

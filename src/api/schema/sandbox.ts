@@ -3,7 +3,7 @@ import { StringMap, Time } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
 
 /** A mount in a command's file system: a file or folder of the host, or a new tmpfs. */
-export const Mount = z
+const Mount = z
   .strictObject({
     Type: z.enum(["bind", "tmpfs"]),
     Source: z.string().default("").meta({ description: "A path on the host. Only for bind mounts." }),
@@ -18,10 +18,9 @@ export const Mount = z
       .meta({ description: "Only for tmpfs, such as size=64m or mode=1777." }),
   })
   .meta({ id: "Mount" });
-export type Mount = z.infer<typeof Mount>;
 
 /** A limit of setrlimit(2). */
-export const Ulimit = z
+const Ulimit = z
   .strictObject({
     Name: z.string().meta({ description: "The name without RLIMIT_, such as nofile or nproc." }),
     Soft: z.number().int().min(0),
@@ -88,7 +87,7 @@ export const RestartPolicy = z
 export type RestartPolicy = z.infer<typeof RestartPolicy>;
 
 /** How much of a command's output to keep. */
-export const LogConfig = z
+const LogConfig = z
   .strictObject({
     MaxSize: z.number().int().min(4096).optional().meta({
       description: "Bytes of one file. Default: 10 MiB, or the value in the daemon's configuration.",
@@ -102,7 +101,6 @@ export const LogConfig = z
       .meta({ description: "Number of files. Default: 3, or the value in the daemon's configuration." }),
   })
   .meta({ id: "LogConfig" });
-export type LogConfig = z.infer<typeof LogConfig>;
 
 /** The configuration of a new sandbox; the body of POST /v1/sandboxes. */
 export const SandboxCreate = z
@@ -193,9 +191,7 @@ export const SandboxEndpoint = z
 export type SandboxEndpoint = z.infer<typeof SandboxEndpoint>;
 
 /** An address and port at which a published port of a sandbox is open. */
-export const PortBinding = z
-  .strictObject({ HostIp: z.string(), HostPort: z.string() })
-  .meta({ id: "PortBinding" });
+const PortBinding = z.strictObject({ HostIp: z.string(), HostPort: z.string() }).meta({ id: "PortBinding" });
 
 /** The description of a sandbox. */
 export const Sandbox = z

@@ -83,7 +83,7 @@ export const HealthCheck = z
 export type HealthCheck = z.infer<typeof HealthCheck>;
 
 /** How a service replaces its tasks when its configuration changes. */
-export const UpdateConfig = z
+const UpdateConfig = z
   .strictObject({
     Parallelism: z
       .number()
@@ -156,7 +156,7 @@ export type ServiceSpec = z.infer<typeof ServiceSpec>;
 export type ServiceSpecInput = z.input<typeof ServiceSpec>;
 
 /** How far the last update of a service is. */
-export const UpdateStatus = z
+const UpdateStatus = z
   .strictObject({
     State: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
     Message: z.string(),

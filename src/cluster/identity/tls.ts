@@ -96,7 +96,7 @@ function verify(socket: TLSSocket, ca: string) {
 }
 
 /** The error for a machine without a certificate. */
-export function notANode(): WeftError {
+function notANode(): WeftError {
   return new WeftError(
     "CERTIFICATE_REFUSED",
     "only nodes of the cluster may do this: join the cluster first",

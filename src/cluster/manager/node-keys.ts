@@ -32,7 +32,7 @@ const mostKeys = 100;
 const mostHomes = 4;
 
 /** The folder with each node's keys, the oldest first. */
-export const nodeKeysFolder = "node-keys/";
+const nodeKeysFolder = "node-keys/";
 
 /** Returns the store's key of a node's keys. */
 export function nodeKeysKey(node: Id): StoreKey {

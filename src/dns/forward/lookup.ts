@@ -33,7 +33,7 @@ const notSent: LookupResult = { kind: "failure", rcode: rcode.SERVFAIL, lifeSeco
 /** A server without an answer for this time counts as silent, and is asked again. In ms. */
 export const silenceMs = 1500;
 /** Largest duration of a lookup, in ms. The resolvers of C libraries give up after 5 s. */
-export const lookupMs = 4500;
+const lookupMs = 4500;
 /** A lookup sends at most one query to each server, and this many more. */
 const maxRepeats = 4;
 

@@ -38,7 +38,7 @@ const oifname = meta("oifname");
 export const outOfOurs = match(oifname, "in", set("ifs"));
 export const outOfOthers = match(oifname, "!=", set("ifs"));
 const fromOurs = match(iifname, "in", set("ifs"));
-export const fromOthers = match(iifname, "!=", set("ifs"));
+const fromOthers = match(iifname, "!=", set("ifs"));
 const toOpenDockerBridge = match(oifname, "in", set("dockers"));
 const fromInternal = match(iifname, "in", set("internal"));
 /**

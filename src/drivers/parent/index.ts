@@ -1,4 +1,4 @@
-export { dummyParent, findParent, refuseMissing } from "./find-parent.ts";
+export { findParent, refuseMissing } from "./find-parent.ts";
 export type { ParentAnswer, ParentFacts, ParentRequest, ParentUse, ParentUser } from "./parent.ts";
 export { refuseHostAddresses, refuseMtu, refuseSmallMtu, tooSmallForIpv6 } from "./parent-checks.ts";
 export { ParentDriver } from "./parent-driver.ts";

@@ -3,7 +3,7 @@ import { isIpv4, isIpv6, WeftError } from "../../core/index.ts";
 import { type JoinRequest, portText } from "./messages.ts";
 
 /** The label of a network on which Docker also lists ports that are exposed and not published. Traefik reads that list. */
-export const exposedPortsLabel = "weft.docker.list-exposed-ports";
+const exposedPortsLabel = "weft.docker.list-exposed-ports";
 
 /**
  * Who publishes a container's ports on one of its networks. Docker takes no published ports from a plugin. But if no network gives

@@ -1,4 +1,3 @@
-export type { NetworkDbCounters, Refusal } from "./counters.ts";
-export { type DatabaseNode, NetworkDb, type NetworkStatus, type TableEntry } from "./network-db.ts";
-export { defaultOptions, type NetworkDbOptions } from "./options.ts";
-export type { TableChange, WatchFilter } from "./watchers.ts";
+export { NetworkDb } from "./network-db.ts";
+export type { NetworkDbOptions } from "./options.ts";
+export type { TableChange } from "./watchers.ts";

@@ -3,23 +3,14 @@
  * them. Message layouts are declared as data. This module does not depend on weft's networks.
  */
 export {
-  addressPart,
   type InterfaceAddress,
-  type IpAddress,
-  type MacAddress,
-  type Prefix,
   parseAddress,
   parseInterfaceAddress,
-  parseMac,
   parsePrefix,
 } from "../../core/index.ts";
-export { errnoName, isKernelError, KernelError } from "../kernel-error.ts";
 export {
   createNetns,
-  inNetns,
   inNetnsAt,
-  inNewNetns,
-  isNetns,
   mountPrivateFolder,
   openNetns,
   removeNetns,
@@ -27,7 +18,6 @@ export {
 } from "../netns.ts";
 export * from "./attributes.ts";
 export * as conntrack from "./conntrack/index.ts";
-export type { MonitorFilter } from "./datagram-filter.ts";
 export * as genetlink from "./genetlink.ts";
 export * from "./message.ts";
 export * from "./monitor.ts";

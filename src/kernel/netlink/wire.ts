@@ -184,11 +184,6 @@ export const ipAddress: Codec<IpAddress> = {
   write: (w, v) => w.bytes(addressToBytes(v)),
   read: (b) => addressFromBytes(b),
 };
-/** An Ethernet address: 6 bytes. */
-export const macAddress: Codec<MacAddress> = {
-  write: (w, v) => w.bytes(macToBytes(v)),
-  read: (b) => macFromBytes(b),
-};
 
 /** Declares the members of a C struct in order. Gaps between members must be declared with {@link padding}. */
 export type StructShape = Readonly<Record<string, FixedCodec<unknown>>>;

@@ -21,7 +21,7 @@ export interface Attacker {
 }
 
 /** The content of this file. */
-export const secret = "the host's secret";
+const secret = "the host's secret";
 
 /** Creates the attacker's folders and the secret file. */
 export function makeAttacker({ folder }: TestDaemon): Attacker {

@@ -1,7 +1,7 @@
 import type { WeftClient } from "../../../src/api/client/index.ts";
 
 /** The network that exists on every host, which all clients use. */
-export const sharedNetwork = "bridge";
+const sharedNetwork = "bridge";
 
 /** The state of a sandbox. A sandbox without a command is always open. */
 export type BoxStatus = "created" | "running" | "exited" | "open";
@@ -50,7 +50,7 @@ const commands: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** The port that a web server's sandbox publishes. */
-export const webPort = 80;
+const webPort = 80;
 
 const kindOf = (box: string): string => box.slice(box.lastIndexOf("-") + 1);
 const sorted = (words: Iterable<string>): readonly string[] => [...words].sort();

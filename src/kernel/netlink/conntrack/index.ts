@@ -5,6 +5,6 @@
  * @module
  */
 
-export { decodeFlow, type Flow, type FlowTuple, type IcmpQuery } from "./flow.ts";
-export { type FlowFilter, type FlowHints, matchesFlow, type TupleFilter } from "./flow-filter.ts";
+export { decodeFlow, type Flow } from "./flow.ts";
+export { type FlowFilter, type FlowHints, matchesFlow } from "./flow-filter.ts";
 export { countFlows, deleteFlow, deleteFlows, listFlows, listFlowsSlowly } from "./flows.ts";

@@ -1,8 +1,6 @@
 import {
   addressFromBytes,
   addressToBytes,
-  type Ipv4,
-  type Ipv6,
   isIpv4,
   isIpv6,
   type MacAddress,
@@ -28,16 +26,16 @@ export const inetProtocols = {
 } as const;
 
 /** NFPROTO_* numbers by nft's names. */
-export const nfProtocols = { inet: 1, ipv4: 2, arp: 3, netdev: 5, bridge: 7, ipv6: 10 } as const;
+const nfProtocols = { inet: 1, ipv4: 2, arp: 3, netdev: 5, bridge: 7, ipv6: 10 } as const;
 
 /** ETH_P_* numbers by nft's names. */
-export const etherTypes = { ip: 0x0800, arp: 0x0806, vlan: 0x8100, ip6: 0x86dd, "8021ad": 0x88a8 } as const;
+const etherTypes = { ip: 0x0800, arp: 0x0806, vlan: 0x8100, ip6: 0x86dd, "8021ad": 0x88a8 } as const;
 
 /** Bits of `ct state`. */
-export const ctStates = { invalid: 1, established: 2, related: 4, new: 8, untracked: 64 } as const;
+const ctStates = { invalid: 1, established: 2, related: 4, new: 8, untracked: 64 } as const;
 
 /** Bits of `ct status`: IPS_* of include/uapi/linux/netfilter/nf_conntrack_common.h. */
-export const ctStatuses = {
+const ctStatuses = {
   expected: 1,
   "seen-reply": 2,
   assured: 4,
@@ -48,7 +46,7 @@ export const ctStatuses = {
 } as const;
 
 /** RTN_* numbers of include/uapi/linux/rtnetlink.h, by nft's names. */
-export const addressTypes = {
+const addressTypes = {
   unspec: 0,
   unicast: 1,
   local: 2,
@@ -61,7 +59,7 @@ export const addressTypes = {
 } as const;
 
 /** Bits of `tcp flags`. */
-export const tcpFlags = { fin: 1, syn: 2, rst: 4, psh: 8, ack: 16, urg: 32, ecn: 64, cwr: 128 } as const;
+const tcpFlags = { fin: 1, syn: 2, rst: 4, psh: 8, ack: 16, urg: 32, ecn: 64, cwr: 128 } as const;
 
 /** PACKET_* numbers of include/uapi/linux/if_packet.h, by nft's names. */
 const packetTypes = { host: 0, broadcast: 1, multicast: 2, other: 3 } as const;
@@ -203,19 +201,6 @@ export const datatypes = {
 
 /** nft's name of a data type. */
 export type DatatypeName = keyof typeof datatypes;
-
-/** TypeScript types of the values, by data type. A type that is not listed has {@link FieldValue}. */
-export interface DatatypeValues {
-  readonly ipv4_addr: Ipv4;
-  readonly ipv6_addr: Ipv6;
-  readonly ether_addr: MacAddress;
-  readonly ifname: string;
-  readonly inet_service: number;
-  readonly mark: number;
-  /** Protocols that have a name in this type are always read as names. */
-  readonly inet_proto: keyof typeof inetProtocols | number;
-  readonly nf_proto: keyof typeof nfProtocols;
-}
 
 const byId = new Map<number, DatatypeName>(
   // Object.keys returns string[]; the keys are DatatypeNames.

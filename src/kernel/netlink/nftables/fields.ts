@@ -3,7 +3,6 @@ import {
   bytesWith,
   type Datatype,
   type DatatypeName,
-  type DatatypeValues,
   datatypeById,
   datatypes,
   type FieldValue,
@@ -22,15 +21,6 @@ export interface RawField {
 
 /** Type of one field of a key or of a map's data. */
 export type FieldType = DatatypeName | IntegerField | RawField;
-
-/** TypeScript type of a field's values. */
-export type FieldValueOf<F extends FieldType> = F extends keyof DatatypeValues
-  ? DatatypeValues[F]
-  : F extends IntegerField
-    ? number
-    : F extends RawField
-      ? string
-      : FieldValue;
 
 /** nft gives the number 0 to no type. A set gets it if nft need not know the set's type. */
 const rawId = 0;

@@ -11,7 +11,7 @@ export interface UserdataEntry {
 }
 
 /** NFT_USERDATA_MAXLEN: the kernel's maximum, in bytes. */
-export const userdataMaximum = 256;
+const userdataMaximum = 256;
 
 const entryMaximum = 255;
 

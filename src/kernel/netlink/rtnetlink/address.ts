@@ -53,7 +53,7 @@ export const IFA_F_PERMANENT = 0x80;
 export const IFA_F_NOPREFIXROUTE = 0x200;
 
 /** A lifetime without end. */
-export const INFINITY_LIFE_TIME = 0xffffffff;
+const INFINITY_LIFE_TIME = 0xffffffff;
 
 /** An IP address of a link. */
 export interface LinkAddress {

@@ -4,7 +4,6 @@ export * from "./link.ts";
 export {
   IFF_LOOPBACK,
   IFF_LOWER_UP,
-  IFF_PROMISC,
   IFF_RUNNING,
   IFF_UP,
   type Ipv6Conf,

@@ -113,7 +113,7 @@ const peerCodec: Codec<VethPeer> = {
 };
 
 /** VETH_INFO_PEER of include/uapi/linux/veth.h. */
-export const vethOptions: Codec<VethOptions> = attributes({ peer: attribute(1, peerCodec) });
+const vethOptions: Codec<VethOptions> = attributes({ peer: attribute(1, peerCodec) });
 
 /** enum vlan_flags of include/uapi/linux/if_vlan.h. */
 export const VLAN_FLAG_REORDER_HDR = 0x1;
@@ -131,7 +131,7 @@ export const vlanOptions = attributes({
 export type VlanOptions = Attributes<typeof vlanOptions>;
 
 /** Mode of a macvlan link, enum macvlan_mode of include/uapi/linux/if_link.h. */
-export const macvlanMode = enumerated(u32, { private: 1, vepa: 2, bridge: 4, passthru: 8, source: 16 });
+const macvlanMode = enumerated(u32, { private: 1, vepa: 2, bridge: 4, passthru: 8, source: 16 });
 
 /** In passthru mode, do not make the parent link promiscuous. */
 export const MACVLAN_FLAG_NOPROMISC = 1;
@@ -146,7 +146,7 @@ export const macvlanOptions = attributes({
 export type MacvlanOptions = Attributes<typeof macvlanOptions>;
 
 /** Mode of an ipvlan link, enum ipvlan_mode of include/uapi/linux/if_link.h. */
-export const ipvlanMode = enumerated(u16, { l2: 0, l3: 1, l3s: 2 });
+const ipvlanMode = enumerated(u16, { l2: 0, l3: 1, l3s: 2 });
 
 /** Flags of an ipvlan link. Without either flag the link is in the mode that ip-link(8) calls `bridge`. */
 export const IPVLAN_F_PRIVATE = 1;
@@ -220,7 +220,7 @@ export type VxlanOptions = Omit<VxlanAttributes, "remote4" | "remote6" | "local4
 };
 
 /** The codec of {@link VxlanOptions}. */
-export const vxlanOptions: Codec<VxlanOptions> = {
+const vxlanOptions: Codec<VxlanOptions> = {
   write(writer, { remote, local, ...rest }) {
     vxlanAttributes.write(writer, {
       ...rest,

@@ -43,17 +43,10 @@ export const neighbourAttributes = attributes({
 });
 
 /** States of an entry, include/uapi/linux/neighbour.h. */
-export const NUD_INCOMPLETE = 0x01;
 export const NUD_REACHABLE = 0x02;
-export const NUD_STALE = 0x04;
-export const NUD_DELAY = 0x08;
-export const NUD_PROBE = 0x10;
-export const NUD_FAILED = 0x20;
 export const NUD_NOARP = 0x40;
 export const NUD_PERMANENT = 0x80;
 
-/** Flags of an entry, include/uapi/linux/neighbour.h. */
-export const NTF_USE = 0x01;
 /** The entry belongs to the link itself: to a VXLAN link's FDB, or to a bridge's own addresses. */
 export const NTF_SELF = 0x02;
 /** The entry belongs to the bridge that has the link as a port. */
@@ -61,7 +54,6 @@ export const NTF_MASTER = 0x04;
 export const NTF_PROXY = 0x08;
 export const NTF_EXT_LEARNED = 0x10;
 export const NTF_STICKY = 0x40;
-export const NTF_ROUTER = 0x80;
 
 /** An entry of the ARP or neighbour discovery table. */
 export interface Neighbour {
@@ -72,7 +64,7 @@ export interface Neighbour {
   readonly mac?: MacAddress | undefined;
   /** NUD_*. NUD_PERMANENT when absent in a request that creates an entry. */
   readonly state?: number | undefined;
-  /** NTF_*: NTF_PROXY, NTF_EXT_LEARNED, NTF_ROUTER. */
+  /** NTF_*: NTF_PROXY, NTF_EXT_LEARNED. From include/uapi/linux/neighbour.h. */
   readonly flags?: number | undefined;
   /** NDA_PROTOCOL: the origin of the entry, RTPROT_*. */
   readonly protocol?: number | undefined;

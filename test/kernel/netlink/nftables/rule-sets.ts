@@ -10,7 +10,6 @@ import {
   jhash,
   jump,
   map,
-  masked,
   masquerade,
   match,
   meta,
@@ -198,6 +197,3 @@ export const slots: TableDefinition = {
     },
   },
 };
-
-/** Rules that use what the others do not; some have no counterpart in the fixtures. */
-export const marking = rules("inet", [[match(masked(meta("mark"), 0x1000000), "==", 0x1000000), accept]]);

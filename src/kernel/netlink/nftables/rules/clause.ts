@@ -121,11 +121,6 @@ export function addToSet(name: string, key: Term, options: { readonly timeoutMs?
   return { clause: "dynset", operation: "add", set: name, key, ...options };
 }
 
-/** Deletes the value of `key` from a dynamic set of the table. */
-export function deleteFromSet(name: string, key: Term): Clause {
-  return { clause: "dynset", operation: "delete", set: name, key };
-}
-
 /** Adds an expression unchanged. The caller must choose registers that do not conflict. */
 export function expressionClause(expression: Expression): Clause {
   return { clause: "expression", expression };

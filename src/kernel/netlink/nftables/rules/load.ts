@@ -21,7 +21,7 @@ function aligned(slot: number): number {
 }
 
 /** Returns the number of slots that the value of a term takes. */
-export function slotsOfTerm(term: Term): number {
+function slotsOfTerm(term: Term): number {
   if (term.term === "concat") return term.parts.reduce((sum, part) => sum + slotsOfTerm(part), 0);
   return fieldsOfTerm(term).reduce((sum, field) => sum + slotsOf(fieldDatatype(field).size), 0);
 }
