@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from "node:fs";
 
-/** Writes docs/NAME.md. With --check, it compares the file instead, and fails with the first line that differs. */
+/** Writes docs/internals/NAME.md. With --check, it compares the file instead, and fails with the first line that differs. */
 export function writeLivePage(name, text) {
-  const file = new URL(`../docs/${name}.md`, import.meta.url);
+  const file = new URL(`../docs/internals/${name}.md`, import.meta.url);
   if (!process.argv.includes("--check")) return writeFileSync(file, text);
   const lines = text.split("\n");
   const written = readFileSync(file, "utf8").split("\n");
@@ -10,7 +10,7 @@ export function writeLivePage(name, text) {
   if (at < 0 && lines.length === written.length) return;
   const line = at < 0 ? lines.length : at;
   console.error(
-    `docs/${name}.md is not what this host shows: run npm run ${name}. Its line ${line + 1} is\n` +
+    `docs/internals/${name}.md is not what this host shows: run npm run ${name}. Its line ${line + 1} is\n` +
       `  ${written[line]}\nand should be\n  ${lines[line]}`,
   );
   process.exit(1);

@@ -169,9 +169,9 @@ function addTexts(root) {
   write(join(share, "man/man1/weft.1"), manual());
 }
 
-/** The manual page: the help of every command, as docs/cli.md has it. */
+/** The manual page: the help of every command, as docs/reference/cli.md has it. */
 function manual() {
-  const helps = readFileSync("docs/cli.md", "utf8").matchAll(/^### (weft [^\n]+)\n\n```text\n(.*?)```$/gms);
+  const helps = readFileSync("docs/reference/cli.md", "utf8").matchAll(/^### (weft [^\n]+)\n\n```text\n(.*?)```$/gms);
   const verbatim = (text) =>
     text
       .replaceAll("\\", "\\e")

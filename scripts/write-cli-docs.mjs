@@ -1,10 +1,10 @@
-// Writes the second half of docs/cli.md, the help of every command, from the commands themselves:
+// Writes the second half of docs/reference/cli.md, the help of every command, from the commands themselves:
 //   node scripts/write-cli-docs.mjs           after a build
 //   node scripts/write-cli-docs.mjs --check   fails when the page is not what would be written
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 
-const page = new URL("../docs/cli.md", import.meta.url);
+const page = new URL("../docs/reference/cli.md", import.meta.url);
 const program = new URL("../dist/bundle/main.cjs", import.meta.url).pathname;
 const marker = "<!-- What follows is made by `npm run cli-docs`. -->\n";
 
@@ -13,7 +13,7 @@ const prose = written.slice(0, written.indexOf(marker) + marker.length);
 const text = `${prose}\n${commandsBelow([]).map(section).join("\n")}`;
 if (process.argv.includes("--check")) {
   if (text !== written) {
-    console.error("docs/cli.md is not what the commands say; run `npm run cli-docs`");
+    console.error("docs/reference/cli.md is not what the commands say; run `npm run cli-docs`");
     process.exit(1);
   }
 } else writeFileSync(page, text);

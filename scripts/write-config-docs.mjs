@@ -1,11 +1,11 @@
-// Writes docs/config.schema.json and the table of keys in docs/daemon.md from the schema that checks the daemon's
+// Writes docs/reference/config.schema.json and the table of keys in docs/guides/daemon.md from the schema that checks the daemon's
 // configuration, after a build; with --check tells whether they are up to date.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../dist/src/daemon/config.js";
 
-const schemaFile = new URL("../docs/config.schema.json", import.meta.url);
-const page = new URL("../docs/daemon.md", import.meta.url);
+const schemaFile = new URL("../docs/reference/config.schema.json", import.meta.url);
+const page = new URL("../docs/guides/daemon.md", import.meta.url);
 const [begin, end] = ["<!-- Made by `npm run config-docs`. -->\n", "<!-- Until here. -->\n"];
 
 const schema = { title: "weft's daemon", ...z.toJSONSchema(DaemonConfig, { io: "input" }) };
@@ -16,7 +16,7 @@ const rows = Object.entries(schema.properties).map(
 const table = ["| key | value | default | meaning |", "| --- | --- | --- | --- |", ...rows, ""].join("\n");
 const written = readFileSync(page, "utf8");
 const [before, after] = [written.split(begin)[0], written.split(end)[1]];
-if (after === undefined) throw new Error(`docs/daemon.md has no ${begin.trim()} and ${end.trim()}`);
+if (after === undefined) throw new Error(`docs/guides/daemon.md has no ${begin.trim()} and ${end.trim()}`);
 
 let stale = false;
 hold(schemaFile, `${JSON.stringify(schema, null, 2)}\n`);

@@ -1,8 +1,8 @@
-// Writes docs/errors.md from the catalogue, or with --check tells whether it is up to date.
+// Writes docs/reference/errors.md from the catalogue, or with --check tells whether it is up to date.
 import { readFileSync, writeFileSync } from "node:fs";
 import { errorCatalogue } from "../dist/src/core/index.js";
 
-const file = new URL("../docs/errors.md", import.meta.url);
+const file = new URL("../docs/reference/errors.md", import.meta.url);
 const rows = Object.entries(errorCatalogue).map(
   ([code, { kind, meaning }]) => `| \`${code}\` | ${kind} | ${meaning} |`,
 );
@@ -19,6 +19,6 @@ ${rows.join("\n")}
 
 if (!process.argv.includes("--check")) writeFileSync(file, text);
 else if (readFileSync(file, "utf8") !== text) {
-  console.error("docs/errors.md is not what the catalogue says: run npm run errors");
+  console.error("docs/reference/errors.md is not what the catalogue says: run npm run errors");
   process.exit(1);
 }

@@ -10,7 +10,7 @@ export type ErrorKind =
 
 interface CatalogueEntry {
   readonly kind: ErrorKind;
-  /** When the error occurs, and what to do about it. This is a line of docs/errors.md. */
+  /** When the error occurs, and what to do about it. This is a line of docs/reference/errors.md. */
   readonly meaning: string;
 }
 
@@ -19,7 +19,7 @@ function entry<const K extends ErrorKind>(kind: K, meaning: string) {
 }
 
 /**
- * All error codes of weft. Codes are stable, because programs compare them. docs/errors.md is generated from this list.
+ * All error codes of weft. Codes are stable, because programs compare them. docs/reference/errors.md is generated from this list.
  */
 export const errorCatalogue = {
   INVALID_ADDRESS: entry("InvalidParameter", "The text is not an IPv4 or IPv6 address."),

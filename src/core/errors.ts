@@ -10,7 +10,7 @@ export interface ErrorInit {
 
 /**
  * The error class of weft. `kind` says who caused the error and maps to an HTTP status. `code` is stable, and
- * docs/errors.md lists all codes. The message says which value was wrong, and why.
+ * docs/reference/errors.md lists all codes. The message says which value was wrong, and why.
  */
 export class WeftError extends Error {
   readonly code: ErrorCode;

@@ -19,7 +19,7 @@ export function engineFindings({ Name, Version, Tested, Problems }: Engine): rea
       Check,
       Level: "problem",
       Found,
-      Advice: `docs/${Name}.md says what the engine needs`,
+      Advice: `docs/guides/${Name}.md says what the engine needs`,
     }),
   );
   if (Version === "") return problems;

@@ -23,7 +23,7 @@ timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
 export const shell = (lab: TestLab, { name }: TestNode, line: string) =>
   lab.ok("exec", name, "sh", "-c", `[ ! -e ${dockerPath} ] || PATH=$(cat ${dockerPath}):$PATH\n${line}`);
 
-/** Sets a node up as docs/docker.md says, with the image `box`. */
+/** Sets a node up as docs/guides/docker.md says, with the image `box`. */
 export async function addDocker(
   lab: TestLab,
   node: TestNode,
@@ -71,7 +71,7 @@ network_config_dir = "/etc/containers/networks"
 END`,
 };
 
-/** Sets Podman up on a node as docs/podman.md says, with the image `box`. Returns what `weft engine add` has printed. */
+/** Sets Podman up on a node as docs/guides/podman.md says, with the image `box`. Returns what `weft engine add` has printed. */
 export async function addPodman(lab: TestLab, node: TestNode, release = podman4Release): Promise<string> {
   await shell(lab, node, release.install());
   const changes = await node.ok("engine", "add", "podman");

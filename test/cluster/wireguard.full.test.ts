@@ -30,7 +30,7 @@ const hide = (node: TestNode) =>
     "table inet hidden { chain input { type filter hook input priority 0; iifname eth0 ct state new drop; }; }",
   );
 
-// docs/cluster.md shows the same with wg-quick.
+// docs/guides/cluster.md shows the same with wg-quick.
 clusterTest(
   "hosts behind NAT form a cluster over WireGuard, by way of a host that all reach",
   async ({ nodes }) => {

@@ -72,13 +72,13 @@ suite("the examples", () => {
       }),
     ));
 
-  test("the first sample of docs/library.md can be run again", () =>
+  test("the first sample of docs/guides/library.md can be run again", () =>
     withNetns(1, async ([host]) => {
       // The sample imports "weft" by the package's own name, which works only in the package's folder.
       const folder = mkdtempSync(join(repositoryFolder(), "dist/sample-"));
       try {
         const [, sample = ""] =
-          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryFolder(), "docs/library.md"), "utf8")) ?? [];
+          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryFolder(), "docs/guides/library.md"), "utf8")) ?? [];
         const program = join(folder, "sample.mjs");
         writeFileSync(program, sample.replace("/var/lib/my-program", join(folder, "root")));
         for (const _time of [1, 2]) {

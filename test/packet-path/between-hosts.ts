@@ -27,7 +27,7 @@ interface LabHost {
 }
 
 /**
- * Returns what docs/packet-path.md shows of an overlay network: the tables of two hosts of a lab, and the way of a packet
+ * Returns what docs/internals/packet-path.md shows of an overlay network: the tables of two hosts of a lab, and the way of a packet
  * from a sandbox on node2 to one on node1.
  */
 export async function betweenHosts(): Promise<ReadonlyMap<string, string>> {

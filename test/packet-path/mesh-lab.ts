@@ -8,7 +8,7 @@ import { runProgram } from "../peers/programs.ts";
 import { type Place, placeAt } from "../place.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
 
-/** The places of docs/routing-mesh.md. */
+/** The places of docs/internals/routing-mesh.md. */
 export interface MeshLab {
   readonly outside: Place;
   readonly node1: Place & { readonly address: string };

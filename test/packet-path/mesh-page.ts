@@ -12,7 +12,7 @@ const clientPort = 20_000;
 
 type Parts = Readonly<Record<string, string>>;
 
-/** Returns docs/routing-mesh.md, with the tables of a lab. Throws if a request gets no answer. */
+/** Returns docs/internals/routing-mesh.md, with the tables of a lab. Throws if a request gets no answer. */
 export async function routingMeshPage(): Promise<string> {
   const lab = new TestLab();
   try {

@@ -8,7 +8,7 @@ import { traceWays } from "./way.ts";
 import { ways } from "./ways.ts";
 
 /**
- * docs/packet-path.md: its template with what a host of its own shows, live. Throws when a packet does not
+ * docs/internals/packet-path.md: its template with what a host of its own shows, live. Throws when a packet does not
  * fare as it is to, and when the template calls for what there is not, or leaves something out.
  */
 export async function packetPathPage(): Promise<string> {

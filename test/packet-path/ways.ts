@@ -55,7 +55,7 @@ async function addUplink({ host: { netns, far } }: Stage): Promise<void> {
   await until("weft has seen the port", () => netns.exec("nft", "list", "tables").includes("bridge weft"));
 }
 
-/** The ways that docs/packet-path.md shows, in the order in which they are gone. */
+/** The ways that docs/internals/packet-path.md shows, in the order in which they are gone. */
 export const ways = {
   "same bridge": { ...inSandbox, bridgeNetfilter: false },
   "same bridge, br_netfilter": inSandbox,

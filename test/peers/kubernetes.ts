@@ -15,7 +15,7 @@ const programs = () =>
 /** Returns the command `kubectl`. */
 export const kubectl = () => [path.join(programs(), "kubectl"), "--kubeconfig", "/var/lib/kubeconfig"];
 
-/** Starts containerd with the network `pods`, as docs/kubernetes.md says. Its image localhost/box:1 has busybox. */
+/** Starts containerd with the network `pods`, as docs/guides/kubernetes.md says. Its image localhost/box:1 has busybox. */
 export const startContainerd = `
 mkdir -p /etc/cni/net.d /etc/containerd /var/lib/image
 cp '${path.join(repositoryFolder(), "scripts/package/weft-cni")}' /usr/lib/cni/

@@ -64,14 +64,14 @@ test("the README's lines do what it shows, typed one after the other", () =>
     assert.equal(leftOn(host), "");
   }));
 
-test("the lines of docs/cli.md do what it shows, typed one after the other", () =>
+test("the lines of docs/reference/cli.md do what it shows, typed one after the other", () =>
   withHost(async (sessions) => {
-    await typeAll("docs/cli.md", sessions);
+    await typeAll("docs/reference/cli.md", sessions);
   }));
 
-test("the lines of docs/lab.md do what it shows, typed one after the other", () =>
+test("the lines of docs/guides/lab.md do what it shows, typed one after the other", () =>
   withHost(async (sessions) => {
-    await typeAll("docs/lab.md", sessions);
+    await typeAll("docs/guides/lab.md", sessions);
   }));
 
 /** Types on a node of the lab. `WEFT-1-…` stands for the join token that a node has printed last. */
@@ -87,9 +87,9 @@ function sessionOn(node: string, host: Session, last: { token: string }): Sessio
 }
 
 for (const [page, lab] of [
-  ["docs/cluster.md", "weft lab up --no-cluster"],
-  ["docs/services.md", "weft lab up"],
-  ["docs/managers.md", "weft lab up"],
+  ["docs/guides/cluster.md", "weft lab up --no-cluster"],
+  ["docs/guides/services.md", "weft lab up"],
+  ["docs/guides/managers.md", "weft lab up"],
 ] as const)
   test(`the lines of ${page} do what it shows, typed on the nodes of a lab`, () =>
     withHost(async ({ "": host }) => {
@@ -100,7 +100,7 @@ for (const [page, lab] of [
       await typeAll(page, { "": host, ...Object.fromEntries(nodes) });
     }));
 
-for (const name of ["docs/api.md", "docs/daemon.md"]) {
+for (const name of ["docs/reference/api.md", "docs/guides/daemon.md"]) {
   test(`the lines of ${name} do what it shows, where a daemon runs`, () =>
     withHost(async (sessions) => {
       assert.equal((await sessions[""]?.type("weft up"))?.status, 0);
@@ -108,7 +108,7 @@ for (const name of ["docs/api.md", "docs/daemon.md"]) {
     }));
 }
 
-test("docs/daemon.md names every metric of weft's own, and no other", () =>
+test("docs/guides/daemon.md names every metric of weft's own, and no other", () =>
   withHost(async (sessions) => {
     const shell = sessions[""];
     for (const command of ["weft up", "weft run -d --name web -p 8080:80 busybox httpd -f"])
@@ -116,7 +116,7 @@ test("docs/daemon.md names every metric of weft's own, and no other", () =>
     await shell?.type("weft exec web busybox nslookup nobody 127.0.0.11");
     const printed = (await shell?.type("weft metrics"))?.printed ?? "";
     const names = [...printed.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm)].map(([, name]) => name);
-    const cells = [...documentOf("docs/daemon.md").matchAll(/^\| (`weft_[^|]+) \|/gm)];
+    const cells = [...documentOf("docs/guides/daemon.md").matchAll(/^\| (`weft_[^|]+) \|/gm)];
     const told = cells.flatMap(([, cell = ""]) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
     assert.deepEqual(told.toSorted(), names.toSorted());
   }));

@@ -4,7 +4,7 @@ import { z } from "zod";
 export const ErrorBody = z
   .strictObject({
     message: z.string().meta({ description: "What is wrong, with the value, and what to do." }),
-    code: z.string().meta({ description: "A stable error code. docs/errors.md lists all codes." }),
+    code: z.string().meta({ description: "A stable error code. docs/reference/errors.md lists all codes." }),
     details: z.record(z.string(), z.unknown()).optional(),
   })
   .meta({ id: "Error" });

@@ -85,7 +85,7 @@ export const protocolOf = { 4: "ipv4", 6: "ipv6" } as const;
 /**
  * The host's nftables table. It isolates networks from each other and from other machines, redirects published ports,
  * and rewrites the source of packets to the outside. It is constant, and every bridge network wants it.
- * docs/packet-path.md follows a packet through it.
+ * docs/internals/packet-path.md follows a packet through it.
  */
 export const hostTable: NftTableObject = {
   kind: "nft-table",

@@ -52,7 +52,7 @@ function addressFindings(
         warning(
           address,
           `a rule sends packets from this address by the routing table ${table}, but answers of sandboxes do not take it`,
-          `mark the connections that come by this uplink: see "Several uplinks" in docs/daemon.md`,
+          `mark the connections that come by this uplink: see "Several uplinks" in docs/guides/daemon.md`,
         ),
       ),
   ];

@@ -26,7 +26,7 @@ export function quorumFinding({ voters, needed, silent, joining, standing }: Quo
   if (answering < needed)
     return finding(
       "problem",
-      `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/managers.md)`,
+      `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/guides/managers.md)`,
       "the quorum is lost, and the cluster takes no changes",
     );
   if (standing === "no quorum")

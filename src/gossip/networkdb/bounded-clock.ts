@@ -11,7 +11,7 @@ const margin = 2 ** 50;
  * A Lamport clock that messages cannot use up. It follows received times only up to a ceiling that grows with the
  * wall clock, and accepts times far above that ceiling. So every node accepts the next time of every other node.
  *
- * A received version can therefore be later than this clock. See "Forged times" in docs/networkdb.md.
+ * A received version can therefore be later than this clock. See "Forged times" in docs/internals/networkdb.md.
  */
 export class BoundedClock {
   readonly #environment: Environment;

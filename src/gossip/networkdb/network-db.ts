@@ -49,7 +49,7 @@ const directLeaveMessages = 8;
 /**
  * A database of tables that the nodes of a cluster share by gossip. It speaks the protocol of libnetwork's
  * NetworkDB. Each table belongs to one network. Every member of the network holds all of its entries, and only
- * members receive them. docs/networkdb.md describes the guarantees.
+ * members receive them. docs/internals/networkdb.md describes the guarantees.
  *
  * The database is the delegate of the membership layer: create it, pass it to the membership layer, then call
  * {@link NetworkDb.start}.

@@ -6,7 +6,7 @@ import { repositoryFolder } from "../../fixture-file.ts";
 import { DockerApi } from "../../peers/docker-api.ts";
 import { type DockerScene, type DockerTests, serve } from "./docker-scene.ts";
 
-/** The answers that differ, each with the words by which docs/docker.md explains it. */
+/** The answers that differ, each with the words by which docs/guides/docker.md explains it. */
 const knownDifferences: readonly (readonly [RegExp, string])[] = [
   [/^network\.(Driver|IPAM\.Driver)$/, "driver: weft"],
   [
@@ -89,8 +89,8 @@ export const comparisonTests: DockerTests = {
       .map((place) => `${place}: ${own.get(place)} on Docker's bridge, ${wefts.get(place)} on weft's`);
     assert.deepEqual(unknown, []);
     assert.match(wefts.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
-    const page = readFileSync(path.join(repositoryFolder(), "docs/docker.md"), "utf8");
+    const page = readFileSync(path.join(repositoryFolder(), "docs/guides/docker.md"), "utf8");
     for (const [, words] of knownDifferences)
-      assert.ok(page.includes(words), `docs/docker.md lacks: ${words}`);
+      assert.ok(page.includes(words), `docs/guides/docker.md lacks: ${words}`);
   },
 };

@@ -14,7 +14,7 @@ const nameServer = fileURLToPath(new URL("../name-server-program.js", import.met
 /** Returns the findings that are warnings or problems, and checks that each says what to do. */
 async function complaints(daemon: TestDaemon): Promise<readonly string[]> {
   const { status, stdout } = await daemon.weft("doctor", "--format", "json");
-  const findings: readonly Finding[] = JSON.parse(stdout); // docs/openapi.json has this format
+  const findings: readonly Finding[] = JSON.parse(stdout); // docs/reference/openapi.json has this format
   for (const { Level, Advice } of findings) assert.ok(Level === "ok" || Advice !== "");
   assert.equal(status, findings.some(({ Level }) => Level === "problem") ? 1 : 0);
   return findings

@@ -72,7 +72,7 @@ suite("published ports on some of the host's addresses", () => {
     setSysctl(outside, "net/ipv4/conf/wire0/rp_filter", "1");
   };
 
-  test("answer by a second uplink after the steps of docs/daemon.md", () =>
+  test("answer by a second uplink after the steps of docs/guides/daemon.md", () =>
     withDaemon(
       async (daemon) => {
         await publish(daemon, "7000:7000");
@@ -100,7 +100,7 @@ suite("published ports on some of the host's addresses", () => {
 
 /** Returns the nftables table from the documentation, for the test's link. */
 function uplinksTable(): string {
-  const text = readFileSync(join(repositoryFolder(), "docs/daemon.md"), "utf8");
+  const text = readFileSync(join(repositoryFolder(), "docs/guides/daemon.md"), "utf8");
   const [table = ""] = /^ {4}table inet uplinks \{$.*?^ {4}\}$/ms.exec(text) ?? [];
   assert.match(table, /"eth1"/);
   return table.replace('"eth1"', '"up1"');

@@ -47,7 +47,7 @@ conmon_path = ["${findProgram("conmon")}"]`,
 } satisfies Readonly<Record<string, Version>>;
 
 /**
- * Runs `work` with a daemon, and with a Podman that is set up as docs/podman.md says. Podman's files are in the test's
+ * Runs `work` with a daemon, and with a Podman that is set up as docs/guides/podman.md says. Podman's files are in the test's
  * folder. Its image `box` has busybox.
  */
 function withPodman(

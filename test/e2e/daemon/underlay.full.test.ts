@@ -25,7 +25,7 @@ const onSwitch = (work: (daemon: TestDaemon) => Promise<void>) =>
 async function inspected(daemon: TestDaemon, name: string) {
   const [network] = JSON.parse(await daemon.ok("network", "inspect", name)) as readonly {
     Parent?: unknown;
-  }[]; // docs/openapi.json has this format
+  }[]; // docs/reference/openapi.json has this format
   return network?.Parent;
 }
 

@@ -34,7 +34,7 @@ export const routes: readonly AnyRoute[] = [
 
 let document: Readonly<Record<string, unknown>> | undefined;
 
-/** Returns the OpenAPI 3.1 description of {@link routes}. docs/openapi.json has the same content. */
+/** Returns the OpenAPI 3.1 description of {@link routes}. docs/reference/openapi.json has the same content. */
 export function openApi(): Record<string, unknown> {
   document ??= openApiDocument(routes);
   return document;

@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { repositoryFolder } from "../fixture-file.ts";
+
+const root = repositoryFolder();
+const isPage = (file: string) => file.endsWith(".md");
+const docs = readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
+  .filter(isPage)
+  .map((page) => path.join("docs", page));
+
+/** Returns the files that a page links to, as paths in the repository. */
+function linksOf(page: string): readonly string[] {
+  const links = readFileSync(path.join(root, page), "utf8").matchAll(/\]\((?!https?:)([^)#\s]+)[^)\s]*\)/g);
+  return [...links].map(([, target = ""]) => path.join(path.dirname(page), target));
+}
+
+test("each link of the documentation leads to a file", () => {
+  for (const page of [...readdirSync(root).filter(isPage), ...docs])
+    for (const target of linksOf(page)) assert.ok(existsSync(path.join(root, target)), `${page}: ${target}`);
+});
+
+test("the index of the documentation names each page", () => {
+  const named = ["docs/README.md", ...linksOf("docs/README.md")];
+  const missing = docs.filter((page) => !named.includes(page));
+  assert.deepEqual(missing, []);
+});
