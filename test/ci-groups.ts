@@ -48,6 +48,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   release: [
     "test/package/deb.full.test.ts",
     "test/package/npm.full.test.ts",
+    "test/package/workflow.full.test.ts",
     "test/readme/readme.full.test.ts",
   ],
   /** IPsec, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */

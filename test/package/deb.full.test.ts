@@ -27,6 +27,7 @@ before(() => {
   const node = canGetNode ? [] : ["--node", process.execPath];
   const options = ["--fast", "--output", packages, ...node, architecture];
   execFileSync(process.execPath, ["scripts/package.mjs", ...options], { cwd: repositoryFolder() });
+  execFileSync("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: packages });
   const root = path.join(packages, architecture);
   const control = path.join(root, "DEBIAN/control");
   const text = readFileSync(control, "utf8");
@@ -37,6 +38,13 @@ before(() => {
   writeFileSync(control, text.replace(/^Version: .*/m, "Version: 0.0.1"));
   execFileSync("dpkg-deb", ["--root-owner-group", "-Znone", "--build", root, path.join(packages, "old.deb")]);
   rmSync(root, { recursive: true });
+});
+
+test("the list of licences names weft, Node, the bundled packages and those beside the bundle", () => {
+  const list = execFileSync("sh", ["-c", "cat weft-*.licenses.txt"], { cwd: packages, encoding: "utf8" });
+  for (const name of ["weft", "nodejs", "hono", "lmdb"])
+    assert.match(list, new RegExp(`^${name}\\b.*license: \\w`, "m"));
+  assert.doesNotMatch(list, /undefined/);
 });
 
 test("the manual page has a section for each command", () => {

@@ -1,0 +1,15 @@
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import path from "node:path";
+import { test } from "node:test";
+import { repositoryFolder } from "../fixture-file.ts";
+import { condaFolder } from "../peers/conda.ts";
+
+test("actionlint accepts the workflow for GitHub Actions", () => {
+  const actionlint = path.join(condaFolder("actionlint"), "bin/actionlint");
+  const { status, stdout, stderr } = spawnSync(actionlint, [".github/workflows/ci.yml"], {
+    cwd: repositoryFolder(),
+    encoding: "utf8",
+  });
+  assert.equal(status, 0, stdout + stderr);
+});
