@@ -56,11 +56,11 @@ function moveFromDrained(tasks: ServiceTasks, known: ReadonlyMap<Id, NodeRecord>
     const [oldest, newest] = [slot.at(0), slot.at(-1)];
     if (oldest === undefined || newest === undefined) continue;
     const isUnplaced = newest.state === "pending" && newest.message !== "";
-    const hasNoSuccessor = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
+    const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
     for (const task of slot.filter(isMisplaced))
       if (task.onlyNode !== undefined) tasks.stop(task);
       else if (task === newest) tasks.replace(task, { startFirst: task === oldest });
-      else if (task !== oldest || hasNoSuccessor) tasks.stop(task);
+      else if (task !== oldest || isSuccessorStuck) tasks.stop(task);
   }
 }
 

@@ -1,14 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { ServiceSpec } from "../../../../src/api/index.ts";
 import type { TaskRecord } from "../../../../src/cluster/manager/services/service-records.ts";
-import { ServiceWorld } from "./service-world.ts";
-
-async function worldOf(count: number): Promise<ServiceWorld> {
-  const world = new ServiceWorld();
-  for (let i = 0; i < count; i++) await world.addNode();
-  return world;
-}
+import { ServiceWorld, worldOf } from "./service-world.ts";
 
 /** Returns how many tasks run on each node. */
 function counts({ nodes, running }: ServiceWorld): readonly number[] {
@@ -306,4 +301,43 @@ test("a node that stops its task again and again gets the next one only after a 
   assert.equal(world.running.length, 0);
   await world.run(500);
   assert.equal(world.running.length, 1);
+});
+
+test("among nodes without a task of the service, the one with the fewest tasks gets the next", async () => {
+  const world = await worldOf(3);
+  for (const Name of ["a", "b", "c"]) {
+    await world.services.create(ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["httpd"] } } }));
+    await world.run(1000);
+  }
+  assert.deepEqual(counts(world), [1, 1, 1]);
+});
+
+test("a task's failures are forgotten when it has run for more than five minutes", async () => {
+  const world = await worldOf(1);
+  await world.put({ Restart: { Delay: 1 } });
+  const failuresAfterRunOf = async (ms: number) => {
+    await world.run(1000);
+    world.now += ms;
+    await world.fail(world.running[0] ?? assert.fail());
+    await world.run(10_000);
+    return world.running[0]?.failures;
+  };
+  assert.equal(await failuresAfterRunOf(0), 1);
+  assert.equal(await failuresAfterRunOf(280_000), 2);
+  assert.equal(await failuresAfterRunOf(300_000), 0);
+});
+
+test("a slot keeps its last four ended tasks", async () => {
+  const world = await worldOf(1);
+  await world.put({ Restart: { Delay: 0.1 } });
+  const ended: string[] = [];
+  for (let i = 0; i < 6; i++) {
+    await world.run(5000);
+    const task = world.running[0] ?? assert.fail();
+    ended.push(task.id);
+    await world.fail(task);
+  }
+  await world.run(5000);
+  const kept = world.services.tasks().filter(({ state }) => state === "failed");
+  assert.deepEqual(kept.map(({ id }) => id).sort(), ended.slice(-4).sort());
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../../src/api/index.ts";
+import { overlaysIn } from "../../../../src/cluster/manager/records.ts";
 import { virtualsIn } from "../../../../src/cluster/manager/services/service-records.ts";
 import { ServiceWorld } from "./service-world.ts";
 
@@ -104,4 +105,24 @@ test("a failed update pauses if another service has taken the former port", asyn
   await world.run(4000);
   const { update } = world.services.find("web");
   assert.match(`${update?.state} ${update?.message}`, /^paused .*cannot go back: port 8080/);
+});
+
+test("the ports lead into the network of the tasks' default route", async () => {
+  for (const [priorities, expected] of [
+    [{ app: 0, dual: 0 }, "dual"],
+    [{ app: 1, dual: 0 }, "app"],
+    [{ app: 0, dual: -1 }, "app"],
+    [{ app: 0, back: 9 }, "app"],
+  ] as const) {
+    const world = await worldWithNetworks();
+    const Networks = Object.entries(priorities).map(([Network, GwPriority]) => ({ Network, GwPriority }));
+    await world.put({ Ports: [port], Sandbox: { Command, Networks } });
+    const withPorts = virtualsIn(world.store).filter(({ ports }) => ports.length > 0);
+    const nameOf = (network: string) => overlaysIn(world.store).find(({ id }) => id === network)?.name;
+    assert.deepEqual(
+      withPorts.map(({ network }) => nameOf(network)),
+      [expected],
+      JSON.stringify(priorities),
+    );
+  }
 });

@@ -134,3 +134,10 @@ export class ServiceWorld {
     if (node !== undefined) await this.services.report(node, { Tasks: [{ Task, State, Message }] });
   }
 }
+
+/** Returns a cluster with so many nodes. */
+export async function worldOf(count: number): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  for (let i = 0; i < count; i++) await world.addNode();
+  return world;
+}

@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { worldOf } from "./service-world.ts";
+
+test("an update of an old version of a service is refused, and changes nothing", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 1 });
+  const { spec, version } = world.services.find("web");
+  await world.put({ Replicas: 2 });
+  await assert.rejects(world.services.update("web", { ...spec, Replicas: 3 }, version), {
+    code: "SERVICE_CHANGED",
+  });
+  assert.equal(world.services.find("web").spec.Replicas, 2);
+});
+
+test("a late report takes no task back to an earlier state, and an ended task stays as it has ended", async () => {
+  const world = await worldOf(1);
+  await world.put({});
+  await world.run(1000);
+  const { id, node = assert.fail() } = world.running[0] ?? assert.fail();
+  for (const [State, expected] of [
+    ["assigned", "running"],
+    ["complete", "complete"],
+    ["running", "complete"],
+    ["failed", "complete"],
+  ] as const) {
+    await world.services.report(node, { Tasks: [{ Task: id, State, Message: "" }] });
+    assert.equal(world.services.tasks()[0]?.state, expected, `after ${State}`);
+  }
+});
