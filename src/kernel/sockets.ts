@@ -136,6 +136,21 @@ export function openTcpFor(netnsPath: string, peer: Peer): number {
 }
 
 /**
+ * Opens a socket as {@link openTcpFor} does, and begins to connect it. Reads and writes wait for the connection, and report
+ * its failure. Throws KernelError; no socket stays open then.
+ */
+export function openTcpTo(netnsPath: string, peer: Peer): number {
+  const fd = openTcpFor(netnsPath, peer);
+  try {
+    sys.connectNow(fd, socketAddress(peer.address, peer.port), peerText(peer));
+    return fd;
+  } catch (error) {
+    sys.close(fd);
+    throw error;
+  }
+}
+
+/**
  * Sends one datagram to the peer of the connected socket `fd`. Throws KernelError, EAGAIN when the send buffer is full.
  */
 export function sendDatagram(fd: number, datagram: Uint8Array): void {

@@ -3,12 +3,10 @@ import { test } from "node:test";
 import { newCounters } from "../../src/dns/counters.ts";
 import type { Respond } from "../../src/dns/responder.ts";
 import { serveDns } from "../../src/dns/server.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
 import { boundPair, openSockets } from "./bound-sockets.ts";
 import { BurstClient } from "./burst-client.ts";
 
 interface Rig {
-  readonly udpFd: number;
   readonly counters: ReturnType<typeof newCounters>;
   /** Opens a client of the server. */
   readonly client: () => BurstClient;
@@ -27,7 +25,7 @@ async function serving(respond: Respond, use: (rig: Rig) => Promise<void>): Prom
     return made;
   };
   try {
-    await use({ udpFd: fds.udpFd, counters, client });
+    await use({ counters, client });
   } finally {
     for (const one of clients) one.close();
     await server.close();
@@ -161,18 +159,19 @@ test("answers of the maximum datagram size are sent", async () => {
   });
 });
 
-test("answers to clients that have gone do not affect others, even with IP_RECVERR", async () => {
-  await serving(echo, async ({ udpFd, client }) => {
-    sys.setsockopt(udpFd, 0, 11, 1); // IPPROTO_IP, IP_RECVERR: ICMP errors become errors of the socket
+test("answers to clients that have gone, and answers that the kernel refuses, do not affect others", async () => {
+  const respond: Respond = (message) => (`${message}` === "too long" ? Buffer.alloc(65_508) : message);
+  await serving(respond, async ({ client, counters }) => {
     const here = client();
     for (let round = 0; round < 3; round++) {
       const gone = numbered(30).map(() => client());
       for (const [i, one] of gone.entries()) {
-        one.send("gone");
+        one.send(i === 10 ? "too long" : "gone");
         here.send(String(i));
       }
       for (const one of gone) one.close();
       assert.deepEqual(await here.take(30), numbered(30));
     }
+    assert.equal(counters.dropped, 3);
   });
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, watch, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { suite, test } from "node:test";
@@ -61,7 +62,7 @@ suite("removeTree removes", () => {
       const tree = join(folder, "tree");
       mkdirSync(tree);
       makeDeep(tree, 50);
-      assert.throws(() => rmSync(tree, { recursive: true }), { code: "ENAMETOOLONG" });
+      await assert.rejects(rm(tree, { recursive: true }), { code: "ENAMETOOLONG" });
       const touched = new Set<string | null>();
       const watcher = watch(folder, (_event, name) => touched.add(name));
       await removeTree(tree);

@@ -1,5 +1,6 @@
 import type http from "node:http";
 import type { Socket } from "node:net";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { getRequestListener, RequestError } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono } from "hono";
@@ -278,6 +279,7 @@ async function written(context: AppContext, sending: Promise<void>): Promise<Res
   } catch (error) {
     const { method, path } = context.req;
     if (!signal.aborted) log?.error({ err: error, method, path }, "answer cut off");
+    await nextTurn(); // Node 26 holds the last writes back until the end of this turn
     exchange?.incoming.socket.destroySoon(); // sends the written data, but not the end of the body
   }
   return RESPONSE_ALREADY_SENT;

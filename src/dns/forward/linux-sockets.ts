@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
 import { Socket } from "node:net";
 import { compact, type Family, familyOf } from "../../core/index.ts";
-import { openTcpFor, openUdpTo, type Peer, sendDatagram, sys } from "../../kernel/index.ts";
+import { openTcpTo, openUdpTo, type Peer, sendDatagram, sys } from "../../kernel/index.ts";
 import { discardFd } from "../fd.ts";
 import { Framer } from "../framing.ts";
 import { largestTcpBytes } from "../protocol.ts";
@@ -110,12 +110,8 @@ function received(fd: number): Uint8Array | "failed" | undefined {
 }
 
 function openTcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket {
-  const peer = peerOf(server);
-  const fd = openTcpFor(server.netns, peer);
-  // Node's own servers use the undocumented option pauseOnCreate. Without it, the socket reads before it is connected,
-  // and fails.
-  const options = { fd, readable: true, writable: true, pauseOnCreate: true };
-  const socket = new Socket(options);
+  // Node must not connect the socket: Node 26 fails to reach a link-local address in another network namespace.
+  const socket = new Socket({ fd: openTcpTo(server.netns, peerOf(server)), readable: true, writable: true });
   const framer = new Framer(largestTcpBytes);
   let open = true;
   const close = () => {
@@ -133,8 +129,6 @@ function openTcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSock
     if (open) events.failed();
     open = false;
   });
-  socket.connect({ host: peer.address, port: peer.port });
   socket.write(Buffer.concat([Buffer.of(query.length >> 8, query.length & 0xff), query])); // one segment (RFC 7766 §8)
-  socket.resume();
   return { close };
 }
