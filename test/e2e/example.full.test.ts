@@ -78,7 +78,8 @@ suite("the examples", () => {
       const folder = mkdtempSync(join(repositoryFolder(), "dist/sample-"));
       try {
         const [, sample = ""] =
-          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryFolder(), "docs/guides/library.md"), "utf8")) ?? [];
+          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryFolder(), "docs/guides/library.md"), "utf8")) ??
+          [];
         const program = join(folder, "sample.mjs");
         writeFileSync(program, sample.replace("/var/lib/my-program", join(folder, "root")));
         for (const _time of [1, 2]) {
