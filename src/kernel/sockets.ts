@@ -117,14 +117,7 @@ export interface Peer {
  * listens there. Throws KernelError; no socket stays open then.
  */
 export function openUdpTo(netnsPath: string, peer: Peer): number {
-  const fd = openClient(netnsPath, sys.SOCK_DGRAM, peer);
-  try {
-    sys.connect(fd, socketAddress(peer.address, peer.port), peerText(peer));
-    return fd;
-  } catch (error) {
-    sys.close(fd);
-    throw error;
-  }
+  return connectOrClose(openClient(netnsPath, sys.SOCK_DGRAM, peer), peer);
 }
 
 /**
@@ -140,7 +133,10 @@ export function openTcpFor(netnsPath: string, peer: Peer): number {
  * its failure. Throws KernelError; no socket stays open then.
  */
 export function openTcpTo(netnsPath: string, peer: Peer): number {
-  const fd = openTcpFor(netnsPath, peer);
+  return connectOrClose(openTcpFor(netnsPath, peer), peer);
+}
+
+function connectOrClose(fd: number, peer: Peer): number {
   try {
     sys.connectNow(fd, socketAddress(peer.address, peer.port), peerText(peer));
     return fd;
