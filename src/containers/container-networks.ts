@@ -6,7 +6,7 @@ import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
 import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
 
-/** What an engine says about one of its containers after it has connected it. */
+/** The facts that an engine tells weft about a container after the container is connected. */
 export interface Description {
   /** Default: the present name. */
   readonly name?: string;

@@ -95,7 +95,7 @@ export class DockerNetworks {
     }
   }
 
-  /** Returns the id of weft's network for one of Docker's, if there is one. */
+  /** Returns weft's id of the network that Docker calls `id`, or undefined if weft has no such network. */
   weftId(id: string): string | undefined {
     return this.#record(id)?.network;
   }
@@ -148,7 +148,7 @@ export class DockerNetworks {
     if (network !== undefined) await this.#put(id, { network });
   }
 
-  /** Returns Docker's ids of the networks that weft has. Docker has listed each of them, so none is still being created. */
+  /** Returns Docker's ids of the networks that weft has. Docker has finished creating these networks. */
   completed(): readonly string[] {
     return this.#records().flatMap(([id, { network }]) => (network === undefined ? [] : [id]));
   }
