@@ -1,7 +1,7 @@
 // The rules that spread connections over the tasks of a service.
 // Start with plan.ts.
-// May import: ports, kernel, core.
+// May import: ports, kernel, store, core.
 
 export { planMeshAnswers } from "./mesh-answers.ts";
 export { planMeshPort, planVip } from "./plan.ts";
-export type { Backend, MeshPort, Target, VirtualService } from "./virtual-service.ts";
+export { Backend, MeshPort, type Target, VirtualService } from "./virtual-service.ts";

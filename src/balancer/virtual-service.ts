@@ -1,36 +1,42 @@
-import type { Id, IpAddress } from "../core/index.ts";
-import type { PortProtocol } from "../ports/index.ts";
-
-/** A service on one network, as its clients see it: names, virtual IPs (VIPs) and ports. */
-export interface VirtualService {
-  /** A service on several networks has another id on each network. */
-  readonly id: Id;
-  readonly network: Id;
-  readonly name: string;
-  readonly aliases: readonly string[];
-  /** One for each address family of the network. Without VIPs, the names lead to the tasks' own addresses. */
-  readonly vips: readonly IpAddress[];
-  /** With `client`, all connections from one address lead to the same task. */
-  readonly balance: "round-robin" | "client";
-  /** The ports that every host leads to the tasks' addresses in this network. */
-  readonly ports: readonly MeshPort[];
-}
+import { z } from "zod";
+import type { IpAddress } from "../core/index.ts";
+import { AddressText, arrayOf, IdText, recordOf } from "../store/index.ts";
 
 /** A port of the routing mesh. */
-export interface MeshPort {
-  readonly protocol: PortProtocol;
-  readonly hostPort: number;
+export const MeshPort = recordOf({
+  protocol: z.enum(["tcp", "udp", "sctp"]),
+  hostPort: z.number(),
   /** The port in the tasks. */
-  readonly port: number;
-}
+  port: z.number(),
+});
+export type MeshPort = z.infer<typeof MeshPort>;
 
-/** The part that a task's endpoint has in a service. */
-export interface Backend {
-  /** The id of the {@link VirtualService}. */
-  readonly service: Id;
-  /** The endpoint's share of new connections, from 1 to 100. 0 while the task drains: its open connections go on. */
-  readonly weight: number;
-}
+/** A service on one network, as its clients see it: names, virtual IPs (VIPs) and ports. */
+export const VirtualService = recordOf({
+  /** A service on several networks has another id on each network. */
+  id: IdText,
+  network: IdText,
+  name: z.string(),
+  aliases: arrayOf(z.string()),
+  /** One for each address family of the network. Without VIPs, the names lead to the tasks' own addresses. */
+  vips: arrayOf(AddressText),
+  /** With `client`, all connections from one address lead to the same task. */
+  balance: z.enum(["round-robin", "client"]),
+  /** The ports that every host leads to the tasks' addresses in this network. */
+  ports: arrayOf(MeshPort),
+});
+export type VirtualService = z.infer<typeof VirtualService>;
+
+/** The part that a task's endpoint has in a service. Other hosts tell it by gossip, so this schema has limits and drops unknown fields. */
+export const Backend = z
+  .object({
+    /** The id of the {@link VirtualService}. */
+    service: IdText,
+    /** The endpoint's share of new connections, from 1 to 100. 0 while the task drains: its open connections go on. */
+    weight: z.int().min(0).max(100),
+  })
+  .readonly();
+export type Backend = z.infer<typeof Backend>;
 
 /** An address that takes new connections of a service. */
 export interface Target {

@@ -1,4 +1,4 @@
-// What all folders use: ids, addresses, errors, the clock and events.
+// What all folders use: ids, addresses, errors, the clock, events and jobs.
 // Start with errors.ts.
 // May import: no other folder.
 
@@ -11,6 +11,7 @@ export * from "./errors.ts";
 export * from "./events.ts";
 export * from "./folders.ts";
 export * from "./ids.ts";
+export * from "./jobs.ts";
 export * from "./json.ts";
 export * from "./lock.ts";
 export * from "./mac.ts";

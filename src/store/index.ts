@@ -1,5 +1,5 @@
 // The key-value store of the records: in LMDB, in etcd, or in memory.
-// Start with store.ts.
+// Start with store.ts, then table.ts.
 // May import: core.
 
 export { type CheckedStore, checkStore } from "./check-store.ts";
@@ -11,6 +11,7 @@ export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
+export * from "./record-schema.ts";
 export { formerFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";
 export type {
@@ -23,3 +24,4 @@ export type {
   Transaction,
 } from "./store.ts";
 export { replaceEntries } from "./store.ts";
+export { Table } from "./table.ts";

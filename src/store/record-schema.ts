@@ -1,0 +1,67 @@
+// The parts of which the schemas of records are made. A schema checks a record's shape. Limits belong to the border at which the data
+// comes in: a record that was once written has to stay readable.
+import { isIP } from "node:net";
+import { z } from "zod";
+import {
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  isId,
+  type MacAddress,
+  type Prefix,
+  WeftError,
+} from "../core/index.ts";
+
+/** Returns the schema of a record, or of an object in a record. */
+export function recordOf<Shape extends z.ZodRawShape>(shape: Shape) {
+  return z.strictObject(shape).readonly();
+}
+
+/** Returns the schema of a list in a record. */
+export function arrayOf<Item extends z.ZodType>(item: Item) {
+  return z.array(item).readonly();
+}
+
+/** Returns the schema of values by their names, such as labels. */
+export function mapOf<Value extends z.ZodType>(value: Value) {
+  return z.record(z.string(), value).readonly();
+}
+
+function textOf<T extends string>(what: string, isValid: (text: string) => boolean) {
+  return z.custom<T>((text) => typeof text === "string" && isValid(text), `expected ${what}`);
+}
+
+function isCidr(text: string): boolean {
+  const [address = "", length = ""] = text.split("/");
+  return isIP(address) !== 0 && /^\d{1,3}$/.test(length);
+}
+
+/** The id of a node, network, endpoint, sandbox, service or task. */
+export const IdText = textOf<Id>("an id", isId);
+/** An IPv4 or IPv6 address. */
+export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) !== 0);
+/** A subnet, such as 10.0.0.0/24. */
+export const PrefixText = textOf<Prefix>("a subnet", isCidr);
+/** An address with the length of its subnet, such as 10.0.0.7/24. */
+export const InterfaceAddressText = textOf<InterfaceAddress>("an address with a length", isCidr);
+/** A MAC address in lower case, with colons. */
+export const MacText = textOf<MacAddress>("a MAC address", (text) =>
+  /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
+);
+
+/**
+ * Returns a stored value as a record. `name` says where the value is from. Throws STORE, without the value: it may be a secret.
+ *
+ * A record with unknown fields is from a newer weft. It keeps them, so that this weft does not lose them when it changes the record.
+ */
+export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
+  const result = schema.safeParse(value);
+  if (result.success) return result.data;
+  const wrong = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
+  if (wrong === undefined) return value as R; // the schema has checked all fields that it knows
+  const part = wrong.path.length === 0 ? "it" : `its field ${wrong.path.join(".")}`;
+  throw new WeftError(
+    "STORE",
+    `cannot read the record ${name}, because ${part} is invalid: use the weft that wrote it, or restore a backup`,
+  );
+}

@@ -1,0 +1,97 @@
+import type { z } from "zod";
+import type { Unsubscribe } from "../core/index.ts";
+import { readRecord } from "./record-schema.ts";
+import type { Store, StoreReader, Transaction } from "./store.ts";
+
+/** Returns the value by which an index finds a record. The value has no slash, and the characters of a key. */
+type Indexer<R> = (record: R) => string;
+
+/**
+ * The records of one kind, in one folder of a store. A table holds no data, so each method takes a store or a transaction. Keys are
+ * relative to the folder. Each method that reads throws STORE for a record that does not fit the schema.
+ */
+export class Table<R, Index extends string = never> {
+  /** The beginning of the store's keys: the table's name and a slash. */
+  readonly folder: string;
+  readonly schema: z.ZodType<R>;
+  readonly #indexes: readonly (readonly [string, Indexer<R>])[];
+
+  /** An index has an entry in the store for each record, and {@link put} and {@link delete} keep these entries. */
+  constructor(name: string, schema: z.ZodType<R>, indexes?: Readonly<Record<Index, Indexer<R>>>) {
+    this.folder = `${name}/`;
+    this.schema = schema;
+    this.#indexes = Object.entries<Indexer<R>>(indexes ?? {});
+  }
+
+  has(reader: StoreReader, key: string): boolean {
+    return reader.get(this.folder + key) !== undefined;
+  }
+
+  get(reader: StoreReader, key: string): R | undefined {
+    const value = reader.get(this.folder + key);
+    return value === undefined ? undefined : readRecord(this.schema, this.folder + key, value);
+  }
+
+  /** Returns the records whose keys begin with `prefix`, in key order. */
+  list(reader: StoreReader, prefix = ""): readonly R[] {
+    return Array.from(reader.range(this.folder + prefix), ({ key, value }) =>
+      readRecord(this.schema, key, value),
+    );
+  }
+
+  /** Like {@link list}, but by their keys. */
+  entries(reader: StoreReader, prefix = ""): ReadonlyMap<string, R> {
+    const entries = new Map<string, R>();
+    for (const { key, value } of reader.range(this.folder + prefix))
+      entries.set(key.slice(this.folder.length), readRecord(this.schema, key, value));
+    return entries;
+  }
+
+  /** Returns the records that have `value` in an index, in key order. Reads no other record. */
+  find(reader: StoreReader, index: Index, value: string): readonly R[] {
+    const prefix = this.#indexKey(index, value, "");
+    return Array.from(reader.range(prefix)).flatMap(
+      ({ key }) => this.get(reader, key.slice(prefix.length)) ?? [],
+    );
+  }
+
+  put(transaction: Transaction, key: string, record: R): void {
+    this.#index(transaction, key, record);
+    transaction.put(this.folder + key, record);
+  }
+
+  /** Returns false if the record did not exist. */
+  delete(transaction: Transaction, key: string): boolean {
+    this.#index(transaction, key, undefined);
+    return transaction.delete(this.folder + key);
+  }
+
+  /** Deletes the records whose keys begin with `prefix`. */
+  deleteAll(transaction: Transaction, prefix = ""): void {
+    for (const { key } of [...transaction.range(this.folder + prefix)])
+      this.delete(transaction, key.slice(this.folder.length));
+  }
+
+  /** Calls `listener` for each later commit that changes this table, with the keys of the changed records; see Store.watch(). */
+  watch(store: Pick<Store, "watch">, listener: (keys: readonly string[]) => void): Unsubscribe {
+    return store.watch(this.folder, ({ writes }) =>
+      listener(writes.map(({ key }) => key.slice(this.folder.length))),
+    );
+  }
+
+  /** Writes only the entries that change, because each write of a manager goes through etcd. */
+  #index(transaction: Transaction, key: string, record: R | undefined): void {
+    if (this.#indexes.length === 0) return;
+    const previous = this.get(transaction, key);
+    for (const [index, indexer] of this.#indexes) {
+      const [from, to] = [previous, record].map((one) => (one === undefined ? undefined : indexer(one)));
+      if (from === to) continue;
+      if (from !== undefined) transaction.delete(this.#indexKey(index, from, key));
+      if (to !== undefined) transaction.put(this.#indexKey(index, to, key), true);
+    }
+  }
+
+  #indexKey(index: string, value: string, key: string): string {
+    return `indexes/${this.folder}${index}/${value}/${key}`;
+  }
+}

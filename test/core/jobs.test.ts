@@ -1,0 +1,132 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DaemonLife } from "../cluster/node/daemon-life.ts";
+import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
+import { testJobs } from "./job-fixture.ts";
+
+/** A job in virtual time. `chance` is each random byte. */
+function scene(chance = 0) {
+  const time = new VirtualTime();
+  const log: string[] = [];
+  const stop = new AbortController();
+  const runner = testJobs(new DaemonLife(time).clock, log, { bytes: () => Uint8Array.of(chance) });
+  const jobs = runner.group(stop.signal, "cluster");
+  const runs: number[] = [];
+  const state: { reason?: string } = {};
+  const work = () => {
+    runs.push(time.monotonic());
+    if (state.reason !== undefined) throw new Error(state.reason);
+  };
+  return { time, log, stop, runner, jobs, job: jobs.add("keys"), runs, state, work };
+}
+
+test("a job repeats at its pace until its group ends", async () => {
+  const { time, job, runs, work, stop } = scene();
+  const ended = job.repeat({ pauseMs: 100 }, work);
+  await time.run(250);
+  stop.abort();
+  await ended;
+  assert.equal(await job.attempt(work), false);
+  assert.deepEqual(runs, [0, 100, 200]);
+});
+
+for (const [pace, chance, expected] of [
+  [{ pauseMs: 1000 }, 0, [0, 1000, 3000, 7000, 11_000]],
+  [{ pauseMs: 1000 }, 128, [0, 750, 2250, 5250, 8250, 11_250]],
+  [{ pauseMs: 2000, longestPauseMs: 3000 }, 0, [0, 2000, 5000, 8000, 11_000]],
+  [{ pauseMs: 5000 }, 0, [0, 5000, 10_000]],
+] as const)
+  test(`a job that fails backs off: ${JSON.stringify(pace)}, with the random byte ${chance}`, async () => {
+    const { time, job, runs, work, state } = scene(chance);
+    state.reason = "no quorum";
+    void job.repeat(pace, work);
+    await time.run(12_000);
+    assert.deepEqual(runs, expected);
+  });
+
+test("a success ends the back-off, and ends a retry", async () => {
+  const { time, job, runs, work, state } = scene();
+  state.reason = "no quorum";
+  const ended = job.retry({ pauseMs: 100 }, work);
+  await time.run(400);
+  delete state.reason;
+  await time.run(1000);
+  await ended;
+  state.reason = "no quorum";
+  void job.retry({ pauseMs: 100 }, work);
+  await time.run(150);
+  assert.deepEqual(runs, [0, 100, 300, 700, 1400, 1500]);
+});
+
+test("each reason is logged once, and so is the recovery", async () => {
+  const { job, log, work, state } = scene();
+  await job.attempt(work);
+  for (const reason of ["a", "a", "b", "b"]) {
+    state.reason = reason;
+    await job.attempt(work);
+  }
+  delete state.reason;
+  await job.attempt(work);
+  await job.attempt(work);
+  assert.deepEqual(log, [
+    "keys: failed: trying again: a",
+    "keys: failed: trying again: b",
+    "keys: works again",
+  ]);
+});
+
+test("the runner lists a job from its failure until its success, or until the end of its group", async () => {
+  const { runner, job, stop, log } = scene();
+  const error = new Error("no quorum");
+  job.fail(error);
+  assert.deepEqual(runner.failing(), [{ component: "cluster", name: "keys", error }]);
+  assert.equal(job.failure, error);
+  job.succeed();
+  assert.deepEqual([runner.failing(), job.failure], [[], undefined]);
+
+  job.fail(error);
+  runner.add("other").fail(undefined);
+  stop.abort();
+  job.fail(new Error("aborted"));
+  assert.deepEqual(
+    runner.failing().map(({ name }) => name),
+    ["other"],
+  );
+  assert.ok(!log.join().includes("aborted"));
+});
+
+test("a failure is no news while its cause fails", () => {
+  const { runner, jobs, job: cause, log } = scene();
+  const job = jobs.add("heartbeats", { cause });
+  const names = () => runner.failing().map(({ name }) => name);
+  cause.fail(new Error("a"));
+  job.fail(new Error("b"));
+  assert.deepEqual([names(), log.length], [["keys"], 1]);
+  cause.succeed();
+  job.fail(new Error("b"));
+  assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed: trying again: b"]);
+});
+
+test("wake() ends a pause, and calls during a run share one further run", async () => {
+  const { time, job, runs, work } = scene();
+  void job.repeat({ pauseMs: 1000 }, () => {
+    work();
+    if (runs.length === 2) for (let i = 0; i < 3; i++) job.wake();
+  });
+  await time.run(10);
+  job.wake();
+  await time.run(1500);
+  assert.deepEqual(runs, [0, 10, 10, 1010]);
+});
+
+test("runAgainIn() shortens only the next pause", async () => {
+  const { time, job, runs, work } = scene();
+  const limits = [30, 5000];
+  void job.repeat({ pauseMs: 1000 }, () => {
+    work();
+    const limit = runs.length === 3 ? undefined : (limits.shift() ?? 7);
+    if (limit !== undefined) job.runAgainIn(limit);
+  });
+  await time.run(2040);
+  assert.deepEqual(runs, [0, 30, 1030, 2030, 2037]);
+});
