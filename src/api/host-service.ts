@@ -74,6 +74,8 @@ export interface EventQuery {
  * The parts of a host's daemon that answer requests, independent of how clients reach them. `reference` is a name, an id,
  * or the beginning of an id. The requests have already passed their schemas. A refused request throws a WeftError and
  * changes nothing.
+ *
+ * The routes call these interfaces and not the classes, because the classes are in folders that api may not import.
  */
 export interface HostService {
   readonly networks: NetworkOperations;
@@ -83,6 +85,9 @@ export interface HostService {
   readonly services: ServiceOperations;
   readonly engines: EngineOperations;
 }
+
+/** The parts that a copy of the host has for POST /v1/plan. The other parts involve other hosts or other programs. */
+export type PlannedService = Pick<HostService, "networks" | "containers" | "host">;
 
 /** The operations on networks. */
 export interface NetworkOperations {

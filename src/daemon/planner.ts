@@ -1,11 +1,4 @@
-import {
-  type ClusterOperations,
-  type EngineOperations,
-  hostApplication,
-  type Plan,
-  type PlanRequest,
-  type ServiceOperations,
-} from "../api/index.ts";
+import { hostApplication, type Plan, type PlanRequest } from "../api/index.ts";
 import type { Controller } from "../cnm/index.ts";
 import type { CommandRunner } from "../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
@@ -59,17 +52,8 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       plan: () => Promise.reject(new RangeError("a plan cannot contain a plan")),
     });
     const before = { kernel: twin.steps().length, commands: runner.steps.length };
-    const { Status, Answer } = await hostApplication.dispatch(
-      {
-        host,
-        networks,
-        containers: manager,
-        cluster: unplannedCluster,
-        services: unplannedServices,
-        engines: unplannedEngines,
-      },
-      request,
-    );
+    const service = { host, networks, containers: manager };
+    const { Status, Answer } = await hostApplication.dispatch(service, request);
     await controller.idle();
     await manager.close();
     const kernel = twin.steps().slice(before.kernel);
@@ -94,43 +78,7 @@ function refuse(): never {
   );
 }
 
-const unplannedEngines: EngineOperations = {
-  engines: async () => [],
-  addEngine: refuse,
-  removeEngine: refuse,
-  attachContainer: refuse,
-  detachContainer: refuse,
-};
-
-const unplannedCluster: ClusterOperations = {
-  init: refuse,
-  join: refuse,
-  leave: refuse,
-  inspect: refuse,
-  update: refuse,
-  joinToken: refuse,
-  keys: refuse,
-  rotateKeys: refuse,
-  rotateCa: refuse,
-  nodes: refuse,
-  node: refuse,
-  updateNode: refuse,
-  restoreCluster: refuse,
-  backupCluster: refuse,
-  removeNode: refuse,
-};
-const unplannedServices: ServiceOperations = {
-  createService: refuse,
-  services: refuse,
-  service: refuse,
-  tasks: refuse,
-  serviceLogs: refuse,
-  updateService: refuse,
-  rollBackService: refuse,
-  removeService: refuse,
-  deployStack: refuse,
-  removeStack: refuse,
-};
+/** A request for an overlay network has a planned route, but reaches the cluster. */
 const unplannedNetworks: ClusterNetworks = {
   createNetwork: refuse,
   removeNetwork: refuse,

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { statusOf } from "../../src/containers/container-view.ts";
 import { defaultConfig } from "../../src/daemon/config.ts";
-import { planRequest } from "../../src/daemon/planner.ts";
+import { type PlannerInit, planRequest } from "../../src/daemon/planner.ts";
 import { Launcher } from "../../src/runtime/index.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { containerTest, withCommand } from "../containers/container-fixture.ts";
+import { type ContainerFixture, containerTest, withCommand } from "../containers/container-fixture.ts";
 
 /** A clock on which every wait ends at once. */
 class HastyClock extends TestClock {
@@ -13,13 +13,8 @@ class HastyClock extends TestClock {
   }
 }
 
-containerTest("a plan contains only the request, not restarts that are due", async (fixture) => {
-  await fixture.manager.createSandbox(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
-    start: true,
-  });
-  fixture.commands.only().finish(1);
-  while (statusOf(fixture.record("flaky")) !== "restarting") await new Promise(setImmediate);
-  const parts = {
+function partsOf(fixture: ContainerFixture): PlannerInit {
+  return {
     controller: fixture.world.controller,
     facts: fixture.world.bare.facts,
     folders: { root: "/weft-twin", run: "/weft-twin/run" },
@@ -32,12 +27,29 @@ containerTest("a plan contains only the request, not restarts that are due", asy
     metrics: async () => "",
     cluster: { health: async () => undefined },
   };
+}
+
+containerTest("a plan contains only the request, not restarts that are due", async (fixture) => {
+  await fixture.manager.createSandbox(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
+    start: true,
+  });
+  fixture.commands.only().finish(1);
+  while (statusOf(fixture.record("flaky")) !== "restarting") await new Promise(setImmediate);
   const planned = async (Path: string, Body?: unknown) => {
-    const { Status, Steps } = await planRequest(parts, { Method: "POST", Path, Body });
+    const { Status, Steps } = await planRequest(partsOf(fixture), { Method: "POST", Path, Body });
     assert.ok(Status < 300, String(Status));
     return Steps.filter(({ Step }) => Step === "start").map((step) => step.Object);
   };
   assert.deepEqual(await planned("/v1/networks", { Name: "web" }), []);
   assert.deepEqual(await planned("/v1/sandboxes/flaky/start"), ["command of sandbox flaky"]);
   assert.equal(fixture.commands.running.size, 0);
+});
+
+containerTest("a plan refuses to create an overlay network", async (fixture) => {
+  const Body = { Name: "app", Driver: "overlay" };
+  const { Answer } = await planRequest(partsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
+  assert.deepEqual(Answer, {
+    code: "FEATURE_MISSING",
+    message: "a dry run cannot change the cluster, because other hosts take part in it",
+  });
 });

@@ -5,6 +5,7 @@ import { getRequestListener, RequestError } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono } from "hono";
 import { isWeftError, WeftError } from "../../core/index.ts";
+import type { PlannedService } from "../host-service.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { begin, errorBody, jsonText, sendBytes, sendLines, sendList, statusOf } from "./answers.ts";
 import { check, type Exchange, hasBody, readJson } from "./checked-request.ts";
@@ -70,7 +71,7 @@ export class Application<Service> {
    * method to try a request on a copy of the host. Never throws. Answers with status 400 when the request cannot be
    * planned.
    */
-  async dispatch(service: Service, request: PlanRequest): Promise<Dispatched> {
+  async dispatch(service: PlannedService, request: PlanRequest): Promise<Dispatched> {
     const { Method, Path, Body } = request;
     if (!Path.startsWith("/")) {
       const error = invalid(`Path: expected a path that begins with "/"`);
@@ -126,7 +127,7 @@ function logRequest(log: HttpLog, { incoming, outgoing }: Exchange, ms: number):
 
 /** The data that the application needs to answer a request. */
 interface Bindings {
-  /** The application's own type of service. */
+  /** The application's own type of service. For a request in memory, a PlannedService. */
   readonly service: unknown;
   /** Fires when the client disconnects or the server closes. */
   readonly signal: AbortSignal;
@@ -151,8 +152,8 @@ type MethodFinder = (path: string) => readonly string[];
  * Returns false for HEAD on an endless stream. Throws INVALID_REQUEST for requests in memory (for POST /v1/plan) that
  * cannot be planned.
  */
-function isSupported(context: AppContext, { method, path, answer, notPlanned }: RouteFacts): boolean {
-  if (context.env.exchange === undefined && (notPlanned === true || method === "GET"))
+function isSupported(context: AppContext, { method, path, answer, isPlanned }: RouteFacts): boolean {
+  if (context.env.exchange === undefined && isPlanned !== true)
     throw new WeftError(
       "INVALID_REQUEST",
       `${method} ${path} cannot be planned: only changes of networks and sandboxes can`,
@@ -169,8 +170,8 @@ async function admit(route: RouteFacts, { service, exchange }: Bindings): Promis
   const most = route.bodyBytes ?? limits.bodyBytes;
   const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0;
   try {
+    // The service is that of the application that has the route.
     await route.admit?.(service as never, {
-      // The service is that of the application that has the route.
       token: /^Bearer (\S+)$/.exec(authorization)?.[1] ?? "",
       bodyBytes,
     });
@@ -218,7 +219,8 @@ async function run<Service>(
   { service: given, observe }: Bindings,
 ): Promise<unknown> {
   const { operation, answer, notMeasured } = route;
-  const service = given as Service; // from answerRequests() or dispatch() of the application that has the route
+  // The service is that of the application that has the route. A PlannedService reaches only planned routes.
+  const service = given as Service;
   const isMeasured = (answer.kind === "json" || answer.kind === "nothing") && notMeasured !== true;
   if (!isMeasured || observe === undefined) return route.run(service, input);
   const start = performance.now();

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { HostService } from "../host-service.ts";
+import type { HostService, PlannedService } from "../host-service.ts";
 import { Filters } from "../schema/index.ts";
 
 /** The form of a route's answer when the request succeeds. */
@@ -71,8 +71,6 @@ export interface Route<
   /** Throws unless the client may make the request. It runs before the query and the body are read. */
   admit?(service: Service, head: RequestHead): Promise<void> | void;
   readonly answer: Answer;
-  /** POST /v1/plan refuses this operation, because it changes no network or sandbox of this host, or only waits. */
-  readonly notPlanned?: true;
   /** The metrics leave out this operation, because it answers at once or waits for an event. */
   readonly notMeasured?: true;
   run(
@@ -83,6 +81,8 @@ export interface Route<
 
 /** A route without the types of its own schemas, which {@link routeFor} has checked. */
 export type AnyRoute<Service = HostService> = Omit<Route<Service>, "run"> & {
+  /** Only {@link plannedRoute} sets it. */
+  readonly isPlanned?: true;
   run(service: Service, input: RouteInput<unknown, unknown>): unknown;
 };
 
@@ -96,8 +96,15 @@ export function routeFor<Service>() {
   ): AnyRoute<Service> => definition as unknown as AnyRoute<Service>; // `run` only gets input that has passed these schemas
 }
 
-/** A route of the daemon's interface on its Unix socket. */
+/** A route of the daemon's interface on its Unix socket. POST /v1/plan refuses it. */
 export const route = routeFor<HostService>();
+
+/** A route that POST /v1/plan can also try on a copy of the host. So it may use only the parts that the copy has. */
+export function plannedRoute<Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
+  definition: Route<PlannedService, Query, Body, Answer>,
+): AnyRoute {
+  return { ...routeFor<PlannedService>()(definition), isPlanned: true };
+}
 
 // Query parameters arrive as strings. `meta` gives OpenAPI their real type, which overrides the type of the schema.
 

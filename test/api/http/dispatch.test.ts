@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
+import { routes } from "../../../src/api/http/routes/index.ts";
 import { hostApplication, type PlanRequest } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { fakeService } from "../fake-service.ts";
@@ -62,6 +63,30 @@ describe("a request in memory", () => {
         Answer: { code: "NETWORK_NOT_FOUND", message: "network web not found" },
       },
     );
+  });
+
+  it("can only change networks and sandboxes", async () => {
+    const planned: string[] = [];
+    for (const { operation, method, path } of routes) {
+      if (method === "GET") continue;
+      const request = { Method: method, Path: path.replace(/\{\w+\}/, "x") };
+      const { Answer } = await hostApplication.dispatch(fakeService().service, request);
+      if (!JSON.stringify(Answer).includes("cannot be planned")) planned.push(operation);
+    }
+    assert.deepEqual(planned, [
+      "repair",
+      "createNetwork",
+      "pruneNetworks",
+      "removeNetwork",
+      "connect",
+      "disconnect",
+      "createSandbox",
+      "removeSandbox",
+      "startSandbox",
+      "stopSandbox",
+      "killSandbox",
+      "restartSandbox",
+    ]);
   });
 
   const refused: readonly (readonly [PlanRequest, number, string])[] = [

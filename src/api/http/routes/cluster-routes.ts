@@ -23,7 +23,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Creates a cluster with this host as its first manager.",
     body: ClusterInit,
     answer: { kind: "json", status: 201, schema: ClusterMembership },
-    notPlanned: true,
     run: ({ cluster }, { body }) => cluster.init(body),
   }),
   route({
@@ -33,7 +32,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Joins a cluster.",
     body: ClusterJoin,
     answer: { kind: "json", status: 200, schema: ClusterMembership },
-    notPlanned: true,
     run: ({ cluster }, { body }) => cluster.join(body),
   }),
   route({
@@ -45,7 +43,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
       force: flag("Leave also if sandboxes use its networks, as its last manager, or if no manager answers."),
     }),
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }, { query }) => cluster.leave(query),
   }),
   route({
@@ -63,7 +60,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Changes settings of the cluster.",
     body: ClusterUpdate,
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }, { body }) => cluster.update(body),
   }),
   route({
@@ -76,7 +72,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
       rotate: flag("Replace the token first. The cluster then refuses the old one."),
     }),
     answer: { kind: "json", status: 200, schema: JoinToken },
-    notPlanned: true,
     run: ({ cluster }, { query: { role, rotate } }) => cluster.joinToken(role, { rotate }),
   }),
   route({
@@ -93,7 +88,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "rotateClusterKeys",
     summary: "Begins to replace the keys. The nodes understand each other all the while.",
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }) => cluster.rotateKeys(),
   }),
   route({
@@ -102,7 +96,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "rotateClusterCa",
     summary: "Begins to replace the CA, the certificates of all nodes, and the join tokens.",
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }) => cluster.rotateCa(),
   }),
   route({
@@ -121,7 +114,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     body: ClusterRestore,
     bodyBytes: 64 * 1024 * 1024,
     answer: { kind: "json", status: 200, schema: ClusterMembership },
-    notPlanned: true,
     run: ({ cluster }, { body }) => cluster.restoreCluster(body),
   }),
   route({
@@ -148,7 +140,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Changes a node's availability and labels.",
     body: NodeUpdate,
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }, { reference, body }) => cluster.updateNode(reference, body),
   }),
   route({
@@ -158,7 +149,6 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Removes a node from the cluster.",
     query: z.strictObject({ force: flag("Remove the node also if it is not down.") }),
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ cluster }, { reference, query }) => cluster.removeNode(reference, query),
   }),
 ];

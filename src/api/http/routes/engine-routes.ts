@@ -18,7 +18,6 @@ export const engineRoutes: readonly AnyRoute[] = [
     summary: "Lets a container engine use weft's networks.",
     body: EngineAdd,
     answer: { kind: "json", status: 200, schema: EngineChanges },
-    notPlanned: true,
     run: ({ engines }, { body }) => engines.addEngine(body),
   }),
   route({
@@ -27,7 +26,6 @@ export const engineRoutes: readonly AnyRoute[] = [
     operation: "removeEngine",
     summary: "Removes weft's networks from a container engine.",
     answer: { kind: "json", status: 200, schema: EngineChanges },
-    notPlanned: true,
     run: ({ engines }, { reference }) => engines.removeEngine(reference),
   }),
   route({
@@ -37,7 +35,6 @@ export const engineRoutes: readonly AnyRoute[] = [
     summary: "Connects a container of an engine to a network, and creates its sandbox first if it has none.",
     body: Attach,
     answer: { kind: "json", status: 200, schema: SandboxEndpoint },
-    notPlanned: true,
     run: ({ engines }, { body }) => engines.attachContainer(body),
   }),
   route({
@@ -47,7 +44,6 @@ export const engineRoutes: readonly AnyRoute[] = [
     summary: "Disconnects a container of an engine, and removes its sandbox with its last network.",
     body: Detach,
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ engines }, { body }) => engines.detachContainer(body),
   }),
 ];

@@ -9,7 +9,7 @@ import {
   RepairReport,
   Version,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, route } from "../route.ts";
+import { type AnyRoute, FiltersText, plannedRoute, route } from "../route.ts";
 
 /** The content type of Prometheus' text format, version 0.0.4. */
 export const metricsType = "text/plain; version=0.0.4; charset=utf-8";
@@ -59,7 +59,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     answer: { kind: "list", item: DriftItem },
     run: ({ host }) => host.drift(),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/repair",
     operation: "repair",
@@ -82,7 +82,6 @@ export const hostRoutes: readonly AnyRoute[] = [
     summary: "Returns what a request would change in the kernel, without changing anything.",
     body: PlanRequest,
     answer: { kind: "json", status: 200, schema: Plan },
-    notPlanned: true,
     run: ({ host }, { body }) => host.plan(body),
   }),
   route({

@@ -7,11 +7,11 @@ import {
   NetworkDisconnect,
   PruneReport,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
+import { type AnyRoute, FiltersText, flag, plannedRoute, route } from "../route.ts";
 
 /** Routes for networks and their connections to sandboxes. */
 export const networkRoutes: readonly AnyRoute[] = [
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/networks",
     operation: "createNetwork",
@@ -29,7 +29,7 @@ export const networkRoutes: readonly AnyRoute[] = [
     answer: { kind: "list", item: Network },
     run: ({ networks }, { query }) => networks.networks(query.filters),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/networks/prune",
     operation: "pruneNetworks",
@@ -49,7 +49,7 @@ export const networkRoutes: readonly AnyRoute[] = [
     answer: { kind: "json", status: 200, schema: Network },
     run: ({ networks }, { reference, query }) => networks.network(reference, query),
   }),
-  route({
+  plannedRoute({
     method: "DELETE",
     path: "/v1/networks/{network}",
     operation: "removeNetwork",
@@ -60,7 +60,7 @@ export const networkRoutes: readonly AnyRoute[] = [
     answer: { kind: "nothing" },
     run: ({ networks }, { reference, query }) => networks.removeNetwork(reference, query),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/networks/{network}/connect",
     operation: "connect",
@@ -69,7 +69,7 @@ export const networkRoutes: readonly AnyRoute[] = [
     answer: { kind: "nothing" },
     run: ({ networks }, { reference, body }) => networks.connect(reference, body),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/networks/{network}/disconnect",
     operation: "disconnect",

@@ -10,7 +10,7 @@ import {
   SandboxSummary,
   WaitResult,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, LogTime, route, Seconds, Tail } from "../route.ts";
+import { type AnyRoute, FiltersText, flag, LogTime, plannedRoute, route, Seconds, Tail } from "../route.ts";
 
 const StopParameters = z.strictObject({ timeout: Seconds });
 
@@ -20,7 +20,7 @@ const KillParameters = z.strictObject({
 
 /** Routes for sandboxes and their commands. */
 export const sandboxRoutes: readonly AnyRoute[] = [
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/sandboxes",
     operation: "createSandbox",
@@ -50,7 +50,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     answer: { kind: "json", status: 200, schema: Sandbox },
     run: ({ host }, { reference }) => host.sandbox(reference),
   }),
-  route({
+  plannedRoute({
     method: "DELETE",
     path: "/v1/sandboxes/{sandbox}",
     operation: "removeSandbox",
@@ -59,7 +59,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     answer: { kind: "nothing" },
     run: ({ containers }, { reference, query }) => containers.removeSandbox(reference, query),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/sandboxes/{sandbox}/start",
     operation: "startSandbox",
@@ -67,7 +67,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     answer: { kind: "nothing" },
     run: ({ containers }, { reference }) => containers.startSandbox(reference),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/sandboxes/{sandbox}/stop",
     operation: "stopSandbox",
@@ -77,7 +77,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     run: ({ containers }, { reference, query }) =>
       containers.stopSandbox(reference, { timeout: query.timeout }),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/sandboxes/{sandbox}/kill",
     operation: "killSandbox",
@@ -86,7 +86,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     answer: { kind: "nothing" },
     run: ({ containers }, { reference, query }) => containers.killSandbox(reference, query),
   }),
-  route({
+  plannedRoute({
     method: "POST",
     path: "/v1/sandboxes/{sandbox}/restart",
     operation: "restartSandbox",
@@ -103,7 +103,6 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     summary: "Waits until a sandbox's command has ended. Answers at once if it is not running.",
     query: z.strictObject({ start: flag("Start the command first, and wait only for the end of this run.") }),
     answer: { kind: "json", status: 200, schema: WaitResult },
-    notPlanned: true,
     notMeasured: true,
     run: ({ host }, { reference, query, signal }) =>
       host.waitSandbox(reference, { start: query.start, signal }),
@@ -114,7 +113,6 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     operation: "attachSandbox",
     summary: "Returns where a client on this host can connect to a sandbox's command.",
     answer: { kind: "json", status: 200, schema: Attachment },
-    notPlanned: true,
     run: ({ host }, { reference }) => host.attachSandbox(reference),
   }),
   route({
@@ -124,7 +122,6 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     summary: "Returns how a client on this host can start an additional program in a sandbox.",
     body: ExecCreate,
     answer: { kind: "json", status: 200, schema: ExecCall },
-    notPlanned: true,
     run: ({ host }, { reference, body }) => host.execSandbox(reference, body),
   }),
   route({

@@ -11,7 +11,6 @@ export const serviceRoutes: readonly AnyRoute[] = [
     summary: "Creates a service. Its tasks start soon after.",
     body: ServiceSpec,
     answer: { kind: "json", status: 201, schema: Created },
-    notPlanned: true,
     run: ({ services }, { body }) => services.createService(body),
   }),
   route({
@@ -64,7 +63,6 @@ export const serviceRoutes: readonly AnyRoute[] = [
     }),
     body: ServiceSpec,
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),
   route({
@@ -73,7 +71,6 @@ export const serviceRoutes: readonly AnyRoute[] = [
     operation: "rollBackService",
     summary: "Gives a service the configuration back that it had before the last change.",
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ services }, { reference }) => services.rollBackService(reference),
   }),
   route({
@@ -82,7 +79,6 @@ export const serviceRoutes: readonly AnyRoute[] = [
     operation: "removeService",
     summary: "Removes a service. Its tasks end soon after.",
     answer: { kind: "nothing" },
-    notPlanned: true,
     run: ({ services }, { reference }) => services.removeService(reference),
   }),
 ];

@@ -10,7 +10,6 @@ export const stackRoutes: readonly AnyRoute[] = [
     summary: "Creates or changes networks and services, all or none, and gives them the label weft.stack.",
     body: StackSpec,
     answer: { kind: "list", item: StackChange },
-    notPlanned: true,
     run: ({ services }, { reference, body }) => services.deployStack(reference, body),
   }),
   route({
@@ -19,7 +18,6 @@ export const stackRoutes: readonly AnyRoute[] = [
     operation: "removeStack",
     summary: "Removes a stack's services, waits until their tasks have ended, and removes its networks.",
     answer: { kind: "list", item: StackChange },
-    notPlanned: true,
     run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
   }),
 ];
