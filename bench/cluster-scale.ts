@@ -49,7 +49,8 @@ export async function manyNetworks(): Promise<ClusterScaleFigures> {
     for (let network = 0; network < networkCount; network++) {
       const Name = `n${network}`;
       await clients[0]?.createNetwork({ Name, Driver: "overlay" });
-      for (const client of clients) while ((await client.networks({ name: [Name] })).length === 0);
+      for (const client of clients)
+        while ((await client.networks({ filters: { name: [Name] } })).length === 0);
       const [start, before] = [performance.now(), busy()];
       const connect = async (client: WeftClient) => {
         for (let i = 0; i < endpointsEach / nodeCount; i++)

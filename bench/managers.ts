@@ -51,7 +51,7 @@ async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
   await manager.ok("network", "create", "-d", "overlay", "--subnet", "10.9.0.0/22", "app");
   await until(
     "the worker has the network",
-    async () => (await worker.client.networks({ name: ["app"] })).length > 0,
+    async () => (await worker.client.networks({ filters: { name: ["app"] } })).length > 0,
   );
   return worker;
 }

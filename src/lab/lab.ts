@@ -62,11 +62,11 @@ async function formCluster(nodes: readonly LabNode[], managers: number): Promise
     return new WeftClient({ socketPath: join(root, socketPath(defaultFolders.run)) });
   });
   if (manager === undefined) return;
-  await manager.initCluster();
-  const invitation = await manager.joinToken("worker");
+  await manager.initCluster({});
+  const invitation = await manager.joinToken({ role: "worker" });
   await all(others.slice(managers - 1).map((worker) => worker.joinCluster(invitation)));
   for (const node of others.slice(0, managers - 1))
-    await node.joinCluster(await manager.joinToken("manager"));
+    await node.joinCluster(await manager.joinToken({ role: "manager" }));
 }
 
 /** Whether a node's daemon runs. A node has ended when its container has, for example when the machine restarted. */

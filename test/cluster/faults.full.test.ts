@@ -141,7 +141,7 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
     await lab.ok("heal");
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
-      for (const { Name } of await client.sandboxes({}, { all: true })) await client.removeSandbox(Name);
+      for (const { Name } of await client.sandboxes({ all: true })) await client.removeSandbox(Name);
     // After lost packets, TCP may pause for longer than the manager waits for a node's addresses.
     let refusal = "";
     await until(

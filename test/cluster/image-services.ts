@@ -186,7 +186,7 @@ async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEng
       `${node.name} has no container`,
       async () => (await shell(lab, node, `${program} ps -aq --filter label=weft.task; weft ps -aq`)) === "",
     );
-  for (const { Id } of await client.networks({ driver: ["overlay"] }))
+  for (const { Id } of await client.networks({ filters: { driver: ["overlay"] } }))
     await until("the manager has heard that the endpoints are gone", async () => {
       const { Endpoints = [] } = await client.network(Id, { verbose: true });
       return Endpoints.length === 0;

@@ -109,7 +109,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
   ];
   assert.match(await two.refusal(...another), /no available IPv4 addresses/);
   assert.deepEqual(
-    (await two.client.sandboxes({}, { all: true })).map(({ Name }) => Name),
+    (await two.client.sandboxes({ all: true })).map(({ Name }) => Name),
     ["last"],
   );
   await last[0]?.remove();
@@ -119,7 +119,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
   );
   assert.match(await two.refusal("network", "rm", "app"), isWorker);
   assert.deepEqual(
-    (await one.client.networks({ driver: ["overlay"] })).map(({ Name }) => Name),
+    (await one.client.networks({ filters: { driver: ["overlay"] } })).map(({ Name }) => Name),
     ["app"],
   );
 });

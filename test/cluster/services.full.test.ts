@@ -103,7 +103,7 @@ clusterTest(
       "-c",
       "hostname; sleep 1000",
     );
-    const lines = one.client.serviceLogs("web", { follow: true, signal: AbortSignal.timeout(60_000) });
+    const lines = one.clientUntil(AbortSignal.timeout(60_000)).serviceLogs("web", { follow: true });
     const first = (await lines.next()).value;
     assert.deepEqual([first.Node, first.Text], ["node2", "web-1"]);
     await two.ok("kill", first.Task);

@@ -52,7 +52,7 @@ clusterTest("a voting app is deployed, used, updated and removed", async ({ lab,
   );
 
   await one.ok("stack", "rm", "poll");
-  assert.deepEqual(await one.client.networks({ driver: ["overlay"] }), []);
+  assert.deepEqual(await one.client.networks({ filters: { driver: ["overlay"] } }), []);
   for (const node of nodes) assert.equal(await shell(lab, node, "docker ps -q"), "");
   const remains = "docker ps -aq; docker network ls -q --filter driver=weft; docker volume ls -q";
   for (const node of nodes)

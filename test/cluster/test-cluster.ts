@@ -115,6 +115,11 @@ export class TestNode extends TestPlace {
     return new WeftClient({ socketPath: this.#socketPath });
   }
 
+  /** Returns a client whose requests end when `signal` fires. */
+  clientUntil(signal: AbortSignal): WeftClient {
+    return new WeftClient({ socketPath: this.#socketPath, signal });
+  }
+
   /** Runs `weft` on the node. */
   weft(...args: readonly string[]): Promise<Ended> {
     return runWeft(this.#socketPath, args);
@@ -227,7 +232,7 @@ async function clean({ nodes }: ClusterScene): Promise<void> {
       `${node.name} has no task`,
       async () => (await node.ok("ps", "-aq", "-f", "label=weft.task")) === "",
     );
-  const networks = await manager.client.networks({ driver: ["overlay"] });
+  const networks = await manager.client.networks({ filters: { driver: ["overlay"] } });
   if (networks.length > 0) await manager.ok("network", "rm", ...networks.map(({ Name }) => Name));
 }
 

@@ -1,10 +1,6 @@
 export { isWeftError, WeftError } from "../../core/index.ts";
 export { containerLabel } from "../container-label.ts";
+export type { ClientOptions } from "./base-client.ts";
+export { logLinesOf } from "./lines.ts";
 export { PlanningClient } from "./planning-client.ts";
-export {
-  type ClientEventQuery,
-  type ClientLogQuery,
-  type ClientOptions,
-  type StopOptions,
-  WeftClient,
-} from "./weft-client.ts";
+export { WeftClient } from "./weft-client.ts";

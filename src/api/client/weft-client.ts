@@ -1,500 +1,277 @@
-import type http from "node:http";
-import { WeftError } from "../../core/index.ts";
-import type {
-  AttachInput,
-  Attachment,
-  Cluster,
-  ClusterInitInput,
-  ClusterJoin,
-  ClusterKeys,
-  ClusterMembership,
-  ClusterRestore,
-  ClusterUpdate,
-  Created,
-  Detach,
-  DriftItem,
-  Engine,
-  EngineAdd,
-  EngineChanges,
-  Event,
-  ExecCall,
-  ExecCreateInput,
-  Filters,
-  Finding,
-  Info,
-  JoinToken,
-  Network,
-  NetworkConnect,
-  NetworkCreateInput,
-  NetworkDisconnectInput,
-  Node,
-  NodeRole,
-  NodeUpdate,
-  Plan,
-  PlanRequest,
-  PruneReport,
-  RepairReport,
-  Sandbox,
-  SandboxCreateInput,
-  SandboxEndpoint,
-  SandboxProcess,
-  SandboxSummary,
-  Service,
-  ServiceSpecInput,
-  StackChange,
-  StackSpecInput,
-  Task,
-  TaskOutput,
-  Version,
-  WaitResult,
-} from "../schema/index.ts";
-import { type ApiRequest, Connection } from "./connection.ts";
-import { type LogLine, linesOf, logLinesOf } from "./lines.ts";
-
-/** Options for stopping a command. */
-export interface StopOptions {
-  /** Seconds until SIGKILL; the sandbox's own stop timeout when not given. */
-  readonly timeout?: number | undefined;
-}
-
-/** Options of {@link WeftClient}. */
-export interface ClientOptions {
-  /** Path of the daemon's Unix socket. The default of `weft up` is /run/weft/weft.sock. */
-  readonly socketPath: string;
-  /** Keep connections open for later GET requests. Off by default, because a command sends one request and ends. */
-  readonly keepAlive?: boolean;
-  /** Aborts all running requests. The daemon still completes the changes that it has begun. */
-  readonly signal?: AbortSignal;
-}
-
-/** Selects lines of a sandbox's output. */
-export interface ClientLogQuery {
-  /** Number of lines from the end; all lines when not given. */
-  readonly tail?: number | undefined;
-  /** Only lines from this time on: RFC 3339, seconds since 1970, or a duration before now, such as 10m. */
-  readonly since?: string | undefined;
-  /** Only lines from before this time, in the same formats. */
-  readonly until?: string | undefined;
-  /** Continue with new lines until the command has ended. */
-  readonly follow?: boolean;
-  readonly signal?: AbortSignal;
-}
-
-/** Selects events. */
-export interface ClientEventQuery {
-  /**
-   * Only events after this one: an event's id, or a time as in {@link ClientLogQuery}. Only new events when not given.
-   */
-  readonly since?: string | undefined;
-  /** The time at which the stream ends. */
-  readonly until?: string | undefined;
-  readonly filters?: Filters;
-  readonly signal?: AbortSignal;
-}
+// Generated from src/api/http/routes by `npm run openapi`. Do not edit.
+import type { z } from "zod";
+import type * as api from "../schema/index.ts";
+import { BaseClient } from "./base-client.ts";
 
 /**
- * A client of the host's daemon over its Unix socket. It has a method for each operation of HostService.
+ * A client of the host's daemon over its Unix socket. It has a method for each route. A method takes the name or id in the
+ * path, then the body, then the query, as far as the route has them.
  *
  * When the daemon refuses a request, the method throws the daemon's WeftError. Every method also throws:
  * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN when it could not send the request.
- * - ANSWER_LOST when it sent the request but got no answer. The daemon may have carried out the request.
- * - ABORTED when a signal fired.
+ * - ANSWER_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
+ * - ABORTED when the client's signal fired.
  */
-export class WeftClient {
-  readonly #connection: Connection;
-  readonly #signal: AbortSignal | undefined;
-
-  constructor({ socketPath, keepAlive = false, signal }: ClientOptions) {
-    this.#connection = new Connection({ socketPath }, keepAlive);
-    this.#signal = signal;
-  }
-
-  /** Closes the kept connections. Only needed with `keepAlive`. */
-  close(): void {
-    this.#connection.close();
-  }
-
-  /** Resolves when the daemon answers. */
-  async ping(): Promise<void> {
-    await this.#text(get("/v1/_ping"));
-  }
-
-  version(): Promise<Version> {
-    return this.#json(get("/v1/version"));
-  }
-
-  info(): Promise<Info> {
-    return this.#json(get("/v1/info"));
-  }
-
-  createNetwork(request: NetworkCreateInput): Promise<Created> {
-    return this.change("POST", "/v1/networks", request);
-  }
-
-  /** Returns the networks in the order of their creation, without their containers. */
-  networks(filters: Filters = {}): Promise<readonly Network[]> {
-    return this.#json(get(withQuery("/v1/networks", { filters })));
-  }
-
-  network(reference: string, { verbose = false }: { readonly verbose?: boolean } = {}): Promise<Network> {
-    return this.#json(get(withQuery(networkPath(reference), { verbose })));
-  }
-
-  /** With `force`, an overlay network is removed also if a node that does not answer may use it. */
-  removeNetwork(reference: string, { force = false } = {}): Promise<void> {
-    return this.change("DELETE", withQuery(networkPath(reference), { force }));
-  }
-
+export class WeftClient extends BaseClient {
+  /** Answers OK. */
+  readonly ping = (): Promise<string> => this.text("GET", "/v1/_ping");
+  /** Returns the versions of the daemon and its host. */
+  readonly version = (): Promise<api.Version> => this.json("GET", "/v1/version");
+  /** Returns key figures of the daemon and its host. */
+  readonly info = (): Promise<api.Info> => this.json("GET", "/v1/info");
+  /** Lists the differences between the host and the state that weft wants. */
+  readonly drift = (): Promise<readonly api.DriftItem[]> => this.json("GET", "/v1/drift");
+  /** Repairs the differences between the host and the state that weft wants. */
+  readonly repair = (): Promise<api.RepairReport> => this.json("POST", "/v1/repair");
+  /** Checks what this kernel and host offer, and says what is missing and what to do about it. */
+  readonly doctor = (): Promise<readonly api.Finding[]> => this.json("GET", "/v1/doctor");
+  /** Returns what a request would change in the kernel, without changing anything. */
+  readonly plan = (body: z.input<typeof api.PlanRequest>): Promise<api.Plan> =>
+    this.json("POST", "/v1/plan", { body });
+  /** Streams events as they happen. To resume, pass the last event's Id as `since`. */
+  readonly events = (query?: {
+    /** Returns the events after this time, or after the event with this Id. A time is RFC 3339, seconds since 1970, or a duration before now, such as 10m. Default: only new events. */
+    readonly since?: string | undefined;
+    /** The time at which the stream ends. */
+    readonly until?: string | undefined;
+    readonly filters?: api.Filters | undefined;
+  }): AsyncGenerator<api.Event> => this.lines("GET", "/v1/events", { query });
+  /** Returns a consistent copy of the store. */
+  readonly backup = (): AsyncGenerator<Uint8Array> => this.bytes("GET", "/v1/store/backup");
+  /** Returns metrics in Prometheus' text format. */
+  readonly metrics = (): Promise<string> => this.text("GET", "/metrics");
+  /** Creates a network. */
+  readonly createNetwork = (body: z.input<typeof api.NetworkCreate>): Promise<api.Created> =>
+    this.json("POST", "/v1/networks", { body });
+  /** Lists networks in the order of their creation, without their containers. */
+  readonly networks = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Network[]> => this.json("GET", "/v1/networks", { query });
   /** Removes the networks that no sandbox uses. */
-  pruneNetworks(filters: Filters = {}): Promise<PruneReport> {
-    return this.change("POST", withQuery("/v1/networks/prune", { filters }));
-  }
-
-  connect(network: string, request: NetworkConnect): Promise<void> {
-    return this.change("POST", `${networkPath(network)}/connect`, request);
-  }
-
-  disconnect(network: string, request: NetworkDisconnectInput): Promise<void> {
-    return this.change("POST", `${networkPath(network)}/disconnect`, request);
-  }
-
-  /** Creates a sandbox with its networks. With `start`, the command runs in the background when this resolves. */
-  createSandbox(
-    request: SandboxCreateInput,
-    { start = false }: { readonly start?: boolean } = {},
-  ): Promise<Created> {
-    return this.change("POST", withQuery("/v1/sandboxes", { start }), request);
-  }
-
-  /** Returns the running sandboxes, newest first. With `all`, returns the others too. */
-  sandboxes(
-    filters: Filters = {},
-    { all = false }: { readonly all?: boolean } = {},
-  ): Promise<readonly SandboxSummary[]> {
-    return this.#json(get(withQuery("/v1/sandboxes", { all, filters })));
-  }
-
-  sandbox(reference: string): Promise<Sandbox> {
-    return this.#json(get(sandboxPath(reference)));
-  }
-
-  removeSandbox(reference: string, { force = false }: { readonly force?: boolean } = {}): Promise<void> {
-    return this.change("DELETE", withQuery(sandboxPath(reference), { force }));
-  }
-
-  startSandbox(reference: string): Promise<void> {
-    return this.change("POST", `${sandboxPath(reference)}/start`);
-  }
-
-  stopSandbox(reference: string, { timeout }: StopOptions = {}): Promise<void> {
-    return this.change("POST", withQuery(`${sandboxPath(reference)}/stop`, { timeout }));
-  }
-
-  /** Sends `signal` to the command; SIGKILL when not given. */
-  killSandbox(reference: string, { signal }: { readonly signal?: string } = {}): Promise<void> {
-    return this.change("POST", withQuery(`${sandboxPath(reference)}/kill`, { signal }));
-  }
-
-  restartSandbox(reference: string, { timeout }: StopOptions = {}): Promise<void> {
-    return this.change("POST", withQuery(`${sandboxPath(reference)}/restart`, { timeout }));
-  }
-
-  /**
-   * Resolves when the sandbox's command has ended, or at once when it is not running. With `start`, first starts the
-   * command and then waits for the end of this run only.
-   */
-  waitSandbox(
-    reference: string,
-    { start = false, signal }: { readonly start?: boolean; readonly signal?: AbortSignal } = {},
-  ): Promise<WaitResult> {
-    const path = withQuery(`${sandboxPath(reference)}/wait`, { start });
-    return this.#json({ Method: "POST", Path: path }, signal);
-  }
-
-  /** Yields the output of the sandbox's command line by line. */
-  async *logs(
-    reference: string,
-    { tail, since, until, follow = false, signal }: ClientLogQuery = {},
-  ): AsyncGenerator<LogLine> {
-    const path = withQuery(`${sandboxPath(reference)}/logs`, { tail, since, until, follow });
-    yield* logLinesOf(this.#chunks(get(path), signal));
-  }
-
-  /** Returns where to connect to a sandbox's command. Prepares a command that was never started for its start. */
-  attachSandbox(reference: string): Promise<Attachment> {
-    return this.#json({ Method: "POST", Path: `${sandboxPath(reference)}/attach` });
-  }
-
-  /** Returns how to start an additional program in a sandbox. */
-  execSandbox(reference: string, request: ExecCreateInput): Promise<ExecCall> {
-    return this.#json({ Method: "POST", Path: `${sandboxPath(reference)}/exec`, Body: request });
-  }
-
-  sandboxProcesses(reference: string): Promise<readonly SandboxProcess[]> {
-    return this.#json(get(`${sandboxPath(reference)}/processes`));
-  }
-
+  readonly pruneNetworks = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<api.PruneReport> => this.json("POST", "/v1/networks/prune", { query });
+  /** Describes a network. */
+  readonly network = (
+    network: string,
+    query?: {
+      /** Also return the network's interface and the number of addresses in use. */
+      readonly verbose?: boolean | undefined;
+    },
+  ): Promise<api.Network> => this.json("GET", "/v1/networks/{network}", { reference: network, query });
+  /** Removes a network that no sandbox uses. */
+  readonly removeNetwork = (
+    network: string,
+    query?: {
+      /** Remove an overlay network also if a node that does not answer may use it. */
+      readonly force?: boolean | undefined;
+    },
+  ): Promise<void> => this.json("DELETE", "/v1/networks/{network}", { reference: network, query });
+  /** Connects a sandbox to a network. */
+  readonly connect = (network: string, body: z.input<typeof api.NetworkConnect>): Promise<void> =>
+    this.json("POST", "/v1/networks/{network}/connect", { reference: network, body });
+  /** Disconnects a sandbox from a network. */
+  readonly disconnect = (network: string, body: z.input<typeof api.NetworkDisconnect>): Promise<void> =>
+    this.json("POST", "/v1/networks/{network}/disconnect", { reference: network, body });
+  /** Creates a sandbox and connects it to its networks. */
+  readonly createSandbox = (
+    body: z.input<typeof api.SandboxCreate>,
+    query?: {
+      /** Also start the command, in the background. */
+      readonly start?: boolean | undefined;
+    },
+  ): Promise<api.Created> => this.json("POST", "/v1/sandboxes", { body, query });
+  /** Lists sandboxes, newest first. */
+  readonly sandboxes = (query?: {
+    /** Also list sandboxes that are not running. */
+    readonly all?: boolean | undefined;
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.SandboxSummary[]> => this.json("GET", "/v1/sandboxes", { query });
+  /** Describes a sandbox. */
+  readonly sandbox = (sandbox: string): Promise<api.Sandbox> =>
+    this.json("GET", "/v1/sandboxes/{sandbox}", { reference: sandbox });
+  /** Removes a sandbox. */
+  readonly removeSandbox = (
+    sandbox: string,
+    query?: {
+      /** Kill the command first if it is running. */
+      readonly force?: boolean | undefined;
+    },
+  ): Promise<void> => this.json("DELETE", "/v1/sandboxes/{sandbox}", { reference: sandbox, query });
+  /** Starts a sandbox's command, in the background. */
+  readonly startSandbox = (sandbox: string): Promise<void> =>
+    this.json("POST", "/v1/sandboxes/{sandbox}/start", { reference: sandbox });
+  /** Stops a sandbox's command: sends its stop signal, and SIGKILL after the timeout. */
+  readonly stopSandbox = (
+    sandbox: string,
+    query?: {
+      /** Seconds until SIGKILL. Default: the sandbox's StopTimeout. */
+      readonly timeout?: number | undefined;
+    },
+  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/stop", { reference: sandbox, query });
+  /** Sends a signal to a sandbox's command. */
+  readonly killSandbox = (
+    sandbox: string,
+    query?: {
+      /** The signal's name or number. */
+      readonly signal?: string | undefined;
+    },
+  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/kill", { reference: sandbox, query });
+  /** Stops a sandbox's command and starts it again. */
+  readonly restartSandbox = (
+    sandbox: string,
+    query?: {
+      /** Seconds until SIGKILL. Default: the sandbox's StopTimeout. */
+      readonly timeout?: number | undefined;
+    },
+  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/restart", { reference: sandbox, query });
+  /** Waits until a sandbox's command has ended. Answers at once if it is not running. */
+  readonly waitSandbox = (
+    sandbox: string,
+    query?: {
+      /** Start the command first, and wait only for the end of this run. */
+      readonly start?: boolean | undefined;
+    },
+  ): Promise<api.WaitResult> =>
+    this.json("POST", "/v1/sandboxes/{sandbox}/wait", { reference: sandbox, query });
+  /** Returns where a client on this host can connect to a sandbox's command. */
+  readonly attachSandbox = (sandbox: string): Promise<api.Attachment> =>
+    this.json("POST", "/v1/sandboxes/{sandbox}/attach", { reference: sandbox });
+  /** Returns how a client on this host can start an additional program in a sandbox. */
+  readonly execSandbox = (sandbox: string, body: z.input<typeof api.ExecCreate>): Promise<api.ExecCall> =>
+    this.json("POST", "/v1/sandboxes/{sandbox}/exec", { reference: sandbox, body });
+  /** Lists the processes in a sandbox. */
+  readonly sandboxProcesses = (sandbox: string): Promise<readonly api.SandboxProcess[]> =>
+    this.json("GET", "/v1/sandboxes/{sandbox}/processes", { reference: sandbox });
+  /** Returns the output of a sandbox's command as lines in the CRI's log format: `TIME stdout|stderr F|P TEXT`. P marks a piece of an output line, F the last piece. */
+  readonly logs = (
+    sandbox: string,
+    query?: {
+      /** The number of lines from the end, or `all`. Default: all. */
+      readonly tail?: number | "all" | undefined;
+      /** RFC 3339, seconds since 1970, or a duration before now, such as 10m. */
+      readonly since?: string | undefined;
+      /** RFC 3339, seconds since 1970, or a duration before now, such as 10m. */
+      readonly until?: string | undefined;
+      /** Continue with new output until the command has ended. */
+      readonly follow?: boolean | undefined;
+    },
+  ): AsyncGenerator<Uint8Array> =>
+    this.bytes("GET", "/v1/sandboxes/{sandbox}/logs", { reference: sandbox, query });
   /** Creates a cluster with this host as its first manager. */
-  initCluster(request: ClusterInitInput = {}): Promise<ClusterMembership> {
-    return this.change("POST", "/v1/cluster/init", request);
-  }
-
-  joinCluster(request: ClusterJoin): Promise<ClusterMembership> {
-    return this.change("POST", "/v1/cluster/join", request);
-  }
-
-  /** With `force`, leaves also if sandboxes use the cluster's networks, as the last manager, or if no manager answers. */
-  leaveCluster({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
-    return this.change("POST", withQuery("/v1/cluster/leave", { force }));
-  }
-
-  cluster(): Promise<Cluster> {
-    return this.#json(get("/v1/cluster"));
-  }
-
-  updateCluster(request: ClusterUpdate): Promise<void> {
-    return this.change("POST", "/v1/cluster/update", request);
-  }
-
-  /** Returns what a host needs to join with this role. With `rotate`, first replaces the token; the old one is refused. */
-  joinToken(role: NodeRole, { rotate = false }: { readonly rotate?: boolean } = {}): Promise<JoinToken> {
-    return this.change("POST", withQuery("/v1/cluster/join-token", { role, rotate }));
-  }
-
+  readonly initCluster = (body: z.input<typeof api.ClusterInit>): Promise<api.ClusterMembership> =>
+    this.json("POST", "/v1/cluster/init", { body });
+  /** Joins a cluster. */
+  readonly joinCluster = (body: z.input<typeof api.ClusterJoin>): Promise<api.ClusterMembership> =>
+    this.json("POST", "/v1/cluster/join", { body });
+  /** Leaves the cluster. */
+  readonly leaveCluster = (query?: {
+    /** Leave also if sandboxes use its networks, as its last manager, or if no manager answers. */
+    readonly force?: boolean | undefined;
+  }): Promise<void> => this.json("POST", "/v1/cluster/leave", { query });
+  /** Describes the cluster. */
+  readonly cluster = (): Promise<api.Cluster> => this.json("GET", "/v1/cluster");
+  /** Changes settings of the cluster. */
+  readonly updateCluster = (body: z.input<typeof api.ClusterUpdate>): Promise<void> =>
+    this.json("POST", "/v1/cluster/update", { body });
+  /** Returns the token by which hosts join the cluster. */
+  readonly joinToken = (query: {
+    readonly role: api.NodeRole;
+    /** Replace the token first. The cluster then refuses the old one. */
+    readonly rotate?: boolean | undefined;
+  }): Promise<api.JoinToken> => this.json("POST", "/v1/cluster/join-token", { query });
   /** Describes the keys by which the nodes encrypt what they send to each other. */
-  clusterKeys(): Promise<ClusterKeys> {
-    return this.#json(get("/v1/cluster/keys"));
-  }
-
-  /** Begins to replace the keys. */
-  rotateClusterKeys(): Promise<void> {
-    return this.change("POST", "/v1/cluster/keys/rotate");
-  }
-
+  readonly clusterKeys = (): Promise<api.ClusterKeys> => this.json("GET", "/v1/cluster/keys");
+  /** Begins to replace the keys. The nodes understand each other all the while. */
+  readonly rotateClusterKeys = (): Promise<void> => this.json("POST", "/v1/cluster/keys/rotate");
   /** Begins to replace the CA, the certificates of all nodes, and the join tokens. */
-  rotateClusterCa(): Promise<void> {
-    return this.change("POST", "/v1/cluster/ca/rotate");
-  }
-
-  /** Returns the nodes in the order in which they joined. */
-  nodes(filters: Filters = {}): Promise<readonly Node[]> {
-    return this.#json(get(withQuery("/v1/nodes", { filters })));
-  }
-
-  /** `reference` may also be `self`, for the node of the daemon. */
-  node(reference: string): Promise<Node> {
-    return this.#json(get(nodePath(reference)));
-  }
-
-  updateNode(reference: string, request: NodeUpdate): Promise<void> {
-    return this.change("POST", `${nodePath(reference)}/update`, request);
-  }
-
-  /** With `force`, removes also a node that is ready. */
-  removeNode(reference: string, { force = false }: { readonly force?: boolean } = {}): Promise<void> {
-    return this.change("DELETE", withQuery(nodePath(reference), { force }));
-  }
-
-  /** Yields a file with all records and secrets of the cluster. */
-  async *backupCluster(signal?: AbortSignal): AsyncGenerator<Uint8Array> {
-    yield* this.#chunks(get("/v1/cluster/backup"), signal);
-  }
-
+  readonly rotateClusterCa = (): Promise<void> => this.json("POST", "/v1/cluster/ca/rotate");
+  /** Returns a file with all records and secrets of the cluster. */
+  readonly backupCluster = (): AsyncGenerator<Uint8Array> => this.bytes("GET", "/v1/cluster/backup");
   /** Makes this host the only manager of the cluster in a backup. */
-  restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
-    return this.change("POST", "/v1/cluster/restore", request);
-  }
-
+  readonly restoreCluster = (body: z.input<typeof api.ClusterRestore>): Promise<api.ClusterMembership> =>
+    this.json("POST", "/v1/cluster/restore", { body });
+  /** Lists the cluster's nodes in the order in which they joined. */
+  readonly nodes = (query?: { readonly filters?: api.Filters | undefined }): Promise<readonly api.Node[]> =>
+    this.json("GET", "/v1/nodes", { query });
+  /** Describes a node. `self` is the node that answers. */
+  readonly node = (node: string): Promise<api.Node> =>
+    this.json("GET", "/v1/nodes/{node}", { reference: node });
+  /** Changes a node's availability and labels. */
+  readonly updateNode = (node: string, body: z.input<typeof api.NodeUpdate>): Promise<void> =>
+    this.json("POST", "/v1/nodes/{node}/update", { reference: node, body });
+  /** Removes a node from the cluster. */
+  readonly removeNode = (
+    node: string,
+    query?: {
+      /** Remove the node also if it is not down. */
+      readonly force?: boolean | undefined;
+    },
+  ): Promise<void> => this.json("DELETE", "/v1/nodes/{node}", { reference: node, query });
   /** Creates a service. Its tasks start soon after. */
-  createService(spec: ServiceSpecInput): Promise<Created> {
-    return this.change("POST", "/v1/services", spec);
-  }
-
-  services(filters: Filters = {}): Promise<readonly Service[]> {
-    return this.#json(get(withQuery("/v1/services", { filters })));
-  }
-
-  service(reference: string): Promise<Service> {
-    return this.#json(get(servicePath(reference)));
-  }
-
-  /** Returns a service's tasks by their slots, and in each slot the newest first. */
-  tasks(service: string): Promise<readonly Task[]> {
-    return this.#json(get(`${servicePath(service)}/tasks`));
-  }
-
-  /** Replaces a service's configuration. `version` is the service's version that `spec` is based on. */
-  updateService(reference: string, spec: ServiceSpecInput, version: number): Promise<void> {
-    return this.change("POST", withQuery(`${servicePath(reference)}/update`, { version }), spec);
-  }
-
-  /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
-  async *serviceLogs(
-    reference: string,
-    { tail, since, follow = false, signal }: Omit<ClientLogQuery, "until"> = {},
-  ): AsyncGenerator<TaskOutput> {
-    const path = withQuery(`${servicePath(reference)}/logs`, { tail, since, follow });
-    for await (const line of linesOf(this.#chunks(get(path), signal))) yield parse(line);
-  }
-
-  /** Gives a service its former configuration. */
-  rollBackService(reference: string): Promise<void> {
-    return this.change("POST", `${servicePath(reference)}/rollback`);
-  }
-
-  removeService(reference: string): Promise<void> {
-    return this.change("DELETE", servicePath(reference));
-  }
-
-  /** Creates or changes all networks and services of a stack, or none. They get the label `weft.stack`. */
-  deployStack(name: string, spec: StackSpecInput): Promise<readonly StackChange[]> {
-    return this.change("POST", `/v1/stacks/${segment(name)}`, spec);
-  }
-
-  /** Removes a stack. Resolves when its tasks have ended and its networks are gone. */
-  removeStack(name: string): Promise<readonly StackChange[]> {
-    return this.change("DELETE", `/v1/stacks/${segment(name)}`);
-  }
-
-  /** Returns the container engines whose containers can use weft's networks. */
-  engines(): Promise<readonly Engine[]> {
-    return this.#json(get("/v1/engines"));
-  }
-
+  readonly createService = (body: z.input<typeof api.ServiceSpec>): Promise<api.Created> =>
+    this.json("POST", "/v1/services", { body });
+  /** Lists the services. */
+  readonly services = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Service[]> => this.json("GET", "/v1/services", { query });
+  /** Describes a service. */
+  readonly service = (service: string): Promise<api.Service> =>
+    this.json("GET", "/v1/services/{service}", { reference: service });
+  /** Lists a service's tasks by slot, and in each slot the newest first. Ended tasks are there for a while. */
+  readonly tasks = (service: string): Promise<readonly api.Task[]> =>
+    this.json("GET", "/v1/services/{service}/tasks", { reference: service });
+  /** Returns the output of a service's tasks on all nodes. */
+  readonly serviceLogs = (
+    service: string,
+    query?: {
+      /** The number of lines from the end, or `all`. Default: all. */
+      readonly tail?: number | "all" | undefined;
+      /** RFC 3339, seconds since 1970, or a duration before now, such as 10m. */
+      readonly since?: string | undefined;
+      /** Continue with new output, also of new tasks. */
+      readonly follow?: boolean | undefined;
+    },
+  ): AsyncGenerator<api.TaskOutput> =>
+    this.lines("GET", "/v1/services/{service}/logs", { reference: service, query });
+  /** Replaces a service's configuration, and then its tasks, some at a time. */
+  readonly updateService = (
+    service: string,
+    body: z.input<typeof api.ServiceSpec>,
+    query: {
+      /** The version that the change is based on. */
+      readonly version: number;
+    },
+  ): Promise<void> => this.json("POST", "/v1/services/{service}/update", { reference: service, body, query });
+  /** Gives a service the configuration back that it had before the last change. */
+  readonly rollBackService = (service: string): Promise<void> =>
+    this.json("POST", "/v1/services/{service}/rollback", { reference: service });
+  /** Removes a service. Its tasks end soon after. */
+  readonly removeService = (service: string): Promise<void> =>
+    this.json("DELETE", "/v1/services/{service}", { reference: service });
+  /** Creates or changes networks and services, all or none, and gives them the label weft.stack. */
+  readonly deployStack = (
+    stack: string,
+    body: z.input<typeof api.StackSpec>,
+  ): Promise<readonly api.StackChange[]> =>
+    this.json("POST", "/v1/stacks/{stack}", { reference: stack, body });
+  /** Removes a stack's services, waits until their tasks have ended, and removes its networks. */
+  readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
+    this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
+  /** Lists the container engines whose containers can use weft's networks. */
+  readonly engines = (): Promise<readonly api.Engine[]> => this.json("GET", "/v1/engines");
   /** Lets a container engine use weft's networks. */
-  addEngine(engine: EngineAdd): Promise<EngineChanges> {
-    return this.change("POST", "/v1/engines", engine);
-  }
-
-  removeEngine(name: string): Promise<EngineChanges> {
-    return this.change("DELETE", `/v1/engines/${encodeURIComponent(name)}`);
-  }
-
-  /** Connects a container of an engine to a network. Creates its sandbox first if it has none. */
-  attachContainer(request: AttachInput): Promise<SandboxEndpoint> {
-    return this.change("POST", "/v1/attachments", request);
-  }
-
-  /** Disconnects a container of an engine. Removes its sandbox with its last network. */
-  detachContainer(request: Detach): Promise<void> {
-    return this.change("POST", "/v1/attachments/detach", request);
-  }
-
-  drift(): Promise<readonly DriftItem[]> {
-    return this.#json(get("/v1/drift"));
-  }
-
-  repair(): Promise<RepairReport> {
-    return this.change("POST", "/v1/repair");
-  }
-
-  doctor(): Promise<readonly Finding[]> {
-    return this.#json(get("/v1/doctor"));
-  }
-
-  /** Returns what `request` would change in the kernel, without applying it. {@link PlanningClient} makes such requests. */
-  plan(request: PlanRequest): Promise<Plan> {
-    return this.#json({ Method: "POST", Path: "/v1/plan", Body: request });
-  }
-
-  /**
-   * Yields events as they happen, until `until` or `signal`. Throws ANSWER_LOST when the daemon goes away. A new call
-   * with the last event's Id as `since` continues without gaps or repeated events.
-   */
-  async *events({ since, until, filters = {}, signal }: ClientEventQuery = {}): AsyncGenerator<Event> {
-    const path = withQuery("/v1/events", { since, until, filters });
-    for await (const line of linesOf(this.#chunks(get(path), signal))) yield parse(line);
-  }
-
-  /** Returns the daemon's metrics in Prometheus' text format. */
-  metrics(): Promise<string> {
-    return this.#text(get("/metrics"));
-  }
-
-  /** Yields a consistent copy of the store as the content of one file. */
-  async *backup(signal?: AbortSignal): AsyncGenerator<Uint8Array> {
-    yield* this.#chunks(get("/v1/store/backup"), signal);
-  }
-
-  /** Sends a request that changes something. {@link PlanningClient} sends it to be planned instead. */
-  protected change<T>(method: PlanRequest["Method"], path: string, body?: unknown): Promise<T> {
-    return this.#json({ Method: method, Path: path, ...(body !== undefined && { Body: body }) });
-  }
-
-  async #json<T>(request: ApiRequest, signal?: AbortSignal): Promise<T> {
-    return parse(await this.#text(request, signal));
-  }
-
-  async #text(request: ApiRequest, own?: AbortSignal): Promise<string> {
-    const signal = this.#either(own);
-    return this.#connection.text(await this.#connection.send(request, signal), signal);
-  }
-
-  async *#chunks(request: ApiRequest, own?: AbortSignal): AsyncGenerator<Uint8Array> {
-    const signal = this.#either(own);
-    const answer: http.IncomingMessage = await this.#connection.send(request, signal);
-    yield* this.#connection.chunks(answer, signal);
-  }
-
-  #either(own: AbortSignal | undefined): AbortSignal | undefined {
-    if (own === undefined) return this.#signal;
-    return this.#signal === undefined ? own : AbortSignal.any([own, this.#signal]);
-  }
-}
-
-function get(path: string): ApiRequest {
-  return { Method: "GET", Path: path };
-}
-
-/** Returns `/v1/networks/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
-function networkPath(reference: string): string {
-  return `/v1/networks/${segment(reference)}`;
-}
-
-/** Returns `/v1/sandboxes/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
-function sandboxPath(reference: string): string {
-  return `/v1/sandboxes/${segment(reference)}`;
-}
-
-/** Returns `/v1/nodes/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
-function nodePath(reference: string): string {
-  return `/v1/nodes/${segment(reference)}`;
-}
-
-/** Returns `/v1/services/NAME`. Throws INVALID_NAME for a name that cannot be part of a path. */
-function servicePath(reference: string): string {
-  return `/v1/services/${segment(reference)}`;
-}
-
-/** Appends a query to `path`. Leaves out undefined and false values and empty filters. */
-function withQuery(
-  path: string,
-  parameters: Readonly<Record<string, string | number | boolean | Filters | undefined>>,
-): string {
-  const query: string[] = [];
-  for (const [key, value] of Object.entries(parameters)) {
-    if (value === undefined || value === false) continue;
-    if (typeof value !== "object") query.push(`${key}=${encodeURIComponent(value)}`);
-    else if (Object.keys(value).length > 0) query.push(`${key}=${encodeURIComponent(JSON.stringify(value))}`);
-  }
-  return query.length === 0 ? path : `${path}?${query.join("&")}`;
-}
-
-/** Escapes a path segment. Refuses empty and dotted segments, which URL parsers drop even if escaped (WHATWG URL). */
-function segment(reference: string): string {
-  if (reference === "" || reference === "." || reference === "..")
-    throw new WeftError(
-      "INVALID_NAME",
-      `invalid reference ${JSON.stringify(reference)}: it should be a name, an id, or the beginning of an id`,
-    );
-  return encodeURIComponent(reference);
-}
-
-/** Parses an answer as `T`, the type of the daemon's schema. An empty answer is undefined. */
-function parse<T>(text: string): T {
-  try {
-    return (text === "" ? undefined : JSON.parse(text)) as T; // the daemon checks its answers by the schema
-  } catch (cause) {
-    throw new WeftError("BAD_ANSWER", "the daemon's answer is not valid JSON", { cause });
-  }
+  readonly addEngine = (body: z.input<typeof api.EngineAdd>): Promise<api.EngineChanges> =>
+    this.json("POST", "/v1/engines", { body });
+  /** Removes weft's networks from a container engine. */
+  readonly removeEngine = (engine: string): Promise<api.EngineChanges> =>
+    this.json("DELETE", "/v1/engines/{engine}", { reference: engine });
+  /** Connects a container of an engine to a network, and creates its sandbox first if it has none. */
+  readonly attachContainer = (body: z.input<typeof api.Attach>): Promise<api.SandboxEndpoint> =>
+    this.json("POST", "/v1/attachments", { body });
+  /** Disconnects a container of an engine, and removes its sandbox with its last network. */
+  readonly detachContainer = (body: z.input<typeof api.Detach>): Promise<void> =>
+    this.json("POST", "/v1/attachments/detach", { body });
+  /** Returns this description. */
+  readonly openapi = (): Promise<api.OpenApiDocument> => this.json("GET", "/v1/openapi.json");
 }

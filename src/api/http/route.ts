@@ -50,7 +50,7 @@ export interface RequestHead {
   readonly bodyBytes: number;
 }
 
-/** One operation of an HTTP interface: request, checks and answer. The OpenAPI description is made from it. */
+/** One operation of an HTTP interface: request, checks and answer. OpenAPI and the client are made from it. */
 export interface Route<
   Service,
   Query extends z.ZodObject = z.ZodObject,
@@ -62,7 +62,7 @@ export interface Route<
   readonly path: string;
   /** The operationId in OpenAPI, and the name of the client's method. */
   readonly operation: string;
-  /** One line of documentation. */
+  /** One line of documentation, for OpenAPI and for the client's method. */
   readonly summary: string;
   readonly query?: Query;
   readonly body?: Body;

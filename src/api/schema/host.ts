@@ -101,3 +101,7 @@ export const Plan = z
   })
   .meta({ id: "Plan" });
 export type Plan = z.infer<typeof Plan>;
+
+/** The OpenAPI description of the daemon's interface. */
+export const OpenApiDocument = z.record(z.string(), z.unknown());
+export type OpenApiDocument = z.infer<typeof OpenApiDocument>;

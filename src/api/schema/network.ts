@@ -182,7 +182,6 @@ export const NetworkDisconnect = z
   .strictObject({ Sandbox: z.string(), Force: z.boolean().default(false) })
   .meta({ id: "NetworkDisconnect" });
 export type NetworkDisconnect = z.infer<typeof NetworkDisconnect>;
-export type NetworkDisconnectInput = z.input<typeof NetworkDisconnect>;
 
 /** The names of the networks that a prune removed. */
 export const PruneReport = z

@@ -211,7 +211,7 @@ async function printJoinCommand(
   role: NodeRole,
   { rotate = false, quiet = false }: JoinTokenOptions = {},
 ): Promise<void> {
-  const { Token, Manager } = await context.client.joinToken(role, { rotate });
+  const { Token, Manager } = await context.client.joinToken({ role, rotate });
   if (quiet) return context.print(`${Token}\n`);
   const address = Manager.startsWith("[") ? `'${Manager}'` : Manager; // a shell may take brackets for a pattern
   await context.print(

@@ -62,7 +62,7 @@ function namesFrom(context: Context): NameSource {
     networks: () => namesOf((client) => client.networks()),
     nodes: () =>
       namesOf(async (client) => (await client.nodes()).map(({ Hostname }) => ({ Name: Hostname }))),
-    sandboxes: () => namesOf((client) => client.sandboxes({}, { all: true })),
+    sandboxes: () => namesOf((client) => client.sandboxes({ all: true })),
   };
 }
 

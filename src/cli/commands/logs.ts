@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { logLinesOf } from "../../api/client/index.ts";
 import { type Context, write } from "../context.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
@@ -34,10 +35,10 @@ export function addLogOptions(command: Command): Command {
 async function printLogs(context: Context, name: string, options: LogsOptions): Promise<void> {
   const { stdout, stderr } = context.environment;
   const { follow = false, tail = "all", timestamps = false, since, until } = options;
-  const lines = context.client.logs(name, { follow, tail: tail === "all" ? undefined : tail, since, until });
+  const output = context.client.logs(name, { follow, tail: tail === "all" ? undefined : tail, since, until });
   /** Whether the last text of each stream had no line break, so that the next text continues the line. */
   const isPartial = { stdout: false, stderr: false };
-  for await (const { time, stream, text } of lines) {
+  for await (const { time, stream, text } of logLinesOf(output)) {
     const target = stream === "stderr" ? stderr : stdout;
     if (timestamps && !isPartial[stream]) await write(target, `${time} `);
     isPartial[stream] = text.at(-1) !== 0x0a;

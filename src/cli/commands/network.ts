@@ -48,7 +48,7 @@ function listCommand(command: Command, context: Context): void {
     .description("List networks")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
-      const networks = await context.client.networks(options.filter ?? {});
+      const networks = await context.client.networks({ filters: options.filter });
       await context.print(render(networks, context.environment.now()));
     });
 }
@@ -118,7 +118,7 @@ function pruneCommand(command: Command, context: Context): void {
         context.isPlanning ||
         (await context.confirm("This will remove all networks without sandboxes."));
       if (!isConfirmed) throw new ExitError(1, "network prune has been cancelled");
-      const { NetworksDeleted: names } = await context.client.pruneNetworks(filter);
+      const { NetworksDeleted: names } = await context.client.pruneNetworks({ filters: filter });
       if (names.length > 0)
         await context.print(`Deleted Networks:\n${names.map((name) => `${name}\n`).join("")}`);
     });

@@ -55,7 +55,7 @@ function listCommand(command: Command, context: Context): void {
     .description("List the nodes of the cluster")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
-      const nodes = await context.client.nodes(options.filter ?? {});
+      const nodes = await context.client.nodes({ filters: options.filter });
       await context.print(render(nodes, context.environment.now()));
     });
 }

@@ -50,7 +50,7 @@ export function sandboxListCommand(command: Command, context: Context, defaults:
     async (options: ListingOptions & { readonly all?: boolean }) => {
       const render = listingRenderer(listing, options);
       const { all } = { ...defaults, ...options };
-      const sandboxes = await context.client.sandboxes(options.filter ?? {}, { all });
+      const sandboxes = await context.client.sandboxes({ all, filters: options.filter });
       await context.print(render(sandboxes, context.environment.now()));
     },
   );

@@ -141,7 +141,7 @@ function listCommand(command: Command, context: Context): void {
     .description("List the services")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(serviceListing, options);
-      const services = await context.client.services(options.filter ?? {});
+      const services = await context.client.services({ filters: options.filter });
       await context.print(render(services, context.environment.now()));
     });
 }
@@ -202,7 +202,7 @@ function scaleCommand(command: Command, context: Context): void {
         const { Spec, Version } = await context.client.service(name);
         if (Spec.Mode === "global")
           throw new UsageError(`service ${name} has mode global: it has one task on each node`);
-        await context.client.updateService(name, { ...Spec, Replicas: Number(number) }, Version);
+        await context.client.updateService(name, { ...Spec, Replicas: Number(number) }, { version: Version });
         await context.print(`${name}\n`);
       });
       for (const text of texts) await waitForService(context, splitAtEquals(text)[0], options);
@@ -232,7 +232,7 @@ function updateCommand(command: Command, context: Context): void {
       await context.client.updateService(
         name,
         changedSpec(Spec, words.slice(first === "--" ? 1 : 0), given),
-        Version,
+        { version: Version },
       );
       await context.print(`${name}\n`);
       await waitForService(context, name, given);

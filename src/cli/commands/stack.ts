@@ -79,10 +79,10 @@ function listCommand(command: Command, context: Context): void {
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(stackListing, options);
       const filters = { label: [stackLabel] };
-      const ofServices = (await context.client.services(filters)).flatMap(
+      const ofServices = (await context.client.services({ filters })).flatMap(
         ({ Spec }) => Spec.Labels[stackLabel] ?? [],
       );
-      const ofNetworks = (await context.client.networks(filters)).flatMap(
+      const ofNetworks = (await context.client.networks({ filters })).flatMap(
         ({ Labels }) => Labels[stackLabel] ?? [],
       );
       const stacks = [...new Set([...ofServices, ...ofNetworks])]
@@ -106,7 +106,7 @@ function partsCommand<Item>(
     .option("--no-trunc", "Do not shorten values")
     .action(async (name: string, options: ListingOptions) => {
       const render = listingRenderer(listing, options);
-      const services = await context.client.services({ label: [`${stackLabel}=${name}`] });
+      const services = await context.client.services({ filters: { label: [`${stackLabel}=${name}`] } });
       if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${name}`); // Docker's words
       const items: Item[] = [];
       for (const service of services) items.push(...(await itemsOf(service)));

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { WeftClient } from "../../api/client/index.ts";
+import { WeftClient } from "../../api/client/index.ts";
 import type { Attachment, SandboxCreateInput } from "../../api/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
 import { type CliEnvironment, type Context, write } from "../context.ts";
@@ -131,7 +131,8 @@ async function followCommand(
   // main.ts ends weft when the reader of its output is gone, as in `weft run … | head -1`. Here the command must end too.
   if (start) stdout.removeAllListeners("error").on("error", () => {});
   const waiting = new AbortController();
-  const exitStatus = exitStatusOf(client, attachment, start, waiting.signal);
+  const waitingClient = new WeftClient({ socketPath: context.socketPath, signal: waiting.signal });
+  const exitStatus = exitStatusOf(waitingClient, attachment, start);
   exitStatus.catch(() => {}); // Awaited below.
   try {
     inputForwarder?.start();
@@ -163,11 +164,10 @@ async function exitStatusOf(
   client: WeftClient,
   { Id, ExitFile }: Attachment,
   start: boolean,
-  signal: AbortSignal,
 ): Promise<number | null> {
   for (let isFirst = start; ; isFirst = false) {
     try {
-      return (await client.waitSandbox(Id, { start: isFirst, signal })).StatusCode;
+      return (await client.waitSandbox(Id, { start: isFirst })).StatusCode;
     } catch (error) {
       if (!isWeftError(error, "ANSWER_LOST") && !(isWeftError(error, "DAEMON_UNREACHABLE") && !isFirst))
         throw error;

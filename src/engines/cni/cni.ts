@@ -75,7 +75,10 @@ async function check(
   { container, ifname }: CniAttachment,
   client: WeftClient,
 ): Promise<undefined> {
-  const [found] = await client.sandboxes({ label: [`${containerLabel}=${container}`] }, { all: true });
+  const [found] = await client.sandboxes({
+    all: true,
+    filters: { label: [`${containerLabel}=${container}`] },
+  });
   if (found === undefined)
     throw new CniError(cniCodes.unknownContainer, `container ${container} is on no weft network`);
   const sandbox = await client.sandbox(found.Id);
@@ -104,7 +107,7 @@ async function check(
 async function collectGarbage(config: NetworkConfig, client: WeftClient): Promise<undefined> {
   const valid = config["cni.dev/valid-attachments"] ?? [];
   const filters = { label: [containerLabel], network: [config.name] };
-  for (const { Id } of await client.sandboxes(filters, { all: true })) {
+  for (const { Id } of await client.sandboxes({ all: true, filters })) {
     const sandbox = await client.sandbox(Id);
     const ifname = sandbox.Networks[config.name]?.Interface ?? "";
     const container = sandbox.Labels[containerLabel] ?? "";

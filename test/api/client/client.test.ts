@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { chmodSync, existsSync, readFileSync } from "node:fs";
 import net from "node:net";
@@ -8,6 +8,7 @@ import { describe, it } from "node:test";
 import { Connection } from "../../../src/api/client/connection.ts";
 import { PlanningClient, WeftClient } from "../../../src/api/client/index.ts";
 import { linesOf } from "../../../src/api/client/lines.ts";
+import { requestOf } from "../../../src/api/client/request-of.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { everythingOf, fakeService, inTurn } from "../fake-service.ts";
@@ -215,6 +216,32 @@ describe("a client", () => {
       ["plan", { Method: "POST", Path: "/v1/networks", Body: { Name: "web" } }],
       ["plan", { Method: "POST", Path: "/v1/sandboxes/db/stop?timeout=0" }],
     ]);
+  });
+
+  it("as a PlanningClient, sends questions and plans as they are, and throws a planned refusal", async () => {
+    const plan = { Status: 404, Answer: { code: "NETWORK_NOT_FOUND", message: "no web" }, Steps: [] };
+    const removal = { Method: "DELETE", Path: "/v1/networks/web" } as const;
+    const { service, calls } = fakeService({ plan: async () => plan });
+    await withServer(service, async ({ socketPath }) => {
+      const client = new PlanningClient({ socketPath });
+      await client.sandbox("db");
+      assert.deepEqual(await client.plan(removal), plan);
+      await assert.rejects(client.removeNetwork("web"), plan.Answer);
+    });
+    assert.deepEqual(calls, [
+      ["sandbox", "db"],
+      ["plan", removal],
+      ["plan", removal],
+    ]);
+  });
+
+  it("leaves parameters without a value out of the query", () => {
+    const query = { all: false, since: undefined, filters: {} };
+    assert.equal(requestOf("GET", "/v1/things", { query }).Path, "/v1/things");
+  });
+
+  it("is what the routes say", () => {
+    execFileSync(process.execPath, [path.join(repositoryFolder(), "scripts/write-client.mjs"), "--check"]);
   });
 
   it("imports no packages", () => {

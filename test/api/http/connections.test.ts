@@ -223,9 +223,9 @@ describe("a client that disconnects", () => {
       waitSandbox: (_reference, { signal }) =>
         new Promise((_resolve, reject) => signal.addEventListener("abort", () => reject(signal.reason))),
     });
-    await withServer(service, async ({ client, server, log }) => {
-      const signal = AbortSignal.timeout(20);
-      await assert.rejects(client.waitSandbox("db", { signal }), { code: "ABORTED" });
+    await withServer(service, async ({ socketPath, server, log }) => {
+      const client = new WeftClient({ socketPath, signal: AbortSignal.timeout(20) });
+      await assert.rejects(client.waitSandbox("db"), { code: "ABORTED" });
       while (server.connections > 0) await turn();
       await turn();
       assert.deepEqual(

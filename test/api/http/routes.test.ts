@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import type { z } from "zod";
-import type { WeftClient } from "../../../src/api/client/index.ts";
+import { logLinesOf, type WeftClient } from "../../../src/api/client/index.ts";
 import { routes } from "../../../src/api/http/routes/index.ts";
 import {
   Attach,
@@ -22,6 +22,7 @@ import {
   Network,
   NetworkConnect,
   Node,
+  OpenApiDocument,
   Plan,
   PruneReport,
   RepairReport,
@@ -68,6 +69,7 @@ const attach = { Container: "ad42", Name: "web", Netns: "/run/netns/web", Endpoi
 
 const cases: readonly Case[] = [
   { operation: "ping", ask: (client) => client.ping() },
+  { operation: "openapi", ask: (client) => client.openapi(), answer: OpenApiDocument },
   { operation: "version", ask: (client) => client.version(), call: ["version"], answer: Version },
   { operation: "info", ask: (client) => client.info(), call: ["info"], answer: Info },
   {
@@ -84,7 +86,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "networks",
-    ask: (client) => client.networks({ label: ["a=ü&b", "c"] }),
+    ask: (client) => client.networks({ filters: { label: ["a=ü&b", "c"] } }),
     call: ["networks", { label: ["a=ü&b", "c"] }],
   },
   {
@@ -105,7 +107,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "pruneNetworks",
-    ask: (client) => client.pruneNetworks({ until: ["1h"] }),
+    ask: (client) => client.pruneNetworks({ filters: { until: ["1h"] } }),
     call: ["pruneNetworks", { until: ["1h"] }],
     answer: PruneReport,
   },
@@ -127,7 +129,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "sandboxes",
-    ask: (client) => client.sandboxes({ name: ["d"] }, { all: true }),
+    ask: (client) => client.sandboxes({ all: true, filters: { name: ["d"] } }),
     call: ["sandboxes", { name: ["d"] }, { all: true }],
     answer: SandboxSummary.array(),
   },
@@ -196,7 +198,7 @@ const cases: readonly Case[] = [
   {
     operation: "logs",
     ask: async (client) => {
-      const lines = await everythingOf(client.logs("db", { tail: 5, since: "10", follow: true }));
+      const lines = await everythingOf(logLinesOf(client.logs("db", { tail: 5, since: "10", follow: true })));
       assert.deepEqual(
         lines.map(({ stream, text }) => [stream, Buffer.from(text).toString("latin1")]),
         [
@@ -272,13 +274,13 @@ const cases: readonly Case[] = [
   { operation: "rotateClusterCa", ask: (client) => client.rotateClusterCa(), call: ["rotateCa"] },
   {
     operation: "joinToken",
-    ask: (client) => client.joinToken("manager", { rotate: true }),
+    ask: (client) => client.joinToken({ role: "manager", rotate: true }),
     call: ["joinToken", "manager", { rotate: true }],
     answer: JoinToken,
   },
   {
     operation: "nodes",
-    ask: (client) => client.nodes({ role: ["worker"] }),
+    ask: (client) => client.nodes({ filters: { role: ["worker"] } }),
     call: ["nodes", { role: ["worker"] }],
     answer: Node.array(),
   },
@@ -342,7 +344,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "services",
-    ask: (client) => client.services({ mode: ["global"] }),
+    ask: (client) => client.services({ filters: { mode: ["global"] } }),
     call: ["services", { mode: ["global"] }],
     answer: Service.array(),
   },
@@ -356,7 +358,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "updateService",
-    ask: (client) => client.updateService("web", sampleWebService.Spec, 7),
+    ask: (client) => client.updateService("web", sampleWebService.Spec, { version: 7 }),
     call: ["updateService", "web", sampleWebService.Spec, 7],
   },
   {
@@ -401,7 +403,7 @@ describe("the routes", () => {
   it("are all tested above", () => {
     const tried = new Set(cases.map(({ operation }) => operation));
     const others = routes.map(({ operation }) => operation).filter((operation) => !tried.has(operation));
-    assert.deepEqual(others, ["openapi"]);
+    assert.deepEqual(others, []);
   });
 
   it("report outcomes and durations, except for lists, streams, waits and answers at once", async () => {
@@ -433,7 +435,7 @@ describe("the routes", () => {
     await withServer(fakeService().service, async ({ client, log }) => {
       logs.push(log);
       await client.joinCluster({ Token: sampleToken, Manager: "192.0.2.1" });
-      await client.joinToken("worker");
+      await client.joinToken({ role: "worker" });
     });
     const paths = logs.flat().map(({ fields }) => fields.path);
     assert.deepEqual(paths, ["/v1/cluster/join", "/v1/cluster/join-token"]);

@@ -8,7 +8,7 @@ import path from "node:path";
 import { describe, it } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { WeftClient } from "../../../src/api/client/index.ts";
+import { logLinesOf, WeftClient } from "../../../src/api/client/index.ts";
 import { type HttpOptions, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { fakeService } from "../fake-service.ts";
@@ -167,7 +167,7 @@ describe("a closing daemon", () => {
       });
       const logged = assert.rejects(
         async () => {
-          for await (const { text } of client.logs("db")) assert.equal(String(text), "one\n");
+          for await (const { text } of logLinesOf(client.logs("db"))) assert.equal(String(text), "one\n");
         },
         { code: "ANSWER_LOST" },
       );

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import http from "node:http";
 import { describe, it } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
+import { WeftClient } from "../../../src/api/client/index.ts";
 import { type Event, type EventQuery, type Network, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { everythingOf, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
@@ -112,9 +113,9 @@ describe("a stream of events", () => {
   it("stops when the client disconnects", async () => {
     const journal = new EventJournal();
     const { service } = fakeService({ events: (query) => journal.events(query) });
-    await withServer(service, async ({ client, log }) => {
+    await withServer(service, async ({ socketPath, log }) => {
       const abort = new AbortController();
-      const next = client.events({ signal: abort.signal }).next();
+      const next = new WeftClient({ socketPath, signal: abort.signal }).events().next();
       while (journal.readers === 0) await turn();
       abort.abort();
       await assert.rejects(next, { code: "ABORTED" });

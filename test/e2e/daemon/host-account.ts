@@ -20,7 +20,7 @@ export interface Account {
 /** Reads the daemon's description of its networks and sandboxes. */
 export async function accountOf({ client }: TestDaemon): Promise<Account> {
   const networks = await client.networks();
-  const listed = await client.sandboxes({}, { all: true });
+  const listed = await client.sandboxes({ all: true });
   return {
     networks: networks.filter(({ Driver }) => Driver === "bridge").length,
     sandboxes: await askEach(listed, ({ Id }) => client.sandbox(Id)),

@@ -267,7 +267,7 @@ const networks: readonly (readonly [NetworkCreateInput, ...Refused])[] = [
 async function stateOf(daemon: TestDaemon) {
   const { client, netns } = daemon;
   return {
-    sandboxes: (await client.sandboxes({}, { all: true })).map(({ Id }) => Id),
+    sandboxes: (await client.sandboxes({ all: true })).map(({ Id }) => Id),
     networks: (await client.networks()).map(({ Id }) => Id),
     rules: netns.exec("nft", "list", "ruleset"),
     drift: await client.drift(),

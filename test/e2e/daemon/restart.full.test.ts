@@ -11,7 +11,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** The state that must survive a restart. */
 async function facts({ client }: TestDaemon) {
-  const sandboxes = await client.sandboxes({}, { all: true });
+  const sandboxes = await client.sandboxes({ all: true });
   const details = await Promise.all(sandboxes.map(({ Id }) => client.sandbox(Id)));
   return details.map(({ Name, State, Networks, Ports, SandboxKey }) => ({
     Name,

@@ -164,7 +164,7 @@ suite("a daemon with badly behaved clients", () => {
         for (const one of [...readers, ...starters.map(({ process }) => process)]) await one.end();
         assert.equal((await daemon.client.sandbox("writer")).State.Running, true);
         // The daemon finishes the work for disconnected clients, and others see the result.
-        const settled = async () => (await daemon.client.sandboxes({}, { all: true })).every(isSettled);
+        const settled = async () => (await daemon.client.sandboxes({ all: true })).every(isSettled);
         await until("all started sandboxes are complete", settled);
         const { sandboxes } = await accountOf(daemon);
         for (const { Name } of sandboxes) await daemon.ok("sandbox", "rm", "-f", Name);

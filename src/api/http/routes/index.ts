@@ -1,4 +1,4 @@
-import { z } from "zod";
+import { OpenApiDocument } from "../../schema/index.ts";
 import { Application } from "../app.ts";
 import { openApiDocument } from "../openapi.ts";
 import { type AnyRoute, route } from "../route.ts";
@@ -15,7 +15,7 @@ const openApiRoute = route({
   path: "/v1/openapi.json",
   operation: "openapi",
   summary: "Returns this description.",
-  answer: { kind: "json", status: 200, schema: z.record(z.string(), z.unknown()) },
+  answer: { kind: "json", status: 200, schema: OpenApiDocument },
   notMeasured: true,
   run: () => openApi(),
 });

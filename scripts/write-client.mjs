@@ -1,0 +1,112 @@
+// Writes src/api/client/weft-client.ts from the daemon's routes, or with --check tells whether it is up to date.
+// The client cannot read the routes when it runs: they need zod and hono, which would slow the start of every command.
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { z } from "zod";
+import { FiltersText, Tail } from "../dist/src/api/http/route.js";
+import { routes } from "../dist/src/api/http/routes/index.js";
+import * as schemas from "../dist/src/api/schema/index.js";
+
+const root = fileURLToPath(new URL("..", import.meta.url));
+const path = "src/api/client/weft-client.ts";
+const schemaNames = new Map(Object.entries(schemas).map(([name, schema]) => [schema, `api.${name}`]));
+
+const text = formatted(`// Generated from src/api/http/routes by \`npm run openapi\`. Do not edit.
+import type { z } from "zod";
+import type * as api from "../schema/index.ts";
+import { BaseClient } from "./base-client.ts";
+
+/**
+ * A client of the host's daemon over its Unix socket. It has a method for each route. A method takes the name or id in the
+ * path, then the body, then the query, as far as the route has them.
+ *
+ * When the daemon refuses a request, the method throws the daemon's WeftError. Every method also throws:
+ * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN when it could not send the request.
+ * - ANSWER_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
+ * - ABORTED when the client's signal fired.
+ */
+export class WeftClient extends BaseClient {
+${routes.map(methodOf).join("\n")}
+}
+`);
+
+if (!process.argv.includes("--check")) writeFileSync(root + path, text);
+else if (!existsSync(root + path) || readFileSync(root + path, "utf8") !== text) {
+  console.error(`${path} is not what the routes say: run npm run openapi`);
+  process.exit(1);
+}
+
+function methodOf(route) {
+  const parameters = parametersOf(route);
+  const { reader, type } = resultOf(route.answer);
+  const call = [JSON.stringify(route.method), JSON.stringify(route.path)];
+  if (parameters.length > 0) call.push(`{ ${parameters.map(({ field }) => field).join(", ")} }`);
+  const declarations = parameters.map(({ declaration }) => declaration).join(", ");
+  return `/** ${route.summary} */
+    readonly ${route.operation} = (${declarations}): ${type} => this.${reader}(${call.join(", ")});`;
+}
+
+/** Returns the parameters of a route's method. Each has its declaration, and the field that passes it to BaseClient. */
+function parametersOf({ path, body, query }) {
+  const parameters = [];
+  const name = /\{(\w+)\}/.exec(path)?.[1];
+  if (name !== undefined) parameters.push({ declaration: `${name}: string`, field: `reference: ${name}` });
+  if (body !== undefined)
+    parameters.push({ declaration: `body: z.input<typeof ${nameOf(body)}>`, field: "body" });
+  if (query !== undefined) parameters.push({ declaration: queryDeclaration(query), field: "query" });
+  return parameters;
+}
+
+function queryDeclaration({ shape }) {
+  const fields = Object.entries(shape).map(([name, schema]) => {
+    const docstring = schema.description === undefined ? "" : `\n/** ${schema.description} */\n`;
+    const type = queryType(schema);
+    return (
+      docstring +
+      (schema.isOptional() ? `readonly ${name}?: ${type} | undefined;` : `readonly ${name}: ${type};`)
+    );
+  });
+  const isOptional = Object.values(shape).every((schema) => schema.isOptional());
+  return `query${isOptional ? "?" : ""}: { ${fields.join(" ")} }`;
+}
+
+/** Returns the type that a caller gives for a parameter of the query. The schema's own input is always a text. */
+function queryType(schema) {
+  if (schema === FiltersText) return "api.Filters";
+  if (schema === Tail) return 'number | "all"';
+  if (schemaNames.has(schema)) return nameOf(schema);
+  const { type } = z.toJSONSchema(schema, { io: "input" });
+  if (type === "integer") return "number";
+  if (type === "string" || type === "boolean") return type;
+  throw new Error(`the client has no type for a query parameter of type ${type}: add it to queryType`);
+}
+
+/** Returns the method of BaseClient that reads an answer of this form, and the type of its result. */
+function resultOf(answer) {
+  switch (answer.kind) {
+    case "json":
+      return { reader: "json", type: `Promise<${nameOf(answer.schema)}>` };
+    case "list":
+      return { reader: "json", type: `Promise<readonly ${nameOf(answer.item)}[]>` };
+    case "nothing":
+      return { reader: "json", type: "Promise<void>" };
+    case "text":
+      return { reader: "text", type: "Promise<string>" };
+    case "lines":
+      return { reader: "lines", type: `AsyncGenerator<${nameOf(answer.item)}>` };
+    case "bytes":
+      return { reader: "bytes", type: "AsyncGenerator<Uint8Array>" };
+  }
+}
+
+function nameOf(schema) {
+  if (!schemaNames.has(schema))
+    throw new Error("src/api/schema has to export the schemas of all bodies and answers, with their types");
+  return schemaNames.get(schema);
+}
+
+function formatted(source) {
+  const options = { cwd: root, input: source, encoding: "utf8" };
+  return execFileSync(`${root}node_modules/.bin/biome`, ["format", `--stdin-file-path=${path}`], options);
+}

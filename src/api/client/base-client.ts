@@ -1,0 +1,64 @@
+import { WeftError } from "../../core/index.ts";
+import { type ApiRequest, Connection } from "./connection.ts";
+import { linesOf } from "./lines.ts";
+import { type Call, requestOf } from "./request-of.ts";
+
+/** The options of a client. */
+export interface ClientOptions {
+  /** Path of the daemon's Unix socket. The default of `weft up` is /run/weft/weft.sock. */
+  readonly socketPath: string;
+  /** Keep connections open for later GET requests. Off by default, because a command sends one request and ends. */
+  readonly keepAlive?: boolean;
+  /** Aborts all requests and streams of this client. The daemon still completes the changes that it has begun. */
+  readonly signal?: AbortSignal;
+}
+
+/** Sends the requests of the generated WeftClient. It has a method for each form of an answer. */
+export class BaseClient {
+  readonly #connection: Connection;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor({ socketPath, keepAlive = false, signal }: ClientOptions) {
+    this.#connection = new Connection({ socketPath }, keepAlive);
+    this.#signal = signal;
+  }
+
+  /** Closes the kept connections. Only needed with `keepAlive`. */
+  close(): void {
+    this.#connection.close();
+  }
+
+  protected async json<T>(...call: Call): Promise<T> {
+    return parse(await this.text(...call));
+  }
+
+  protected async text(...call: Call): Promise<string> {
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of this.bytes(...call)) chunks.push(chunk);
+    return Buffer.concat(chunks).toString("utf8");
+  }
+
+  protected async *lines<T>(...call: Call): AsyncGenerator<T> {
+    for await (const line of linesOf(this.bytes(...call))) yield parse(line);
+  }
+
+  protected async *bytes(...call: Call): AsyncGenerator<Uint8Array> {
+    yield* this.send(requestOf(...call));
+  }
+
+  /** Yields the body of the answer. Every request passes here. */
+  protected async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
+    const answer = await this.#connection.send(request, this.#signal);
+    yield* this.#connection.chunks(answer, this.#signal);
+  }
+}
+
+/** Parses an answer as `T`, the type of the route's schema. An empty answer is undefined. */
+function parse<T>(text: string): T {
+  try {
+    // The answer comes from this host's own daemon. A check would load zod, which slows the start of every command.
+    return (text === "" ? undefined : JSON.parse(text)) as T;
+  } catch (cause) {
+    throw new WeftError("BAD_ANSWER", "the daemon's answer is not valid JSON", { cause });
+  }
+}

@@ -1,0 +1,44 @@
+import { WeftError } from "../../core/index.ts";
+import type { Filters } from "../schema/index.ts";
+import type { ApiRequest } from "./connection.ts";
+
+type Query = Readonly<Record<string, string | number | boolean | Filters | undefined>>;
+
+/** What a caller gives to an operation. */
+interface CallInput {
+  /** The name or id that replaces `{…}` in the route's path. */
+  readonly reference?: string;
+  readonly query?: Query | undefined;
+  readonly body?: unknown;
+}
+
+/** One call of a route. */
+export type Call = readonly [method: ApiRequest["Method"], path: string, input?: CallInput];
+
+/** Returns the request for a call. Throws INVALID_NAME for a reference that cannot be part of a path. */
+export function requestOf(...[method, path, input = {}]: Call): ApiRequest {
+  const { reference = "", query = {}, body } = input;
+  const Path = path.replace(/\{\w+\}/, () => segment(reference)) + queryText(query);
+  return { Method: method, Path, Body: body };
+}
+
+/** Leaves out undefined and false values and empty filters. */
+function queryText(query: Query): string {
+  const words: string[] = [];
+  for (const [key, value] of Object.entries(query)) {
+    if (value === undefined || value === false) continue;
+    if (typeof value !== "object") words.push(`${key}=${encodeURIComponent(value)}`);
+    else if (Object.keys(value).length > 0) words.push(`${key}=${encodeURIComponent(JSON.stringify(value))}`);
+  }
+  return words.length === 0 ? "" : `?${words.join("&")}`;
+}
+
+/** Escapes a path segment. Refuses empty and dotted segments, which URL parsers drop even if escaped (WHATWG URL). */
+function segment(reference: string): string {
+  if (reference === "" || reference === "." || reference === "..")
+    throw new WeftError(
+      "INVALID_NAME",
+      `invalid reference ${JSON.stringify(reference)}: it should be a name, an id, or the beginning of an id`,
+    );
+  return encodeURIComponent(reference);
+}
