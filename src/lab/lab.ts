@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
@@ -8,6 +8,7 @@ import { defaultFolders, socketPath, systemClock, WeftError } from "../core/inde
 import { lockHolder, mountPrivateFolder, requireRoot, unmountPrivateFolder } from "../kernel/index.ts";
 import { type ExecCall, type ExecInit, Launcher } from "../runtime/index.ts";
 import { diskOf, hostsFileOf, type LabNode, newNode, startNode } from "./lab-node.ts";
+import { nodesFileOf, readNodes, writeNodes } from "./nodes-file.ts";
 import { connectNode, createSwitch, disconnectNode, heal, lose, lossesOf, netnsFolder } from "./switch.ts";
 
 /** The input of {@link createLab}. */
@@ -82,10 +83,9 @@ export class Lab {
   /** Opens the lab in `folder`. Throws LAB_NOT_FOUND and NO_ROOT. */
   constructor(folder: string) {
     requireRoot();
-    const file = join(folder, nodesFile);
-    if (!existsSync(file))
+    if (!existsSync(nodesFileOf(folder)))
       throw new WeftError("LAB_NOT_FOUND", `there is no lab in ${folder}: create one with \`weft lab up\``);
-    this.nodes = JSON.parse(readFileSync(file, "utf8")) as readonly LabNode[]; // written by writeNodes
+    this.nodes = readNodes(folder);
     this.#folder = realpathSync(folder); // the OCI runtime refuses symbolic links
     this.#run = join(this.#folder, "run");
     this.#launcher = new Launcher({ root: this.#folder });
@@ -234,13 +234,6 @@ export class Lab {
   }
 }
 
-/** The name of the file that lists a lab's nodes. */
-const nodesFile = "nodes.json";
-
-function writeNodes(folder: string, nodes: readonly LabNode[]): void {
-  writeFileSync(join(folder, nodesFile), JSON.stringify(nodes));
-}
-
 /** Creates the lab's folder and returns its path without symbolic links. Throws LAB_EXISTS if it exists. */
 function makeFolder(folder: string): string {
   mkdirSync(dirname(folder), { recursive: true });
@@ -249,7 +242,7 @@ function makeFolder(folder: string): string {
     return realpathSync(folder);
   } catch (error) {
     if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
-    const advice = existsSync(join(folder, nodesFile))
+    const advice = existsSync(nodesFileOf(folder))
       ? "there is a lab already: see `weft lab ps`, or remove it with `weft lab down`"
       : `${folder} exists and is no lab: remove it, or name another directory by WEFT_LAB`;
     throw new WeftError("LAB_EXISTS", advice);

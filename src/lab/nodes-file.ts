@@ -1,0 +1,47 @@
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { isId, messageOf, WeftError } from "../core/index.ts";
+import type { ProcessIdentity } from "../runtime/index.ts";
+import { type LabNode, newNode } from "./lab-node.ts";
+
+/** Returns the path of the file that lists a lab's nodes. */
+export function nodesFileOf(folder: string): string {
+  return join(folder, "nodes.json");
+}
+
+/** Records the nodes of the lab in `folder`. They are in the order of their numbers. */
+export function writeNodes(folder: string, nodes: readonly LabNode[]): void {
+  writeFileSync(nodesFileOf(folder), JSON.stringify(nodes));
+}
+
+/** Returns the nodes of the lab in `folder`. Throws LAB_NOT_FOUND if the file is damaged. */
+export function readNodes(folder: string): readonly LabNode[] {
+  const file = nodesFileOf(folder);
+  try {
+    const stored: unknown = JSON.parse(readFileSync(file, "utf8"));
+    if (!Array.isArray(stored)) throw new TypeError("it is no list");
+    return stored.map((node: unknown, index) => nodeOf(node, index + 1));
+  } catch (cause) {
+    const advice = `restart the machine, which ends the lab, and remove ${folder}`;
+    throw new WeftError("LAB_NOT_FOUND", `cannot read ${file}: ${messageOf(cause)}: ${advice}`, { cause });
+  }
+}
+
+/** A node's name and addresses follow from its number. The rest is checked by hand: zod would slow each `weft lab exec`. */
+function nodeOf(stored: unknown, number: number): LabNode {
+  const { id, process } = fieldsOf(stored);
+  if (typeof id !== "string" || !isId(id)) throw new TypeError(`node ${number} has no valid id`);
+  const node = { ...newNode(number), id };
+  if (process === undefined) return node;
+  if (!isProcess(process)) throw new TypeError(`node ${number} has no valid process`);
+  return { ...node, process };
+}
+
+function isProcess(stored: unknown): stored is ProcessIdentity {
+  const { pid, startTicks, bootId } = fieldsOf(stored);
+  return typeof pid === "number" && typeof startTicks === "number" && typeof bootId === "string";
+}
+
+function fieldsOf(stored: unknown): Readonly<Record<string, unknown>> {
+  return typeof stored === "object" ? { ...stored } : {};
+}
