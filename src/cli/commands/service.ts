@@ -43,8 +43,8 @@ export function addDetachOption(command: Command): Command {
   return command.option("-d, --detach", "Do not wait for the tasks");
 }
 
-/** How often a waiting command asks for its service, in ms. */
-const askEveryMs = 100;
+/** How often a command asks whether its service has settled, in ms. */
+const settledCheckMs = 100;
 
 /** Waits until the last change of a service has reached its tasks. Prints what keeps it from doing so, and throws ExitError then. */
 export async function waitForService(
@@ -53,22 +53,32 @@ export async function waitForService(
   { detach }: DetachOption,
 ): Promise<void> {
   while (detach !== true) {
-    const { Settled, Problems, ClosedPorts, UpdateStatus, Updated, Spec } =
-      await context.client.service(name);
-    const { State, Message = "", Changed = "" } = UpdateStatus ?? {};
-    const hasFailed = Message !== "" && Changed >= Updated && State !== "rolling-back";
-    if (Settled && !hasFailed) return context.printWarnings([...Problems, ...ClosedPorts]);
-    const [stuck] = Problems;
-    if (hasFailed || stuck !== undefined) {
-      const reason = hasFailed ? `its update is ${State}: ${Message}` : stuck;
-      const undo = State === "paused" ? `, or undo it by weft service rollback ${Spec.Name}` : "";
+    const service = await context.client.service(name);
+    const { Settled, Problems, ClosedPorts, UpdateStatus, Spec } = service;
+    const failure = failureOfLastChange(service);
+    if (Settled && failure === undefined) return context.printWarnings([...Problems, ...ClosedPorts]);
+    const reason = failure ?? Problems[0];
+    if (reason !== undefined) {
+      const undo =
+        UpdateStatus?.State === "paused" ? `, or undo it by weft service rollback ${Spec.Name}` : "";
       await context.printError(
         `service ${Spec.Name} exists, but ${reason}: see weft service ps ${Spec.Name}${undo}`,
       );
       throw new ExitError(1);
     }
-    await systemClock.sleep(askEveryMs);
+    await systemClock.sleep(settledCheckMs);
   }
+}
+
+/** Returns how the last change of a service has failed. Undefined if it has not failed, or if its rollback still runs. */
+function failureOfLastChange({ UpdateStatus, Updated }: Service): string | undefined {
+  if (UpdateStatus === undefined) return undefined;
+  const { State, Message, Changed } = UpdateStatus;
+  if (Message === "") return undefined; // only a failed task gives an update a message
+  if (State === "rolling-back") return undefined;
+  // A change that replaces no task, such as `weft service scale`, keeps the status of the update before it.
+  const isOfEarlierChange = Date.parse(Changed) < Date.parse(Updated);
+  return isOfEarlierChange ? undefined : `its update is ${State}: ${Message}`;
 }
 
 type CreateValues = ServiceValues &
