@@ -250,7 +250,7 @@ function parse(text: string): ErrorAnswer | undefined {
   try {
     body = JSON.parse(text);
   } catch {
-    return undefined;
+    return undefined; // the caller reports an answer without an error message
   }
   if (typeof body !== "object" || body === null || !("message" in body) || !("code" in body))
     return undefined;

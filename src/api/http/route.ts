@@ -177,6 +177,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    return undefined;
+    return undefined; // the schema then refuses the text, and shows the right form
   }
 }

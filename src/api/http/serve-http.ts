@@ -223,8 +223,8 @@ async function closeAll(
 ): Promise<void> {
   const closed = listeners.map(({ server }) => new Promise<void>((resolve) => server.close(() => resolve())));
   for (const { guard } of listeners) guard.endIdle();
-  const patience = new AbortController();
-  const wait = (ms: number) => delay(ms, undefined, { signal: patience.signal });
+  const allAnswered = new AbortController();
+  const wait = (ms: number) => delay(ms, undefined, { signal: allAnswered.signal });
   const late = async () => {
     await wait(graceMs);
     giveUp?.();
@@ -232,9 +232,9 @@ async function closeAll(
     for (const { server } of listeners) server.closeAllConnections();
   };
   const cut = late().catch((error: unknown) => {
-    if (!patience.signal.aborted) throw error; // aborted when all requests were answered in time
+    if (!allAnswered.signal.aborted) throw error; // the abort only ends the waits
   });
   await Promise.all(closed);
-  patience.abort();
+  allAnswered.abort();
   await cut;
 }

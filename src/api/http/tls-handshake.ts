@@ -103,9 +103,9 @@ export function answerHandshake(
   });
   connection
     .on("end", passRecords)
-    .on("error", () => socket.destroy())
+    .on("error", () => socket.destroy()) // a broken connection is the client's affair
     .on("close", () => socket.destroy());
-  socket.on("error", () => socket.destroy()).on("close", () => connection.destroy()); // a broken connection is the client's affair
+  socket.on("error", () => socket.destroy()).on("close", () => connection.destroy()); // and so is broken TLS
   gates.set(socket, (bodyBytes) => {
     left.records = ofHead.records + Math.ceil(bodyBytes / bytesPerRecord);
     left.bytes = ofHead.bytes + bodyBytes;

@@ -116,7 +116,8 @@ function joinCommand(command: Command, context: Context): void {
 
 /** Prints what is wrong with the number of managers, if this host is a manager. */
 export async function warnOfQuorum(context: Context): Promise<void> {
-  const cluster = await context.client.cluster().catch(() => undefined); // this host is a worker
+  // A worker refuses this request. No error here may fail the command, whose change has succeeded.
+  const cluster = await context.client.cluster().catch(() => undefined);
   if (cluster?.Quorum.Advice) await context.printWarnings([cluster.Quorum.Advice]);
 }
 

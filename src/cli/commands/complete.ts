@@ -4,7 +4,7 @@ import { Context } from "../context.ts";
 import { optionOf } from "../weft-command.ts";
 
 /** How long to wait for the daemon, ms. The user has pressed a key and waits too. */
-const timeoutMs = 1000;
+const namesTimeoutMs = 1000;
 
 /** Creates the command `weft` with all its subcommands. */
 type CreateProgram = (context: Context) => Command;
@@ -52,7 +52,7 @@ function namesFrom(context: Context): NameSource {
   ): Promise<readonly string[]> => {
     try {
       const { socketPath } = context;
-      const objects = await list(new WeftClient({ socketPath, signal: AbortSignal.timeout(timeoutMs) }));
+      const objects = await list(new WeftClient({ socketPath, signal: AbortSignal.timeout(namesTimeoutMs) }));
       return objects.map(({ Name }) => Name);
     } catch {
       return []; // An error message would appear in the middle of the user's command line.

@@ -102,19 +102,20 @@ function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }
 }
 
 /** How long a daemon may take to stop, ms. */
-const stopTimeoutMs = 30_000;
-const pollMs = 20;
+const daemonEndTimeoutMs = 30_000;
+/** How often to check whether the daemon has ended, ms. */
+const daemonEndCheckMs = 20;
 
 /** Stops a daemon and polls until it has ended. Node reports the end only of child processes. */
 async function stopDaemon(pid: number, signal = "SIGTERM"): Promise<void> {
   process.kill(pid, signal);
-  for (let waitedMs = 0; isRunning(pid); waitedMs += pollMs) {
-    if (waitedMs >= stopTimeoutMs)
+  for (let waitedMs = 0; isRunning(pid); waitedMs += daemonEndCheckMs) {
+    if (waitedMs >= daemonEndTimeoutMs)
       throw new ExitError(
         1,
-        `the daemon, process ${pid}, still runs ${stopTimeoutMs / 1000} s after ${signal}`,
+        `the daemon, process ${pid}, still runs ${daemonEndTimeoutMs / 1000} s after ${signal}`,
       );
-    await sleep(pollMs);
+    await sleep(daemonEndCheckMs);
   }
 }
 
@@ -124,7 +125,7 @@ function isRunning(pid: number): boolean {
     // The state follows the program's name, which may contain parentheses. Z is a zombie (proc_pid_stat(5)).
     return stat.charAt(stat.lastIndexOf(")") + 2) !== "Z";
   } catch {
-    return false;
+    return false; // The file goes away with the process.
   }
 }
 

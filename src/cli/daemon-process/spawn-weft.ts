@@ -91,6 +91,6 @@ function parseReadiness(report: string): Readiness | undefined {
       ? { error: readiness.error }
       : undefined;
   } catch {
-    return undefined;
+    return undefined; // The daemon ended without a whole report. The caller finds the cause in its log.
   }
 }

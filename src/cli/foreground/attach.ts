@@ -154,7 +154,7 @@ async function followCommand(
 }
 
 /** How long to wait before the next request to a daemon that does not answer, in ms. */
-const retryMs = 100;
+const daemonReturnCheckMs = 100;
 
 /**
  * Waits for the end of a command, also while the daemon restarts. Returns the exit status, or null if it is unknown.
@@ -174,7 +174,7 @@ async function exitStatusOf(
     }
     const status = exitStatusIn(ExitFile);
     if (status !== undefined) return status;
-    await sleep(retryMs);
+    await sleep(daemonReturnCheckMs);
   }
 }
 
