@@ -1,6 +1,5 @@
 import type {
   Attach,
-  Attachment,
   Cluster,
   ClusterInit,
   ClusterJoin,
@@ -33,6 +32,7 @@ import type {
   PruneReport,
   RepairReport,
   Sandbox,
+  SandboxConsole,
   SandboxCreate,
   SandboxEndpoint,
   SandboxProcess,
@@ -205,7 +205,7 @@ export interface HostOperations {
    * the client receives all of its output. Throws SANDBOX_NOT_RUNNING when the command has ended or waits for a
    * restart.
    */
-  attachSandbox(reference: string): Promise<Attachment>;
+  attachSandbox(reference: string): Promise<SandboxConsole>;
   /** Returns how to start an additional program in a sandbox. Throws SANDBOX_NOT_RUNNING. */
   execSandbox(reference: string, request: ExecCreate): Promise<ExecCall>;
   /** Throws SANDBOX_NOT_RUNNING. */

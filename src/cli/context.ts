@@ -47,7 +47,7 @@ export const processEnvironment: CliEnvironment = {
 };
 
 /** Gives commands their environment and a client of the daemon. */
-export class Context {
+export class CliContext {
   readonly environment: CliEnvironment;
   /** The daemon that the option --host names. */
   host: string | undefined;
@@ -81,10 +81,10 @@ export class Context {
   }
 
   /** Returns a context whose commands send their changes to `client` and print nothing. */
-  forPlanning(client: PlanningClient): Context {
+  forPlanning(client: PlanningClient): CliContext {
     const stdout = new Writable({ write: (_chunk, _encoding, done) => done() });
     // A spread would call the getter `stdin`, which opens standard input.
-    return new Context(Object.create(this.environment, { stdout: { value: stdout } }), client);
+    return new CliContext(Object.create(this.environment, { stdout: { value: stdout } }), client);
   }
 
   /** Writes to standard output. Escapes the control characters in a text, except tabs and line ends. */

@@ -1,6 +1,6 @@
 import { cni } from "../engines/cni/index.ts";
 import { netavark } from "../engines/netavark/index.ts";
-import { type CliEnvironment, Context, processEnvironment } from "./context.ts";
+import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
 
 /**
  * Runs `weft cni` or `weft netavark`, the commands that container engines start. Returns the exit status. Errors are answers
@@ -10,6 +10,6 @@ export function runPlugin(
   [name, ...args]: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
-  const context = new Context(environment);
+  const context = new CliContext(environment);
   return name === "cni" ? cni(context) : netavark(context, args);
 }

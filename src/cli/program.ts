@@ -35,7 +35,7 @@ import { stackCommand } from "./commands/stack.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
 import { upCommand } from "./commands/up.ts";
-import { type CliEnvironment, Context, processEnvironment } from "./context.ts";
+import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
 import { ExitError, UsageError } from "./failures.ts";
 import { WeftCommand } from "./weft-command.ts";
 
@@ -43,7 +43,7 @@ interface CommandEntry {
   readonly name: string;
   readonly summary: string;
   /** Adds the command's options and its action. */
-  readonly configure: (command: Command, context: Context) => void;
+  readonly configure: (command: Command, context: CliContext) => void;
 }
 
 const otherHeading = "Other:";
@@ -119,7 +119,7 @@ export async function runCli(
   argv: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
-  const context = new Context(environment);
+  const context = new CliContext(environment);
   try {
     await perform(argv, context);
     return 0;
@@ -137,7 +137,7 @@ export async function runCli(
 /** Parses `argv` and runs its command, but calls `check` with the command first. Throws the command's errors. */
 async function perform(
   argv: readonly string[],
-  context: Context,
+  context: CliContext,
   check: (command: Command) => void = () => {},
 ): Promise<void> {
   const [name] = commandsIn(argv);
@@ -161,7 +161,7 @@ async function perform(
  * Returns the command `weft` with all its subcommands. If `only` names one of them, the others lack their options and
  * arguments, so `weft` starts sooner.
  */
-export function weftProgram(context: Context, only?: string): Command {
+export function weftProgram(context: CliContext, only?: string): Command {
   const print = (text: string) => {
     context.environment.stdout.write(text);
   };

@@ -89,7 +89,7 @@ export function commandPath(command: Command): string {
 
 const plannable = new WeakSet<Command>();
 
-/** Allows `weft plan` to run a command. The command must send all its changes to Context.client. */
+/** Allows `weft plan` to run a command. The command must send all its changes to CliContext.client. */
 export function markPlannable(command: Command): Command {
   plannable.add(command);
   return command;

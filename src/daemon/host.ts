@@ -3,7 +3,6 @@ import { mkdtemp, rm } from "node:fs/promises";
 import os from "node:os";
 import { join } from "node:path";
 import type {
-  Attachment,
   DriftItem,
   Engine,
   Event,
@@ -19,6 +18,7 @@ import type {
   PlanRequest,
   RepairReport,
   Sandbox,
+  SandboxConsole,
   SandboxProcess,
   SandboxSummary,
   Version,
@@ -155,7 +155,7 @@ export class Host implements HostOperations {
     }
   }
 
-  async attachSandbox(reference: string): Promise<Attachment> {
+  async attachSandbox(reference: string): Promise<SandboxConsole> {
     const { manager, launcher } = this.#init;
     const { id, config } = await manager.attach(reference);
     const folder = launcher.folderOf(id);

@@ -1,5 +1,4 @@
 import {
-  type Attachment,
   type Cluster,
   type ClusterOperations,
   type ContainerOperations,
@@ -12,6 +11,7 @@ import {
   type NetworkOperations,
   type Node,
   type Sandbox,
+  type SandboxConsole,
   SandboxCreate,
   type SandboxEndpoint,
   type SandboxSummary,
@@ -95,7 +95,7 @@ export const sampleSandbox: Sandbox = {
   Ports: { "80/tcp": [{ HostIp: "0.0.0.0", HostPort: "8080" }] },
 };
 
-const sampleAttachment: Attachment = {
+const sampleConsole: SandboxConsole = {
   Id: id,
   Socket: "/var/lib/weft/containers/db/attach",
   Control: "/var/lib/weft/containers/db/ctl",
@@ -233,7 +233,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     waitSandbox: async () => ({ StatusCode: 137 }),
     logs: () =>
       inTurn([Buffer.from(`${time} stdout F one\n${time} std`), Buffer.from("out P \xff\0\n", "latin1")]),
-    attachSandbox: async () => sampleAttachment,
+    attachSandbox: async () => sampleConsole,
     execSandbox: async () => sampleExecCall,
     sandboxProcesses: async () => [sampleProcess],
     drift: async () => [

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { suite, test } from "node:test";
 import type { Command, Option } from "commander";
-import { Context } from "../../src/cli/context.ts";
+import { CliContext } from "../../src/cli/context.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { weft } from "./cli-fixture.ts";
 
@@ -13,7 +13,7 @@ interface Leaf {
 }
 
 const nowhere = new Writable({ write: (_chunk, _encoding, done) => done() });
-const context = new Context({
+const context = new CliContext({
   env: {},
   stdin: process.stdin,
   stdout: nowhere,

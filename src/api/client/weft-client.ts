@@ -135,7 +135,7 @@ export class WeftClient extends BaseClient {
   ): Promise<api.WaitResult> =>
     this.json("POST", "/v1/sandboxes/{sandbox}/wait", { reference: sandbox, query });
   /** Returns where a client on this host can connect to a sandbox's command. */
-  readonly attachSandbox = (sandbox: string): Promise<api.Attachment> =>
+  readonly attachSandbox = (sandbox: string): Promise<api.SandboxConsole> =>
     this.json("POST", "/v1/sandboxes/{sandbox}/attach", { reference: sandbox });
   /** Returns how a client on this host can start an additional program in a sandbox. */
   readonly execSandbox = (sandbox: string, body: z.input<typeof api.ExecCreate>): Promise<api.ExecCall> =>

@@ -244,7 +244,7 @@ export const WaitResult = z
 export type WaitResult = z.infer<typeof WaitResult>;
 
 /** Where `weft run` and `weft attach` connect to a sandbox's command, as root on the same host. */
-export const Attachment = z
+export const SandboxConsole = z
   .strictObject({
     Id: z.string(),
     Socket: z.string().meta({
@@ -260,8 +260,8 @@ export const Attachment = z
     Tty: z.boolean(),
     OpenStdin: z.boolean(),
   })
-  .meta({ id: "Attachment" });
-export type Attachment = z.infer<typeof Attachment>;
+  .meta({ id: "Attachment" }); // its name in the OpenAPI file
+export type SandboxConsole = z.infer<typeof SandboxConsole>;
 
 /** An additional program to run in a sandbox. A missing field has the same value as for the sandbox's command. */
 export const ExecCreate = z

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { attach } from "../foreground/attach.ts";
 
 interface AttachCommandOptions {
@@ -9,7 +9,7 @@ interface AttachCommandOptions {
 }
 
 /** `weft attach`. */
-export function attachCommand(command: Command, context: Context): void {
+export function attachCommand(command: Command, context: CliContext): void {
   command
     .argument("<sandbox>", "Name or ID")
     .option("--no-stdin", "Do not forward standard input")

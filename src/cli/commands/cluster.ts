@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
 import { familyOf, parseDuration, parsePrefix } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { idText, type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
@@ -20,7 +20,7 @@ import {
 import { backupCommand } from "./store.ts";
 
 /** `weft cluster …`. */
-export function clusterCommand(command: Command, context: Context): void {
+export function clusterCommand(command: Command, context: CliContext): void {
   initCommand(command.command("init"), context);
   joinCommand(command.command("join"), context);
   leaveCommand(command.command("leave"), context);
@@ -80,7 +80,7 @@ const initOptions = {
   },
 } satisfies OptionsFor<Omit<ClusterInitInput, "DefaultAddrPools">>;
 
-function initCommand(command: Command, context: Context): void {
+function initCommand(command: Command, context: CliContext): void {
   addPoolOptions(addFieldOptions(command, context.environment, "Options:", initOptions))
     .description("Create a cluster with this host as its first manager")
     .action(async (options: FieldsOf<typeof initOptions> & PoolOptions) => {
@@ -100,7 +100,7 @@ const joinOptions = {
   DataPathAddr: initOptions.DataPathAddr,
 } satisfies OptionsFor<Omit<ClusterJoin, "Manager">>;
 
-function joinCommand(command: Command, context: Context): void {
+function joinCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", joinOptions)
     .description("Join a cluster")
     .argument("<manager>", "Address of a manager, with its port if it is not 2377")
@@ -115,13 +115,13 @@ function joinCommand(command: Command, context: Context): void {
 }
 
 /** Prints what is wrong with the number of managers, if this host is a manager. */
-export async function warnOfQuorum(context: Context): Promise<void> {
+export async function warnOfQuorum(context: CliContext): Promise<void> {
   // A worker refuses this request. No error here may fail the command, whose change has succeeded.
   const cluster = await context.client.cluster().catch(() => undefined);
   if (cluster?.Quorum.Advice) await context.printWarnings([cluster.Quorum.Advice]);
 }
 
-function restoreCommand(command: Command, context: Context): void {
+function restoreCommand(command: Command, context: CliContext): void {
   const { DataPathPort: _, GossipPort: __, ...options } = initOptions;
   addFieldOptions(command, context.environment, "Options for a new host:", options)
     .description("Make this host the only manager of the cluster in a backup")
@@ -135,7 +135,7 @@ function restoreCommand(command: Command, context: Context): void {
     });
 }
 
-function leaveCommand(command: Command, context: Context): void {
+function leaveCommand(command: Command, context: CliContext): void {
   command
     .description("Leave the cluster")
     .option(
@@ -145,7 +145,7 @@ function leaveCommand(command: Command, context: Context): void {
     .action(({ force = false }: { readonly force?: boolean }) => context.client.leaveCluster({ force }));
 }
 
-function inspectCommand(command: Command, context: Context): void {
+function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of the cluster as JSON")
     .action(async ({ format }: { readonly format?: string }) => {
@@ -160,7 +160,7 @@ interface UpdateOptions extends PoolOptions {
   readonly restartGrace?: number;
 }
 
-function updateCommand(command: Command, context: Context): void {
+function updateCommand(command: Command, context: CliContext): void {
   addPoolOptions(command)
     .description("Change settings of the cluster")
     .option("--cert-expiry <duration>", "Lifetime of the nodes' certificates, such as 2160h", seconds)
@@ -198,7 +198,7 @@ interface JoinTokenOptions {
   readonly quiet?: boolean;
 }
 
-function joinTokenCommand(command: Command, context: Context): void {
+function joinTokenCommand(command: Command, context: CliContext): void {
   command
     .description("Print the command by which a host joins the cluster")
     .addArgument(new Argument("<role>", "worker or manager").choices(["worker", "manager"]))
@@ -208,7 +208,7 @@ function joinTokenCommand(command: Command, context: Context): void {
 }
 
 async function printJoinCommand(
-  context: Context,
+  context: CliContext,
   role: NodeRole,
   { rotate = false, quiet = false }: JoinTokenOptions = {},
 ): Promise<void> {
@@ -230,7 +230,7 @@ const keyListing: Listing<ClusterKeys["Keys"][number] & Omit<ClusterKeys, "Keys"
   shown: ["ID", "Use", "Changed", "Lagging"],
 };
 
-function listKeysCommand(command: Command, context: Context): void {
+function listKeysCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("List the keys, without their secrets")
     .action(async (options: { readonly format?: string }) => {

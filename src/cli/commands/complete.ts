@@ -1,16 +1,16 @@
 import type { Command, Option } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
-import { Context } from "../context.ts";
+import { CliContext } from "../context.ts";
 import { optionOf } from "../weft-command.ts";
 
 /** How long to wait for the daemon, ms. The user has pressed a key and waits too. */
 const namesTimeoutMs = 1000;
 
 /** Creates the command `weft` with all its subcommands. */
-type CreateProgram = (context: Context) => Command;
+type CreateProgram = (context: CliContext) => Command;
 
 /** `weft __complete -- WORDS… CURRENT`, which the completion scripts run. */
-export function completeCommand(command: Command, context: Context, createProgram: CreateProgram): void {
+export function completeCommand(command: Command, context: CliContext, createProgram: CreateProgram): void {
   command.argument("[words...]").action(async (words: readonly string[]) => {
     const { candidates, shellWords } = await complete(words, context, createProgram);
     const lines = candidates.map(({ value, description }) =>
@@ -22,12 +22,12 @@ export function completeCommand(command: Command, context: Context, createProgra
 
 async function complete(
   words: readonly string[],
-  context: Context,
+  context: CliContext,
   createProgram: CreateProgram,
 ): Promise<Completion> {
   const current = words.at(-1) ?? "";
   const before = words.slice(0, -1).filter((word, at) => word !== "help" || at !== 0);
-  const completed = new Context(context.environment);
+  const completed = new CliContext(context.environment);
   const program = createProgram(completed);
   completed.host = hostIn(before) ?? context.host;
   const names = namesFrom(completed);
@@ -46,7 +46,7 @@ function hostIn(words: readonly string[]): string | undefined {
   return at < 0 ? assigned : words[at + 1];
 }
 
-function namesFrom(context: Context): NameSource {
+function namesFrom(context: CliContext): NameSource {
   const namesOf = async (
     list: (client: WeftClient) => Promise<readonly { readonly Name: string }[]>,
   ): Promise<readonly string[]> => {

@@ -1,11 +1,11 @@
 import { Argument, type Command } from "commander";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 
 const completionShells = ["bash", "zsh", "fish"] as const;
 export type CompletionShell = (typeof completionShells)[number];
 
 /** `weft completion`. */
-export function completionCommand(command: Command, context: Context): void {
+export function completionCommand(command: Command, context: CliContext): void {
   command
     .addArgument(new Argument("<shell>", "bash, zsh or fish").choices(completionShells))
     .addHelpText("after", examples)

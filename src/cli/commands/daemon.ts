@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { socketPath } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ServiceManager } from "../daemon-process/service-manager.ts";
 import { ReadinessReport, spawnDaemon } from "../daemon-process/spawn-weft.ts";
 import { ExitError, lineOf, UsageError } from "../failures.ts";
@@ -13,7 +13,7 @@ import {
 } from "../options/daemon-options.ts";
 
 /** `weft daemon`. */
-export function daemonCommand(command: Command, context: Context): void {
+export function daemonCommand(command: Command, context: CliContext): void {
   addDaemonOptions(command)
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
@@ -26,7 +26,7 @@ export function daemonCommand(command: Command, context: Context): void {
     });
 }
 
-async function checkConfigFile({ config }: DaemonOptions, { environment }: Context): Promise<void> {
+async function checkConfigFile({ config }: DaemonOptions, { environment }: CliContext): Promise<void> {
   if (config === undefined) throw new UsageError("--check-config needs --config FILE");
   const { checkConfig } = await import("../../daemon/index.ts");
   await checkConfig(resolve(environment.cwd(), config));
@@ -35,7 +35,7 @@ async function checkConfigFile({ config }: DaemonOptions, { environment }: Conte
 const stoppingStatus = "Stopping; commands and networks continue";
 
 /** Runs the daemon and reports its state to the process and to the service manager that started it. */
-async function runAndReport(options: DaemonOptions, context: Context): Promise<void> {
+async function runAndReport(options: DaemonOptions, context: CliContext): Promise<void> {
   const { cwd, env } = context.environment;
   const report = new ReadinessReport(env);
   // Removes a variable from the environment that child processes inherit.
@@ -67,7 +67,7 @@ async function runAndReport(options: DaemonOptions, context: Context): Promise<v
  */
 async function runInNetns(
   options: DaemonOptions,
-  context: Context,
+  context: CliContext,
   report: ReadinessReport,
   manager: ServiceManager,
 ): Promise<void> {

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { Finding } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { printable } from "../text/printable.ts";
@@ -26,7 +26,7 @@ function adviceText(findings: readonly Finding[]): string {
 }
 
 /** `weft doctor`. */
-export function doctorCommand(command: Command, context: Context): void {
+export function doctorCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .addHelpText("after", "\nThe exit status is 1 if there is a problem. The command works without a daemon.")
     .action(async (options: { readonly format?: string }) => {
@@ -39,7 +39,7 @@ export function doctorCommand(command: Command, context: Context): void {
 }
 
 /** Asks the daemon. Examines the host itself if no daemon answers, because the host may be why it does not start. */
-async function findingsOf(context: Context): Promise<readonly Finding[]> {
+async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
   try {
     return await context.client.doctor();
   } catch (error) {

@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { defaultFolders, type Folders, isWeftError, socketPath } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { endOf, spawnWeft } from "../daemon-process/spawn-weft.ts";
 import { ExitError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
@@ -17,7 +17,7 @@ interface DownOptions extends FolderOptions {
 }
 
 /** `weft down`. */
-export function downCommand(command: Command, context: Context): void {
+export function downCommand(command: Command, context: CliContext): void {
   addFolderOptions(command)
     .option("--purge", "Remove all sandboxes, all networks and all data of weft")
     .option("-f, --force", "Do not ask for confirmation of --purge")
@@ -43,7 +43,7 @@ interface RunningDaemon {
 }
 
 /** Throws if the daemon is in another container, where its process id and its folders mean something else. */
-async function runningDaemon(context: Context): Promise<RunningDaemon | undefined> {
+async function runningDaemon(context: CliContext): Promise<RunningDaemon | undefined> {
   try {
     const { Pid, RootDir, RunDir } = await context.client.info();
     const { lockHolder } = await import("../../kernel/index.ts");
@@ -62,7 +62,7 @@ async function runningDaemon(context: Context): Promise<RunningDaemon | undefine
 async function purge(
   daemon: RunningDaemon | undefined,
   options: DownOptions,
-  context: Context,
+  context: CliContext,
 ): Promise<void> {
   const folders = daemon?.folders ?? foldersOf(options, context);
   if (daemon === undefined) refuseUnclearFolders(options, context);
@@ -94,7 +94,7 @@ async function purge(
  * Without a running daemon, weft does not know which directories belong to the socket. The user must name both, or use
  * the default socket and the default directories.
  */
-function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }: Context): void {
+function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }: CliContext): void {
   const isNamed = root !== undefined && run !== undefined;
   const isDefault = root === undefined && run === undefined && socket === socketPath(defaultFolders.run);
   if (isNamed || isDefault) return;

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { DriftItem } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { shorten } from "../text/printable.ts";
@@ -40,7 +40,7 @@ interface DriftOptions {
 }
 
 /** `weft drift`. */
-export function driftCommand(command: Command, context: Context): void {
+export function driftCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .option("--repair", "Repair the differences")
     .addHelpText("after", "\nThe exit status is 1 if there are differences that were not repaired.")
@@ -49,14 +49,14 @@ export function driftCommand(command: Command, context: Context): void {
     );
 }
 
-async function show(context: Context, options: DriftOptions): Promise<void> {
+async function show(context: CliContext, options: DriftOptions): Promise<void> {
   const render = listingRenderer(listing, options);
   const items = await context.client.drift();
   if (items.length > 0 || options.format !== undefined) await context.print(render(items, 0));
   if (items.length > 0) throw new ExitError(1);
 }
 
-async function repair(context: Context, { format }: DriftOptions): Promise<void> {
+async function repair(context: CliContext, { format }: DriftOptions): Promise<void> {
   if (format !== undefined && format !== "json")
     throw new UsageError(`invalid --format ${JSON.stringify(format)}: with --repair it should be json`);
   const report = await context.client.repair();

@@ -1,11 +1,11 @@
 import { Argument, type Command } from "commander";
 import type { Engine, EngineChanges, EngineName } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
 /** `weft engine …`. */
-export function engineCommand(command: Command, context: Context): void {
+export function engineCommand(command: Command, context: CliContext): void {
   const report = async ({ Changes, Warnings }: EngineChanges) => {
     await context.print(Changes.map((line) => `${line}\n`).join(""));
     await context.printWarnings(Warnings);

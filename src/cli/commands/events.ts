@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Event, Filters } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { collectFilters } from "../weft-command.ts";
@@ -13,7 +13,7 @@ interface EventsOptions {
 }
 
 /** `weft events`. */
-export function eventsCommand(command: Command, context: Context): void {
+export function eventsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .option("--since <time>", "Start with earlier events: a time such as 10m, or an event's ID")
     .option("--until <time>", "Stop at this time")

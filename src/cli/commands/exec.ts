@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { ExecCreateInput } from "../../api/index.ts";
 import { isWeftError, UnnamedFile } from "../../core/index.ts";
 import type { ExecCall } from "../../runtime/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { endOf } from "../daemon-process/spawn-weft.ts";
 import { ExitError } from "../failures.ts";
 import { requireRoot, requireTerminal, runInForeground } from "../foreground/attach.ts";
@@ -12,7 +12,7 @@ import { processOptions } from "../options/sandbox-options.ts";
 import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
 
 /** `weft exec`. */
-export function execCommand(command: Command, context: Context): void {
+export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)
     .usage("[options] SANDBOX COMMAND [ARG…]")
     .argument("<sandbox>", "Name or ID")
@@ -59,7 +59,7 @@ export interface ForegroundProgram {
 
 /** Returns the program that a command line asks for. Throws NO_ROOT, and ExitError if `-it` has no terminal. */
 export async function foregroundProgram(
-  context: Context,
+  context: CliContext,
   args: readonly string[],
   { EnvFile = [], Env = [], OpenStdin = false, Tty: wantsTty = false, ...fields }: ProcessValues,
 ): Promise<ForegroundProgram> {

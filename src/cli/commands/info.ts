@@ -1,11 +1,11 @@
 import type { Command } from "commander";
 import { isWeftError, weftVersion } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { fieldLines } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 
 /** `weft info`. */
-export function infoCommand(command: Command, context: Context): void {
+export function infoCommand(command: Command, context: CliContext): void {
   addFormatOption(command).action(async ({ format }: { readonly format?: string }) => {
     const render = objectRenderer(format, (info: object) => fieldLines("Daemon", info));
     await context.print(render(await context.client.info()));
@@ -13,12 +13,12 @@ export function infoCommand(command: Command, context: Context): void {
 }
 
 /** `weft metrics`. */
-export function metricsCommand(command: Command, context: Context): void {
+export function metricsCommand(command: Command, context: CliContext): void {
   command.action(async () => context.print(await context.client.metrics()));
 }
 
 /** `weft version`. It prints the version of the command line also if no daemon answers. */
-export function versionCommand(command: Command, context: Context): void {
+export function versionCommand(command: Command, context: CliContext): void {
   addFormatOption(command).action(async ({ format }: { readonly format?: string }) => {
     const render = objectRenderer(format, (versions: object) =>
       Object.entries(versions)

@@ -1,11 +1,11 @@
 import type { Command } from "commander";
 import { isWeftError } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { addFormatOption, parseTemplate, renderTemplate } from "../text/template.ts";
 
 /** `weft inspect`. If a sandbox and a network have the same name, it prints the sandbox. */
-export function inspectCommand(command: Command, context: Context): void {
+export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .argument("<name...>", "Names or IDs of sandboxes or networks")
     .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
@@ -31,7 +31,7 @@ export function inspectCommand(command: Command, context: Context): void {
  * and UsageError for an invalid format.
  */
 export async function printObjects(
-  context: Context,
+  context: CliContext,
   names: readonly string[],
   format: string | undefined,
   find: (name: string) => Promise<unknown>,

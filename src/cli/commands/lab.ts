@@ -4,7 +4,7 @@ import type { ExecCreateInput } from "../../api/index.ts";
 import { compact, defaultLabFolder } from "../../core/index.ts";
 import type { Lab, LabNode, NodeState } from "../../lab/index.ts";
 import type { ExecInit } from "../../runtime/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { processOptions } from "../options/sandbox-options.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
@@ -13,7 +13,7 @@ import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
 import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
 
 /** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
-export function labCommand(command: Command, context: Context): void {
+export function labCommand(command: Command, context: CliContext): void {
   command.addHelpText("after", examples);
   const add = (name: string, description: string) => command.command(name).description(description);
   upCommand(add("up", "Create a lab whose nodes are a cluster"), context);
@@ -71,16 +71,16 @@ Examples:
 
 The lab's files are in ${defaultLabFolder}. The variable WEFT_LAB names another directory.`;
 
-function folderOf({ environment }: Context): string {
+function folderOf({ environment }: CliContext): string {
   return resolve(environment.cwd(), environment.env.WEFT_LAB || defaultLabFolder);
 }
 
-async function openLab(context: Context): Promise<Lab> {
+async function openLab(context: CliContext): Promise<Lab> {
   const { Lab } = await import("../../lab/index.ts"); // most commands start sooner without it
   return new Lab(folderOf(context));
 }
 
-function upCommand(command: Command, context: Context): void {
+function upCommand(command: Command, context: CliContext): void {
   command
     .option("--nodes <count>", "Number of nodes", count, 3)
     .option("--managers <count>", "Number of managers; several need etcd", count, 1)
@@ -132,7 +132,7 @@ const listing: Listing<NodeLine> = {
   shown: ["Name", "IPv4", "IPv6", "State", "CutFrom"],
 };
 
-function psCommand(command: Command, context: Context): void {
+function psCommand(command: Command, context: CliContext): void {
   addFormatOption(command).action(async (options: { readonly format?: string }) => {
     const render = listingRenderer(listing, options);
     const lab = await openLab(context);
@@ -147,7 +147,7 @@ function psCommand(command: Command, context: Context): void {
   });
 }
 
-function execCommand(command: Command, context: Context): void {
+function execCommand(command: Command, context: CliContext): void {
   const { Privileged: _, ...options } = processOptions; // commands on a node have all privileges anyway
   addFieldOptions(command, context.environment, "Options:", options)
     .usage("[options] NODE COMMAND [ARG…]")

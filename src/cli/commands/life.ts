@@ -1,9 +1,9 @@
 import type { Command } from "commander";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { count, markPlannable } from "../weft-command.ts";
 
 /** `weft start`. */
-export function startCommand(command: Command, context: Context): void {
+export function startCommand(command: Command, context: CliContext): void {
   changeEach(command, context, (sandbox) => context.client.startSandbox(sandbox));
 }
 
@@ -12,14 +12,14 @@ interface TimeOptions {
 }
 
 /** `weft stop`. */
-export function stopCommand(command: Command, context: Context): void {
+export function stopCommand(command: Command, context: CliContext): void {
   changeEach(addTimeOption(command), context, (sandbox, { time }: TimeOptions) =>
     context.client.stopSandbox(sandbox, { timeout: time }),
   );
 }
 
 /** `weft restart`. */
-export function restartCommand(command: Command, context: Context): void {
+export function restartCommand(command: Command, context: CliContext): void {
   changeEach(addTimeOption(command), context, (sandbox, { time }: TimeOptions) =>
     context.client.restartSandbox(sandbox, { timeout: time }),
   );
@@ -34,7 +34,7 @@ function addTimeOption(command: Command): Command {
 }
 
 /** `weft kill`. */
-export function killCommand(command: Command, context: Context): void {
+export function killCommand(command: Command, context: CliContext): void {
   command.option("-s, --signal <signal>", "Signal to send (default: SIGKILL)");
   changeEach(command, context, (sandbox, { signal = "SIGKILL" }: { readonly signal?: string }) =>
     context.client.killSandbox(sandbox, { signal }),
@@ -42,7 +42,7 @@ export function killCommand(command: Command, context: Context): void {
 }
 
 /** `weft rm` and `weft sandbox rm`. */
-export function rmCommand(command: Command, context: Context): void {
+export function rmCommand(command: Command, context: CliContext): void {
   command.option("-f, --force", "Kill and remove running sandboxes too");
   changeEach(command, context, (sandbox, { force = false }: { readonly force?: boolean }) =>
     context.client.removeSandbox(sandbox, { force }),
@@ -50,7 +50,7 @@ export function rmCommand(command: Command, context: Context): void {
 }
 
 /** `weft wait`. */
-export function waitCommand(command: Command, context: Context): void {
+export function waitCommand(command: Command, context: CliContext): void {
   command.argument("<sandbox...>", "Names or IDs").action(async (names: readonly string[]) => {
     await context.forEach(names, async (name) => {
       const { StatusCode } = await context.client.waitSandbox(name);
@@ -62,7 +62,7 @@ export function waitCommand(command: Command, context: Context): void {
 /** Makes `command` call `change` for each sandbox that the user names, and print the names of the changed ones. */
 function changeEach<Options>(
   command: Command,
-  context: Context,
+  context: CliContext,
   change: (sandbox: string, options: Options) => Promise<void>,
 ): void {
   markPlannable(command)

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { logLinesOf } from "../../api/client/index.ts";
-import { type Context, write } from "../context.ts";
+import { type CliContext, write } from "../context.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
 
@@ -14,7 +14,7 @@ export interface LogsOptions {
 }
 
 /** `weft logs`. */
-export function logsCommand(command: Command, context: Context): void {
+export function logsCommand(command: Command, context: CliContext): void {
   command.argument("<sandbox>", "Name or ID").option("-f, --follow", "Continue until the command exits");
   addLogOptions(command)
     .option("--until <time>", "Print only output before this time")
@@ -32,7 +32,7 @@ export function addLogOptions(command: Command): Command {
     .addHelpText("after", timeFormats);
 }
 
-async function printLogs(context: Context, name: string, options: LogsOptions): Promise<void> {
+async function printLogs(context: CliContext, name: string, options: LogsOptions): Promise<void> {
   const { stdout, stderr } = context.environment;
   const { follow = false, tail = "all", timestamps = false, since, until } = options;
   const output = context.client.logs(name, { follow, tail: tail === "all" ? undefined : tail, since, until });

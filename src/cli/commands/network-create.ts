@@ -11,7 +11,7 @@ import {
   parseAddress,
   parsePrefix,
 } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import {
   addFieldOptions,
@@ -50,7 +50,7 @@ interface CreateOptions extends FieldsOf<typeof networkOptions>, IpamOptions {
 }
 
 /** `weft network create`. */
-export function networkCreateCommand(command: Command, context: Context): void {
+export function networkCreateCommand(command: Command, context: CliContext): void {
   addFieldOptions(markPlannable(command), context.environment, "Options:", networkOptions)
     .description("Create a network")
     .argument("<name>", "Name of the network")

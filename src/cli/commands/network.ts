@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Filters, Network } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { endpointOptions } from "../options/network-attachment.ts";
 import {
@@ -17,7 +17,7 @@ import { printObjects } from "./inspect.ts";
 import { networkCreateCommand } from "./network-create.ts";
 
 /** `weft network …`. */
-export function networkCommand(command: Command, context: Context): void {
+export function networkCommand(command: Command, context: CliContext): void {
   networkCreateCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
   inspectCommand(command.command("inspect"), context);
@@ -43,7 +43,7 @@ const listing: Listing<Network> = {
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
-function listCommand(command: Command, context: Context): void {
+function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "name, id, driver, type, label, scope or dangling")
     .description("List networks")
     .action(async (options: ListingOptions) => {
@@ -58,7 +58,7 @@ interface InspectOptions {
   readonly verbose?: boolean;
 }
 
-function inspectCommand(command: Command, context: Context): void {
+function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of networks as JSON")
     .argument("<network...>", "Names or IDs")
@@ -68,7 +68,7 @@ function inspectCommand(command: Command, context: Context): void {
     });
 }
 
-function connectCommand(command: Command, context: Context): void {
+function connectCommand(command: Command, context: CliContext): void {
   addFieldOptions(markPlannable(command), context.environment, "Options:", endpointOptions)
     .description("Connect a sandbox to a network")
     .argument("<network>", "Name or ID")
@@ -78,7 +78,7 @@ function connectCommand(command: Command, context: Context): void {
     });
 }
 
-function disconnectCommand(command: Command, context: Context): void {
+function disconnectCommand(command: Command, context: CliContext): void {
   markPlannable(command)
     .description("Disconnect a sandbox from a network")
     .argument("<network>", "Name or ID")
@@ -89,7 +89,7 @@ function disconnectCommand(command: Command, context: Context): void {
     });
 }
 
-function removeCommand(command: Command, context: Context): void {
+function removeCommand(command: Command, context: CliContext): void {
   markPlannable(command)
     .description("Remove networks")
     .argument("<network...>", "Names or IDs")
@@ -107,7 +107,7 @@ interface PruneOptions {
   readonly filter?: Filters;
 }
 
-function pruneCommand(command: Command, context: Context): void {
+function pruneCommand(command: Command, context: CliContext): void {
   markPlannable(command)
     .description("Remove all unused networks")
     .option("-f, --force", "Do not ask for confirmation")

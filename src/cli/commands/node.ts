@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { Node, NodeRole, NodeUpdate } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import {
   addListingOptions,
@@ -23,7 +23,7 @@ import { warnOfQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
 
 /** `weft node …`. */
-export function nodeCommand(command: Command, context: Context): void {
+export function nodeCommand(command: Command, context: CliContext): void {
   listCommand(command.command("ls").alias("list"), context);
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
@@ -50,7 +50,7 @@ const listing: Listing<Node> = {
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
-function listCommand(command: Command, context: Context): void {
+function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or role")
     .description("List the nodes of the cluster")
     .action(async (options: ListingOptions) => {
@@ -60,7 +60,7 @@ function listCommand(command: Command, context: Context): void {
     });
 }
 
-function inspectCommand(command: Command, context: Context): void {
+function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of nodes as JSON")
     .argument("<node...>", "Hostnames or IDs; self is this host")
@@ -93,7 +93,7 @@ const updateOptions = {
   },
 } satisfies OptionsFor<Omit<NodeUpdate, "Role">>;
 
-function updateCommand(command: Command, context: Context): void {
+function updateCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", updateOptions)
     .description("Change a node's availability, labels and name")
     .argument("<node>", "Hostname or ID")
@@ -105,7 +105,7 @@ function updateCommand(command: Command, context: Context): void {
     });
 }
 
-function roleCommand(command: Command, context: Context, Role: NodeRole): void {
+function roleCommand(command: Command, context: CliContext, Role: NodeRole): void {
   command
     .description(`Make nodes ${Role}s`)
     .argument("<node...>", "Hostnames or IDs")
@@ -118,7 +118,7 @@ function roleCommand(command: Command, context: Context, Role: NodeRole): void {
     });
 }
 
-function removeCommand(command: Command, context: Context): void {
+function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove nodes from the cluster")
     .argument("<node...>", "Hostnames or IDs")

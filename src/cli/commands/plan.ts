@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { PlanningClient } from "../../api/client/index.ts";
 import type { Plan } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { shorten } from "../text/printable.ts";
@@ -24,12 +24,12 @@ const listing: Listing<Plan["Steps"][number]> = {
 /** Runs a command line of weft. Calls `check` with its command before it acts. */
 type Perform = (
   argv: readonly string[],
-  context: Context,
+  context: CliContext,
   check: (command: Command) => void,
 ) => Promise<void>;
 
 /** `weft plan`. */
-export function planCommand(command: Command, context: Context, perform: Perform): void {
+export function planCommand(command: Command, context: CliContext, perform: Perform): void {
   addFormatOption(command)
     .usage("[options] COMMAND [ARG…]")
     .argument("<command...>", "Command of weft and its arguments")
@@ -51,7 +51,11 @@ Examples:
   weft plan run --network web -p 8080:80 busybox httpd -f
   weft plan network rm web`;
 
-async function stepsOf(args: readonly string[], context: Context, perform: Perform): Promise<Plan["Steps"]> {
+async function stepsOf(
+  args: readonly string[],
+  context: CliContext,
+  perform: Perform,
+): Promise<Plan["Steps"]> {
   const client = new PlanningClient({ socketPath: context.socketPath });
   await perform(args, context.forPlanning(client), (command) => {
     if (!isPlannable(command))

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 
 /** `weft port`. */
-export function portCommand(command: Command, context: Context): void {
+export function portCommand(command: Command, context: CliContext): void {
   command
     .argument("<sandbox>", "Name or ID")
     .argument("[port]", "Port of the sandbox, such as 80 or 53/udp (default: all)")

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { SandboxSummary } from "../../api/index.ts";
 import { durationText } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import {
   addListingOptions,
   idText,
@@ -40,12 +40,16 @@ function quoted(command: string, whole: boolean): string {
 }
 
 /** `weft ps`. */
-export function psCommand(command: Command, context: Context): void {
+export function psCommand(command: Command, context: CliContext): void {
   sandboxListCommand(command.option("-a, --all", "Include stopped sandboxes"), context, { all: false });
 }
 
 /** `weft ps`, and `weft sandbox ls`, which always lists all sandboxes. */
-export function sandboxListCommand(command: Command, context: Context, defaults: { readonly all: boolean }) {
+export function sandboxListCommand(
+  command: Command,
+  context: CliContext,
+  defaults: { readonly all: boolean },
+) {
   addListingOptions(command, "name, id, label, status, network, exited, publish or expose").action(
     async (options: ListingOptions & { readonly all?: boolean }) => {
       const render = listingRenderer(listing, options);

@@ -1,7 +1,7 @@
 import { delimiter } from "node:path";
 import type { Command } from "commander";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import type { CliEnvironment, Context } from "../context.ts";
+import type { CliContext, CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { runInForeground } from "../foreground/attach.ts";
 import {
@@ -17,7 +17,7 @@ import { markPlannable } from "../weft-command.ts";
 type RunOptions = SandboxValues & CommandValues & { readonly detach?: boolean; readonly detachKeys?: string };
 
 /** `weft run`. */
-export function runCommand(command: Command, context: Context): void {
+export function runCommand(command: Command, context: CliContext): void {
   const { environment } = context;
   markPlannable(command)
     .usage("[options] COMMAND [ARG…]")

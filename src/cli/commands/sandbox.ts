@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { SandboxCreateInput } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { addSandboxOptions, type SandboxValues, sandboxRequest } from "../options/sandbox-options.ts";
 import { addFormatOption } from "../text/template.ts";
@@ -11,7 +11,7 @@ import { rmCommand } from "./life.ts";
 import { sandboxListCommand } from "./ps.ts";
 
 /** `weft sandbox …`. */
-export function sandboxCommand(command: Command, context: Context): void {
+export function sandboxCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   sandboxListCommand(command.command("ls").alias("list").description("List all sandboxes"), context, {
     all: true,
@@ -22,7 +22,7 @@ export function sandboxCommand(command: Command, context: Context): void {
 
 type CreateOptions = SandboxValues & { readonly netns?: string; readonly pid?: number };
 
-function createCommand(command: Command, context: Context): void {
+function createCommand(command: Command, context: CliContext): void {
   addSandboxOptions(markPlannable(command), context.environment)
     .description("Create a sandbox without a command, or for an existing network namespace")
     .option("--netns <path>", "Network namespace (default: a new one)")
@@ -41,7 +41,7 @@ Examples:
 
 function namespaceOf(
   { netns, pid }: CreateOptions,
-  { environment }: Context,
+  { environment }: CliContext,
 ): Pick<SandboxCreateInput, "Netns"> {
   if (netns !== undefined && pid !== undefined)
     throw new UsageError("conflicting options: cannot specify both --netns and --pid");
@@ -50,7 +50,7 @@ function namespaceOf(
   return netns === undefined ? {} : { Netns: resolve(environment.cwd(), netns) };
 }
 
-function inspectCommand(command: Command, context: Context): void {
+function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of sandboxes as JSON")
     .argument("<sandbox...>", "Names or IDs")

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
 import { durationText, systemClock } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { write } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { changedSpec } from "../options/service-change.ts";
@@ -21,7 +21,7 @@ import { printObjects } from "./inspect.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
 
 /** `weft service …`. */
-export function serviceCommand(command: Command, context: Context): void {
+export function serviceCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
@@ -48,7 +48,7 @@ const settledCheckMs = 100;
 
 /** Waits until the last change of a service has reached its tasks. Prints what keeps it from doing so, and throws ExitError then. */
 export async function waitForService(
-  context: Context,
+  context: CliContext,
   name: string,
   { detach }: DetachOption,
 ): Promise<void> {
@@ -84,7 +84,7 @@ function failureOfLastChange({ UpdateStatus, Updated }: Service): string | undef
 type CreateValues = ServiceValues &
   DetachOption & { readonly name?: string; readonly Mode?: "replicated" | "global" };
 
-function createCommand(command: Command, context: Context): void {
+function createCommand(command: Command, context: CliContext): void {
   const { environment } = context;
   addDetachOption(command)
     .description("Create a service: containers that the cluster keeps running")
@@ -146,7 +146,7 @@ export const serviceListing: Listing<Service> = {
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
-function listCommand(command: Command, context: Context): void {
+function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or mode")
     .description("List the services")
     .action(async (options: ListingOptions) => {
@@ -174,7 +174,7 @@ export const taskListing: Listing<Task> = {
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
-function tasksCommand(command: Command, context: Context): void {
+function tasksCommand(command: Command, context: CliContext): void {
   command
     .description("List the tasks of services, also the last ones that have ended")
     .argument("<service...>", "Names or IDs")
@@ -190,7 +190,7 @@ function tasksCommand(command: Command, context: Context): void {
     });
 }
 
-function inspectCommand(command: Command, context: Context): void {
+function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of services as JSON")
     .argument("<service...>", "Names or IDs")
@@ -199,7 +199,7 @@ function inspectCommand(command: Command, context: Context): void {
     });
 }
 
-function scaleCommand(command: Command, context: Context): void {
+function scaleCommand(command: Command, context: CliContext): void {
   addDetachOption(command)
     .description("Change the number of tasks of services")
     .argument("<service=count...>", "Such as web=5")
@@ -219,7 +219,7 @@ function scaleCommand(command: Command, context: Context): void {
     });
 }
 
-function updateCommand(command: Command, context: Context): void {
+function updateCommand(command: Command, context: CliContext): void {
   const { environment } = context;
   addDetachOption(command)
     .description("Change a service, and then replace its tasks step by step")
@@ -250,7 +250,7 @@ function updateCommand(command: Command, context: Context): void {
   );
 }
 
-function rollBackCommand(command: Command, context: Context): void {
+function rollBackCommand(command: Command, context: CliContext): void {
   addDetachOption(command)
     .description("Undo the last change of a service")
     .argument("<service>", "Name or ID")
@@ -261,7 +261,7 @@ function rollBackCommand(command: Command, context: Context): void {
     });
 }
 
-function logsCommand(command: Command, context: Context): void {
+function logsCommand(command: Command, context: CliContext): void {
   command
     .description("Print the output of a service's tasks on all nodes")
     .argument("<service>", "Name or ID")
@@ -283,7 +283,7 @@ function logsCommand(command: Command, context: Context): void {
   );
 }
 
-function removeCommand(command: Command, context: Context): void {
+function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove services and their tasks")
     .argument("<service...>", "Names or IDs")

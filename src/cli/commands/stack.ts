@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { Service, StackChange } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { type Listing, type ListingOptions, listingRenderer } from "../text/listing.ts";
 import {
@@ -13,7 +13,7 @@ import {
 } from "./service.ts";
 
 /** `weft stack …`. */
-export function stackCommand(command: Command, context: Context): void {
+export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
   listCommand(command.command("ls").alias("list"), context);
   partsCommand(
@@ -36,7 +36,7 @@ interface DeployOptions extends DetachOption {
   readonly prune?: boolean;
 }
 
-function deployCommand(command: Command, context: Context): void {
+function deployCommand(command: Command, context: CliContext): void {
   addDetachOption(command)
     .description("Create or update the networks and services of a Compose file")
     .argument("<stack>", "Name, with which the names of the services begin")
@@ -72,7 +72,7 @@ const stackListing: Listing<{ readonly Name: string; readonly Services: number }
   shown: ["Name", "Services"],
 };
 
-function listCommand(command: Command, context: Context): void {
+function listCommand(command: Command, context: CliContext): void {
   command
     .description("List the stacks")
     .option("--format <format>", formatHelp)
@@ -95,7 +95,7 @@ function listCommand(command: Command, context: Context): void {
 /** Makes `command` list something for each service of a stack. */
 function partsCommand<Item>(
   command: Command,
-  context: Context,
+  context: CliContext,
   listing: Listing<Item>,
   itemsOf: (service: Service) => Promise<readonly Item[]>,
 ): void {
@@ -115,7 +115,7 @@ function partsCommand<Item>(
     });
 }
 
-function removeCommand(command: Command, context: Context): void {
+function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove stacks with their services, tasks and networks")
     .argument("<stack...>", "Names")
@@ -124,6 +124,6 @@ function removeCommand(command: Command, context: Context): void {
     );
 }
 
-function printChanges(context: Context, changes: readonly StackChange[]): Promise<void> {
+function printChanges(context: CliContext, changes: readonly StackChange[]): Promise<void> {
   return context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
 }

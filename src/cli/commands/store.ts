@@ -1,12 +1,12 @@
 import { open, rename, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { addFolderOptions, type FolderOptions, foldersOf } from "../options/daemon-options.ts";
 import { fieldLines } from "../text/printable.ts";
 
 /** `weft store …`. */
-export function storeCommand(command: Command, context: Context): void {
+export function storeCommand(command: Command, context: CliContext): void {
   backupCommand(
     command.command("backup").description("Back up the store of the running daemon"),
     context,
@@ -19,7 +19,7 @@ export function storeCommand(command: Command, context: Context): void {
 /** Lets a command write what `read` yields to a file that the user names. */
 export function backupCommand(
   command: Command,
-  context: Context,
+  context: CliContext,
   read: () => AsyncIterable<Uint8Array>,
 ): void {
   command
@@ -49,7 +49,7 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
   }
 }
 
-function restoreCommand(command: Command, context: Context): void {
+function restoreCommand(command: Command, context: CliContext): void {
   addFolderOptions(command)
     .description("Replace the store of a stopped daemon by a backup")
     .argument("<file>", "File from `weft store backup`")
@@ -59,7 +59,7 @@ function restoreCommand(command: Command, context: Context): void {
     });
 }
 
-function checkCommand(command: Command, context: Context): void {
+function checkCommand(command: Command, context: CliContext): void {
   addFolderOptions(command)
     .description("Check the store for damage")
     .addOption(new Option("-f, --format <format>", "Output format").choices(["json"]))

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { SandboxProcess } from "../../api/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
@@ -17,7 +17,7 @@ const listing: Listing<SandboxProcess> = {
 };
 
 /** `weft top`. */
-export function topCommand(command: Command, context: Context): void {
+export function topCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .argument("<sandbox>", "Name or ID")
     .action(async (name: string, options: { readonly format?: string }) => {

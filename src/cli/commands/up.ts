@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
 import { type Folders, isWeftError, socketPath } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 import { spawnDaemon } from "../daemon-process/spawn-weft.ts";
 import { ExitError, lineOf } from "../failures.ts";
 import {
@@ -14,7 +14,7 @@ import {
 } from "../options/daemon-options.ts";
 
 /** `weft up`: starts a daemon that continues to run, and waits until it is ready. */
-export function upCommand(command: Command, context: Context): void {
+export function upCommand(command: Command, context: CliContext): void {
   addDaemonOptions(command)
     .addHelpText("after", examples)
     .action(async (options: DaemonOptions) => {

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WeftClient } from "../../api/client/index.ts";
-import type { Attachment, SandboxCreateInput } from "../../api/index.ts";
+import type { SandboxConsole, SandboxCreateInput } from "../../api/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import { type CliEnvironment, type Context, write } from "../context.ts";
+import { type CliContext, type CliEnvironment, write } from "../context.ts";
 import { ExitError, signalStatus } from "../failures.ts";
 import { detachSequence, InputForwarder } from "./input-forwarder.ts";
 import { SignalForwarder } from "./signal-forwarder.ts";
@@ -16,7 +16,7 @@ export interface AttachOptions {
 }
 
 /** `weft attach`: connects this process to a running command. */
-export async function attach(context: Context, name: string, options: AttachOptions): Promise<void> {
+export async function attach(context: CliContext, name: string, options: AttachOptions): Promise<void> {
   requireRoot(
     context.environment,
     "weft attach needs root: to see the output without root, use weft logs -f",
@@ -27,8 +27,8 @@ export async function attach(context: Context, name: string, options: AttachOpti
   if (!State.Running) throw new ExitError(1, `cannot attach to a stopped sandbox: start ${name} first`);
   const signals = new SignalForwarder();
   try {
-    const attachment = await client.attachSandbox(Id);
-    await followCommand(context, attachment, signals, { input: options.input, detachKeys, start: false });
+    const sandboxConsole = await client.attachSandbox(Id);
+    await followCommand(context, sandboxConsole, signals, { input: options.input, detachKeys, start: false });
   } finally {
     signals.close();
   }
@@ -39,7 +39,7 @@ export async function attach(context: Context, name: string, options: AttachOpti
  * command's exit status. The command belongs to the daemon, which continues to manage it if this process is killed.
  */
 export async function runInForeground(
-  context: Context,
+  context: CliContext,
   request: SandboxCreateInput,
   keys?: string,
 ): Promise<void> {
@@ -56,8 +56,8 @@ export async function runInForeground(
     const { Id, Warnings } = await client.createSandbox(request);
     await context.printWarnings(Warnings);
     try {
-      const attachment = await client.attachSandbox(Id);
-      await followCommand(context, attachment, signals, { input, detachKeys, start: true });
+      const sandboxConsole = await client.attachSandbox(Id);
+      await followCommand(context, sandboxConsole, signals, { input, detachKeys, start: true });
     } catch (error) {
       if (error instanceof ExitError && !signals.isCancelled) throw error;
       // The command did not start. As with --detach, no sandbox is left.
@@ -96,8 +96,8 @@ interface FollowOptions {
  * detaches too: such a command gets its interrupts as keys.
  */
 async function followCommand(
-  context: Context,
-  attachment: Attachment,
+  context: CliContext,
+  sandboxConsole: SandboxConsole,
   signals: SignalForwarder,
   { input, detachKeys, start }: FollowOptions,
 ): Promise<void> {
@@ -105,7 +105,7 @@ async function followCommand(
   const { CommandStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
   const { client, environment } = context;
   const { stdin, stdout, stderr, terminals } = environment;
-  const { Id, Tty, OpenStdin, Socket, Control } = attachment;
+  const { Id, Tty, OpenStdin, Socket, Control } = sandboxConsole;
   let isDetached = false;
   const onDetach = () => {
     isDetached = true;
@@ -132,7 +132,7 @@ async function followCommand(
   if (start) stdout.removeAllListeners("error").on("error", () => {});
   const waiting = new AbortController();
   const waitingClient = new WeftClient({ socketPath: context.socketPath, signal: waiting.signal });
-  const exitStatus = exitStatusOf(waitingClient, attachment, start);
+  const exitStatus = exitStatusOf(waitingClient, sandboxConsole, start);
   exitStatus.catch(() => {}); // Awaited below.
   try {
     inputForwarder?.start();
@@ -162,7 +162,7 @@ const daemonReturnCheckMs = 100;
  */
 async function exitStatusOf(
   client: WeftClient,
-  { Id, ExitFile }: Attachment,
+  { Id, ExitFile }: SandboxConsole,
   start: boolean,
 ): Promise<number | null> {
   for (let isFirst = start; ; isFirst = false) {

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { defaultFolders, type Folders, socketPath } from "../../core/index.ts";
-import type { Context } from "../context.ts";
+import type { CliContext } from "../context.ts";
 
 /** The values of the options that {@link addFolderOptions} adds. */
 export interface FolderOptions {
@@ -19,14 +19,14 @@ export function addFolderOptions(command: Command): Command {
 /** Returns the daemon's directories as absolute paths. */
 export function foldersOf(
   { root = defaultFolders.root, run = defaultFolders.run }: FolderOptions,
-  { environment }: Context,
+  { environment }: CliContext,
 ): Folders {
   const cwd = environment.cwd();
   return { root: resolve(cwd, root), run: resolve(cwd, run) };
 }
 
 /** Returns the socket of the daemon that `--run` selects. Without `--run`, it is the socket that all commands use. */
-export function socketOf({ run }: FolderOptions, { environment, socketPath: usual }: Context): string {
+export function socketOf({ run }: FolderOptions, { environment, socketPath: usual }: CliContext): string {
   return run === undefined ? usual : socketPath(resolve(environment.cwd(), run));
 }
 
@@ -44,7 +44,7 @@ export function addDaemonOptions(command: Command): Command {
 }
 
 /** Returns the arguments for a `weft daemon` in another process, and the network namespace to start it in. */
-export function daemonArguments(options: DaemonOptions, context: Context) {
+export function daemonArguments(options: DaemonOptions, context: CliContext) {
   const { root, run } = foldersOf(options, context);
   const absolute = (path: string) => resolve(context.environment.cwd(), path);
   const config = options.config === undefined ? [] : ["--config", absolute(options.config)];

@@ -5,7 +5,6 @@ import { logLinesOf, type WeftClient } from "../../../src/api/client/index.ts";
 import { routes } from "../../../src/api/http/routes/index.ts";
 import {
   Attach,
-  Attachment,
   Cluster,
   ClusterKeys,
   ClusterMembership,
@@ -27,6 +26,7 @@ import {
   PruneReport,
   RepairReport,
   Sandbox,
+  SandboxConsole,
   SandboxCreate,
   SandboxEndpoint,
   SandboxProcess,
@@ -181,7 +181,7 @@ const cases: readonly Case[] = [
     operation: "attachSandbox",
     ask: (client) => client.attachSandbox("db"),
     call: ["attachSandbox", "db"],
-    answer: Attachment,
+    answer: SandboxConsole,
   },
   {
     operation: "execSandbox",

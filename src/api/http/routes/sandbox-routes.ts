@@ -1,10 +1,10 @@
 import { z } from "zod";
 import {
-  Attachment,
   Created,
   ExecCall,
   ExecCreate,
   Sandbox,
+  SandboxConsole,
   SandboxCreate,
   SandboxProcess,
   SandboxSummary,
@@ -112,7 +112,7 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     path: "/v1/sandboxes/{sandbox}/attach",
     operation: "attachSandbox",
     summary: "Returns where a client on this host can connect to a sandbox's command.",
-    answer: { kind: "json", status: 200, schema: Attachment },
+    answer: { kind: "json", status: 200, schema: SandboxConsole },
     run: ({ host }, { reference }) => host.attachSandbox(reference),
   }),
   route({
