@@ -29,9 +29,9 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
       withDockerd(host.path, {}, async (dockerd) => {
         const docker = [newestDockerClient(), "-H", `unix://${dockerd.socketPath}`] as const;
         await dockerd.importBusybox();
-        await daemon.ok("run", "-d", "--name", "standing", ...idleCommand);
-        const standing = ["run", "-d", "--name", "standing", dockerImage, "sleep", "1000000"];
-        await runProgram(ownNetns, docker[0], [...docker.slice(1), ...standing]);
+        await daemon.ok("run", "-d", "--name", "leadership", ...idleCommand);
+        const leadership = ["run", "-d", "--name", "leadership", dockerImage, "sleep", "1000000"];
+        await runProgram(ownNetns, docker[0], [...docker.slice(1), ...leadership]);
         figures.push(
           ...(await byTurns(rounds * 4, [
             ...weftCommands(daemon),
@@ -65,7 +65,7 @@ function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
       env,
       after: remove,
     },
-    { what: "weft exec", argv: [...weft, "exec", "standing", "true"], env },
+    { what: "weft exec", argv: [...weft, "exec", "leadership", "true"], env },
   ];
 }
 
@@ -85,7 +85,7 @@ function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedC
       argv: [...run, dockerImage, "true"],
       after: remove,
     },
-    { what: "docker exec", argv: [...docker, "exec", "standing", "true"] },
+    { what: "docker exec", argv: [...docker, "exec", "leadership", "true"] },
   ];
 }
 

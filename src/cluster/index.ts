@@ -1,28 +1,30 @@
 // Clusters: managers decide about nodes, overlay networks and addresses, and nodes follow them.
-// Start with node/cluster-node.ts, then manager/manager.ts.
+// Start with node/cluster-node.ts, then manager/manager.ts. feature.ts says how to add to it.
 // May import: api, runtime, cnm, drivers, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
 
+export { ClusterTable } from "./cluster-table.ts";
+export {
+  type Claims,
+  type ClusterFeature,
+  type LeaderJob,
+  type ManagerParts,
+  type NodeJob,
+  type NodeParts,
+  nodeRoute,
+} from "./feature.ts";
+export { assignAddresses, freeAll } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
-export { answers } from "./manager/node-status.ts";
-export { type NodeRecord, weightOf } from "./manager/records.ts";
-export { refuseUsedByServices } from "./manager/remove-overlay.ts";
+export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
+export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf } from "./manager/records.ts";
 export type { AwaitedNode } from "./manager/rotation.ts";
-export { namingPart } from "./manager/services/put-stack.ts";
-export {
-  hasEnded,
-  type LogRequest,
-  mayReturn,
-  type ServiceRecord,
-  type TaskRecord,
-  taskLabel,
-  virtualIdOf,
-} from "./manager/services/service-records.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
+export { addOverlay } from "./manager/subnets.ts";
 export { ClusterNode, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
-export type { ManagerAddress } from "./node/manager-client.ts";
 export { isManagerAway } from "./node/managers.ts";
+export type { ManagerAddress } from "./node/member-record.ts";
+export { NodeRecords } from "./node/node-records.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
-export { type LogBatch, longestLine, longestMessage, mostReports, type TaskReport } from "./protocol.ts";
+export { listOf, longestMessage, Message } from "./protocol.ts";

@@ -1,6 +1,6 @@
 import { z } from "zod";
-import { TaskOutput, TaskState } from "../api/index.ts";
-import { type Id, isId, leastMtu, unprintable } from "../core/index.ts";
+import { leastMtu, unprintable } from "../core/index.ts";
+import { IdText } from "../store/index.ts";
 
 // The nodes of a cluster are upgraded one after the other, so neighbouring versions of weft have to understand each other.
 // Fields that a version does not know are ignored. A new field needs a default for nodes that do not send it.
@@ -36,11 +36,8 @@ export function listOf<Item extends z.ZodType>(item: Item, most: number) {
     });
 }
 
-/** The text of an address or a subnet. */
-const AddressText = z.string().max(64);
-
-/** The id of a node, network, endpoint, service or task. */
-export const IdText = z.custom<Id>((text) => typeof text === "string" && isId(text), "expected an id");
+/** The text of an address or a subnet, which the manager has not read yet. */
+const AddressInput = z.string().max(64);
 
 /** The longest message about a node, a task or a port, in characters. */
 export const longestMessage = 500;
@@ -48,7 +45,7 @@ export const longestMessage = 500;
 const unprintables = new RegExp(unprintable, "gu");
 
 /** A node's words, which a manager shows to users. They must not control a terminal or forge a line. */
-const Message = z
+export const Message = z
   .string()
   .max(longestMessage)
   .transform((text) => text.replace(unprintables, " "));
@@ -63,11 +60,11 @@ export const NodeFacts = z.object({
   /** The version of weft. */
   Version: z.string().max(64).default(""),
   /** Where the other nodes reach the node. */
-  Address: AddressText,
+  Address: AddressInput,
   /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
-  DataAddress: AddressText,
+  DataAddress: AddressInput,
   /** The subnets that the node reaches without a router. */
-  Subnets: listOf(AddressText, 1024),
+  Subnets: listOf(AddressInput, 1024),
   /** The size in bytes of the largest IP packet that travels whole between this node and every other one. */
   Mtu: z.int().min(leastMtu.ipv6).max(65_535),
   /** Whether the node can be one of several managers. */
@@ -156,60 +153,14 @@ export const RecordChanges = z.object({
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;
 
-/** What a node says about one of its tasks. */
-export const TaskReport = z.object({
-  /** The task's id. */
-  Task: IdText,
-  State: TaskState,
-  Message: Message.default(""),
-});
-export type TaskReport = z.infer<typeof TaskReport>;
-
-/** Why a node could not open a port of the routing mesh. `Service` is the id of a VirtualService. */
-export const ClosedPort = z.object({ Service: IdText, Message });
-export type ClosedPort = z.infer<typeof ClosedPort>;
-
-/** The most tasks or ports in one {@link TaskReports}. */
-export const mostReports = 40;
-
-/** What a node says about its tasks, after a change. `ClosedPorts` replaces the node's former list. */
-export const TaskReports = z.object({
-  Tasks: listOf(TaskReport, mostReports),
-  ClosedPorts: listOf(ClosedPort, mostReports).optional(),
-});
-export type TaskReports = z.infer<typeof TaskReports>;
-
-/** The most lines in one {@link LogBatch}, and the longest line in characters. */
-const mostLines = 1000;
-export const longestLine = 8192;
-
-const OutputLine = z.object({
-  Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
-  Stream: TaskOutput.shape.Stream,
-  Text: z.string().max(longestLine),
-});
-
-/** Lines of a task's output, for a LogRequest. `Last` says that no more lines of this task follow. */
-export const LogBatch = z.object({
-  Request: IdText,
-  Task: IdText,
-  Lines: listOf(OutputLine, mostLines),
-  Last: z.boolean(),
-});
-export type LogBatch = z.infer<typeof LogBatch>;
-
-/** If the lines were not taken, the reader is behind, and the node sends them again later. */
-export const LogReceipt = z.object({ Taken: z.boolean() });
-export type LogReceipt = z.infer<typeof LogReceipt>;
-
 /** The most addresses of a node in one subnet: those of its endpoints, and spare ones. */
 export const mostAddresses = 2 * mostEndpoints;
 
 /** What a node says about its addresses in one subnet of a network, and what it needs; see assignAddresses(). */
 export const AddressesRequest = z.object({
-  Subnet: AddressText,
-  Kept: listOf(AddressText, mostAddresses),
-  Chosen: listOf(AddressText, 64),
+  Subnet: AddressInput,
+  Kept: listOf(AddressInput, mostAddresses),
+  Chosen: listOf(AddressInput, 64),
   Count: z.int().min(0).max(64),
   /** Whether the node cannot go on without the addresses. Other nodes then have to give back their spare ones. */
   Recall: z.boolean(),
@@ -219,5 +170,5 @@ export const AddressesRequest = z.object({
 export type AddressesRequest = z.infer<typeof AddressesRequest>;
 
 /** All addresses that the node has in the subnet from now on. */
-export const Addresses = z.object({ Addresses: listOf(AddressText, mostAddresses), Revision: z.int() });
+export const Addresses = z.object({ Addresses: listOf(AddressInput, mostAddresses), Revision: z.int() });
 export type Addresses = z.infer<typeof Addresses>;

@@ -25,6 +25,24 @@ async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   }
 }
 
+/** Waits for a condition that no event announces. Returns false if it is still not true after `withinMs`. Rejects when `signal` fires. */
+export async function waitUntil(
+  clock: Clock,
+  {
+    withinMs,
+    everyMs,
+    signal,
+  }: { readonly withinMs: number; readonly everyMs: number; readonly signal?: AbortSignal },
+  condition: () => boolean | Promise<boolean>,
+): Promise<boolean> {
+  const end = clock.monotonic() + withinMs;
+  while (!(await condition())) {
+    if (clock.monotonic() >= end) return false;
+    await clock.sleep(everyMs, signal);
+  }
+  return true;
+}
+
 /** A source of random bytes, injected so that tests are repeatable. */
 export interface Random {
   /** Returns `length` random bytes. */

@@ -78,3 +78,14 @@ export function throwAll(what: string, errors: readonly unknown[]): void {
     cause: new AggregateError(errors),
   });
 }
+
+/** Runs `work` for one of many objects, such as a network of a stack. Its errors get the object's kind and name. */
+export function namingPart<T>(kind: string, name: string, work: () => T): T {
+  try {
+    return work();
+  } catch (cause) {
+    throw isWeftError(cause)
+      ? new WeftError(cause.code, `${kind} ${name}: ${cause.message}`, { cause })
+      : cause;
+  }
+}

@@ -1,8 +1,47 @@
+import type { ClusterNode } from "../cluster/index.ts";
 import type { Controller } from "../cnm/index.ts";
+import { type ContainerRegistry, statusOf } from "../containers/index.ts";
+import type { Jobs } from "../core/index.ts";
 import type { MetricValue } from "./metrics.ts";
 
-/** Returns the metrics that the controller and its parts count. */
-export async function controllerMetrics(controller: Controller): Promise<readonly MetricValue[]> {
+/** The parts of a daemon that count something. */
+export interface MeasuredParts {
+  readonly controller: Controller;
+  readonly registry: Pick<ContainerRegistry, "all">;
+  readonly node: Pick<ClusterNode, "droppedEntries">;
+  readonly jobs: Pick<Jobs, "failing">;
+}
+
+/** Returns the current metrics of a host. */
+export async function hostMetrics({
+  controller,
+  registry,
+  node,
+  jobs,
+}: MeasuredParts): Promise<readonly MetricValue[]> {
+  const statuses = Array.from(registry.all(), statusOf);
+  const failing = jobs.failing();
+  return [
+    gauge("networks", "Number of networks.", controller.networks().length),
+    ...["created", "running", "restarting", "exited"].map((status) =>
+      gauge("sandboxes", "Number of sandboxes, by status.", statuses.filter((one) => one === status).length, {
+        status,
+      }),
+    ),
+    gauge("jobs_failing", "Number of background jobs whose last run has failed.", failing.length),
+    ...failing.map(({ component, name }) =>
+      gauge("job_failing", "1 for each background job whose last run has failed.", 1, { component, name }),
+    ),
+    counter(
+      "gossip_dropped_entries_total",
+      "Number of entries of gossip that were invalid, or that the managers' records contradict.",
+      node.droppedEntries,
+    ),
+    ...(await controllerMetrics(controller)),
+  ];
+}
+
+async function controllerMetrics(controller: Controller): Promise<readonly MetricValue[]> {
   const { operations, running, background, kernel, repairs, ports, dns } = await controller.stats();
   const { proxies } = ports;
   return [
@@ -107,6 +146,6 @@ function counter(name: string, help: string, value: number, labels: Labels = {})
   return { name, help, counter: true, value, labels };
 }
 
-function gauge(name: string, help: string, value: number): MetricValue {
-  return { name, help, counter: false, value };
+function gauge(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
+  return { name, help, counter: false, value, labels };
 }

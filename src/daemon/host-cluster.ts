@@ -59,7 +59,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   async *backupCluster(): AsyncIterable<Uint8Array> {
-    yield backupOf(this.#node.manager.records);
+    yield backupOf(this.#node.manager.store);
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
@@ -74,7 +74,7 @@ export class HostCluster implements ClusterOperations {
       manager.info();
     const nodes = manager.nodes();
     const quorum = await this.#node.quorum();
-    const { voters, needed, silent, standing } = quorum;
+    const { voters, needed, silent, leadership } = quorum;
     return {
       Id: id,
       Created: timeText(created),
@@ -86,11 +86,11 @@ export class HostCluster implements ClusterOperations {
       Nodes: nodes.length,
       Managers: nodes.filter(({ role }) => role === "manager").length,
       Quorum: {
-        Reached: standing !== "no quorum" && voters - silent.length >= needed,
+        Reached: leadership !== "no quorum" && voters - silent.length >= needed,
         Needed: needed,
         MayLose: Math.max(0, voters - silent.length - needed),
         Silent: [...silent],
-        Leads: standing === "leader",
+        Leads: leadership === "leader",
         Advice: quorumFinding(quorum).Advice,
       },
     };
@@ -116,20 +116,20 @@ export class HostCluster implements ClusterOperations {
 
   async joinToken(role: NodeRole, { rotate }: { readonly rotate: boolean }): Promise<JoinToken> {
     const { manager, member } = this.#node;
-    const Token = rotate ? await manager.rotateToken(role) : manager.joinToken(role);
+    const Token = rotate ? await manager.authority.rotateToken(role) : manager.authority.joinToken(role);
     const own = manager.nodes().find(({ id }) => id === member?.node);
     const host = own?.address.includes(":") ? `[${own.address}]` : own?.address;
     return { Token, Manager: `${host}:${member?.manager.port ?? managerPort}` };
   }
 
   async keys(): Promise<ClusterKeys> {
-    const { ring, lagging } = this.#node.manager.rotation.keys();
+    const { keyring, lagging } = this.#node.manager.rotation.keys();
     return {
-      Keys: ring.members.map((key, i) => ({
+      Keys: keyring.keys.map((key, i) => ({
         Id: createHash("sha256").update(key).digest("hex").slice(0, 12),
         Use: i === 0 ? "send" : "receive",
       })),
-      Changed: timeText(ring.changed),
+      Changed: timeText(keyring.changed),
       Lagging: lagging.map(({ hostname }) => hostname),
     };
   }
@@ -204,7 +204,7 @@ export class HostCluster implements ClusterOperations {
   #messageAbout({ id, isNamesake }: NodeRecord): string {
     const { manager } = this.#node;
     // These come first, because a thief can choose the node's status.
-    if (isContested(manager.records, id))
+    if (isContested(manager.store, id))
       return "two machines have its keys, and one may be a thief: remove the node, and let it join again";
     const addresses = manager.rotation.addressesToConfirm(id);
     if (addresses !== undefined) {

@@ -44,6 +44,7 @@ import {
   type Folders,
   type Id,
   isWeftError,
+  type Jobs,
   messageOf,
   parseTime,
   timeText,
@@ -60,6 +61,7 @@ import type { EventLog } from "./event-log.ts";
 export interface HostInit {
   readonly controller: Controller;
   readonly cluster: Pick<ClusterNode, "health">;
+  readonly jobs: Pick<Jobs, "failing">;
   readonly facts: HostFacts;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
@@ -209,7 +211,14 @@ export class Host implements HostOperations {
   async doctor(): Promise<readonly Finding[]> {
     const { controller, facts, folders, config, cluster } = this.#init;
     const [health, engines] = await Promise.all([cluster.health(), this.#init.engines()]);
-    return diagnose(facts, { controller, dns: config.dns, root: folders.root, cluster: health, engines });
+    return diagnose(facts, {
+      controller,
+      dns: config.dns,
+      root: folders.root,
+      cluster: health,
+      engines,
+      jobs: this.#init.jobs.failing(),
+    });
   }
 
   plan(request: PlanRequest): Promise<Plan> {

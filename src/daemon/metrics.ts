@@ -1,12 +1,7 @@
 import type * as Prometheus from "prom-client";
 
-/** Functions that read the current values. */
-export interface MetricSources {
-  readonly networks: () => number;
-  readonly sandboxes: () => ReadonlyMap<string, number>;
-  /** Returns the metrics that other parts of weft count. */
-  readonly figures: () => Promise<readonly MetricValue[]>;
-}
+/** Returns the current values that the parts of weft count. */
+type MetricSource = () => Promise<readonly MetricValue[]>;
 
 /** The value of one metric, with its labels. `name` has no prefix. */
 export interface MetricValue {
@@ -22,16 +17,16 @@ export interface MetricValue {
  * would delay the daemon's start.
  */
 export class DaemonMetrics {
-  readonly #sources: MetricSources;
+  readonly #source: MetricSource;
   #loaded: Promise<LoadedMetrics> | undefined;
 
-  constructor(sources: MetricSources) {
-    this.#sources = sources;
+  constructor(source: MetricSource) {
+    this.#source = source;
   }
 
   /** Loads the library. {@link observe} and {@link text} do this too. */
   load(): Promise<LoadedMetrics> {
-    this.#loaded ??= import("prom-client").then((library) => new LoadedMetrics(library, this.#sources));
+    this.#loaded ??= import("prom-client").then((library) => new LoadedMetrics(library, this.#source));
     return this.#loaded;
   }
 
@@ -56,10 +51,10 @@ class LoadedMetrics {
   readonly #operations: Prometheus.Histogram<"operation" | "outcome">;
   readonly #gauges = new Map<string, Prometheus.Gauge | Prometheus.Counter>();
   readonly #last = new Map<string, number>();
-  readonly #figures: MetricSources["figures"];
+  readonly #figures: MetricSource;
 
-  constructor(prometheus: typeof Prometheus, sources: MetricSources) {
-    const { collectDefaultMetrics, Gauge, Histogram, Registry } = prometheus;
+  constructor(prometheus: typeof Prometheus, source: MetricSource) {
+    const { collectDefaultMetrics, Histogram, Registry } = prometheus;
     this.#prometheus = prometheus;
     this.#registry = new Registry();
     const registers = [this.#registry];
@@ -71,25 +66,7 @@ class LoadedMetrics {
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 2.5, 10],
       registers,
     });
-    new Gauge({
-      name: "weft_networks",
-      help: "Number of networks.",
-      registers,
-      collect() {
-        this.set(sources.networks());
-      },
-    });
-    new Gauge({
-      name: "weft_sandboxes",
-      help: "Number of sandboxes, by status.",
-      labelNames: ["status"],
-      registers,
-      collect() {
-        this.reset();
-        for (const [status, count] of sources.sandboxes()) this.set({ status }, count);
-      },
-    });
-    this.#figures = sources.figures;
+    this.#figures = source;
   }
 
   observe(operation: string, outcome: string, seconds: number): void {
@@ -97,7 +74,10 @@ class LoadedMetrics {
   }
 
   async text(): Promise<string> {
-    for (const figure of await this.#figures()) this.#set(figure);
+    const figures = await this.#figures();
+    // A gauge must not keep the labels of something that is gone, such as a job that works again.
+    for (const metric of this.#gauges.values()) if (metric instanceof this.#prometheus.Gauge) metric.reset();
+    for (const figure of figures) this.#set(figure);
     return this.#registry.metrics();
   }
 

@@ -1,12 +1,13 @@
 import { closeSync, existsSync, mkdirSync, openSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { type HostService, serveHttp } from "../api/index.ts";
-import { ClusterNode } from "../cluster/index.ts";
+import { type ClusterFeature, ClusterNode } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
-import { ContainerManager, ContainerRegistry, statusOf } from "../containers/index.ts";
+import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
 import {
   type DaemonLog,
   type Folders,
+  Jobs,
   runAll,
   socketPath,
   systemClock,
@@ -18,7 +19,13 @@ import { Attachments, HostEngines } from "../engines/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
 import { HostNetworks } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
-import { EngineExecutor, HostServices, RuntimeExecutor, TaskAgent } from "../services/index.ts";
+import {
+  EngineExecutor,
+  HostServices,
+  RuntimeExecutor,
+  serviceFeature,
+  TaskAgent,
+} from "../services/index.ts";
 import {
   controllerOptions,
   type DaemonConfig,
@@ -27,7 +34,7 @@ import {
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
-import { controllerMetrics } from "./controller-metrics.ts";
+import { hostMetrics } from "./controller-metrics.ts";
 import { EventLog, newRunId, reportControllerEvent } from "./event-log.ts";
 import { Host } from "./host.ts";
 import { HostCluster } from "./host-cluster.ts";
@@ -72,6 +79,9 @@ interface OpenHost {
 
 /** Functions that close the parts of a daemon. They are called in the reverse order. */
 type Undo = (() => unknown)[];
+
+/** What the cluster does besides nodes and overlay networks. */
+const features: readonly ClusterFeature[] = [serviceFeature];
 
 /** How long a stopping daemon waits for running requests, in ms. */
 const shutdownTimeoutMs = 10_000;
@@ -200,15 +210,18 @@ async function open(
   const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
   const ending = new AbortController();
   const controllerParts = await openParts({ root, hostNetns, ...controllerOptions(config) });
+  const jobs = new Jobs({ clock, random, log });
   const node = new ClusterNode({
     ...controllerParts,
+    jobs,
+    features,
     log: log.child({ component: "cluster" }),
   });
   const controller = await Controller.assemble(
     {
       ...controllerParts,
       overlay: node.overlay,
-      ipamDrivers: [...controllerParts.ipamDrivers, node.overlay.reserve],
+      ipamDrivers: [...controllerParts.ipamDrivers, node.overlay.ipam],
       plugins: dockerPlugins({
         answerLimitMs: config["weft-plugin-timeout"] * 1000,
         onLeftBehind: (error) => log.warn({ component: "plugins", err: error }, "left to the plugin"),
@@ -218,7 +231,7 @@ async function open(
       held: [...controllerParts.held, node.overlay.announcer],
     },
     (event) => {
-      node.heed(event);
+      node.handleEvent(event);
       reportControllerEvent(event, log, (one) => events.add(one));
     },
   );
@@ -259,22 +272,11 @@ async function open(
     clock,
     emit: (event) => events.add(event),
   });
-  const metrics = new DaemonMetrics({
-    networks: () => controller.networks().length,
-    sandboxes: () => countByStatus(registry),
-    figures: async () => [
-      ...(await controllerMetrics(controller)),
-      {
-        name: "gossip_dropped_entries_total",
-        help: "Number of entries of gossip that were invalid, or that the managers' records contradict.",
-        counter: true,
-        value: node.droppedEntries,
-      },
-    ],
-  });
+  const metrics = new DaemonMetrics(() => hostMetrics({ controller, registry, node, jobs }));
   const parts = {
     controller,
     cluster: node,
+    jobs,
     facts,
     registry,
     folders: { root, run },
@@ -299,6 +301,7 @@ async function open(
     records: controller.own("engines"),
     engineFolders: engineFoldersOf(config),
     clock,
+    jobs,
     log,
   });
   undo.push(() => engines.close());
@@ -306,7 +309,7 @@ async function open(
     runtime: new RuntimeExecutor({ manager, registry, launcher, host }),
     engine: new EngineExecutor(engines, controller),
   };
-  const agent = new TaskAgent({ node, executors, clock, log });
+  const agent = new TaskAgent({ node, executors, clock, jobs });
   undo.push(() => agent.close());
   if (options.purges !== true) {
     await engines.restore();
@@ -337,17 +340,6 @@ async function open(
     config,
     close,
   };
-}
-
-function countByStatus(registry: ContainerRegistry): ReadonlyMap<string, number> {
-  const counts = new Map<string, number>([
-    ["created", 0],
-    ["running", 0],
-    ["restarting", 0],
-    ["exited", 0],
-  ]);
-  for (const record of registry.all()) counts.set(statusOf(record), (counts.get(statusOf(record)) ?? 0) + 1);
-  return counts;
 }
 
 /** The file that exists while the daemon starts. A reboot removes it. */

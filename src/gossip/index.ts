@@ -6,6 +6,7 @@ export { systemRandom } from "../core/index.ts";
 export * from "./cluster.ts";
 export * from "./environment.ts";
 export * from "./membership/index.ts";
+export { Membership } from "./membership/membership.ts";
 export {
   NetworkDb,
   type TableChange,

@@ -11,17 +11,13 @@ import type {
   TaskOutput,
 } from "../api/index.ts";
 import { filterBy, hasLabel, identityKeys } from "../api/index.ts";
-import {
-  type ClusterNode,
-  hasEnded,
-  namingPart,
-  type ServiceRecord,
-  type TaskRecord,
-} from "../cluster/index.ts";
+import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
-import { type Clock, compact, type Id, parseTime, shortId, timeText, WeftError } from "../core/index.ts";
+import { type Clock, type Id, namingPart, parseTime, shortId, timeText, WeftError } from "../core/index.ts";
 import { overlayRequest } from "../networks/index.ts";
 import { sandboxRequest } from "./agent/runtime-executor.ts";
+import { Services } from "./manager/services.ts";
+import { hasEnded, type ServiceRecord, type TaskRecord, taskTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
 
 /** The operations on the services of the cluster. They need a manager. */
@@ -35,13 +31,13 @@ export class HostServices implements ServiceOperations {
   }
 
   async createService(spec: ServiceSpec): Promise<Created> {
-    const { services } = this.#node.manager;
+    const services = this.#services;
     const Warnings = checkSandbox(spec);
     return { Id: (await services.create(spec)).id, Warnings };
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
-    const { services } = this.#node.manager;
+    const services = this.#services;
     const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ spec }, value) => hasLabel(spec.Labels, value),
@@ -55,12 +51,12 @@ export class HostServices implements ServiceOperations {
   }
 
   async service(reference: string): Promise<Service> {
-    const { services } = this.#node.manager;
+    const services = this.#services;
     return this.#views([services.find(reference)])[0] as Service; // one view for each service
   }
 
   async tasks(reference: string): Promise<readonly Task[]> {
-    const { services } = this.#node.manager;
+    const services = this.#services;
     const service = services.find(reference);
     const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
     const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? shortId(node)));
@@ -71,10 +67,9 @@ export class HostServices implements ServiceOperations {
         ? ""
         : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
     };
-    return services
-      .tasks()
-      .filter((task) => task.service === service.id)
-      .sort(
+    return taskTable
+      .find(this.#node.manager.store, "service", service.id)
+      .toSorted(
         (a, b) =>
           a.slot - b.slot || (a.onlyNode ?? "").localeCompare(b.onlyNode ?? "") || b.created - a.created,
       )
@@ -84,7 +79,7 @@ export class HostServices implements ServiceOperations {
         Service: service.spec.Name,
         Slot: task.slot,
         Node: hostname(task),
-        Wanted: task.wanted,
+        DesiredState: task.desiredState,
         State: task.state,
         Message: task.message || trouble(task),
         Created: timeText(task.created),
@@ -96,39 +91,40 @@ export class HostServices implements ServiceOperations {
     reference: string,
     { tail, since, follow, signal }: LogQuery,
   ): AsyncIterable<TaskOutput> {
-    const { services } = this.#node.manager;
+    const services = this.#services;
     const request = {
       service: services.find(reference).id,
-      manager: this.#node.member?.node as Id, // a manager is a member
+      manager: this.#node.records.joined.node,
       follow,
-      ...compact({
-        tail,
-        since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
-      }),
+      tail,
+      since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
     yield* services.logs.read(request, signal);
   }
 
   async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {
     checkSandbox(spec);
-    return this.#node.manager.services.update(reference, spec, version);
+    return this.#services.update(reference, spec, version);
   }
 
   rollBackService(reference: string): Promise<void> {
-    return this.#node.manager.services.rollBack(reference);
+    return this.#services.rollBack(reference);
   }
 
   removeService(reference: string): Promise<void> {
-    return this.#node.manager.services.remove(reference);
+    return this.#services.remove(reference);
   }
 
-  async deployStack(name: string, { Networks, Services, Prune }: StackSpec): Promise<readonly StackChange[]> {
-    const { services } = this.#node.manager;
-    for (const spec of Services) namingPart("service", spec.Name, () => checkSandbox(spec));
+  async deployStack(
+    name: string,
+    { Networks, Services: specs, Prune }: StackSpec,
+  ): Promise<readonly StackChange[]> {
+    const services = this.#services;
+    for (const spec of specs) namingPart("service", spec.Name, () => checkSandbox(spec));
     return services.deploy({
       name,
       networks: Networks.map(overlayRequest),
-      services: Services,
+      services: specs,
       prune: Prune,
     });
   }
@@ -137,17 +133,22 @@ export class HostServices implements ServiceOperations {
     return removeStack(this.#node, this.#clock, name, signal);
   }
 
+  /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
+  get #services(): Services {
+    return Services.of(this.#node.manager);
+  }
+
   #views(services: readonly ServiceRecord[]): readonly Service[] {
     const { manager } = this.#node;
     const networks = new Map(manager.overlays().map(({ id, name }) => [id, name]));
-    return manager.services.status(services).map(({ update, ...service }) => ({
+    return this.#services.status(services).map(({ update, ...service }) => ({
       Id: service.id,
       Created: timeText(service.created),
       Updated: timeText(service.updated),
       Version: service.version,
       Spec: service.spec,
       Running: service.running,
-      Wanted: service.wanted,
+      Desired: service.desired,
       VirtualIPs: Object.fromEntries(
         service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
       ),

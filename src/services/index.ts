@@ -1,8 +1,10 @@
-// Services and stacks: their operations, and the agent that runs a node's tasks.
-// Start with agent/task-life.ts, the life of one task.
-// May import: engines, networks, containers, cluster, api, runtime, cnm, balancer, dns, core.
+// Services and stacks: the manager places their tasks, and the agent runs them on a node.
+// Start with manager/orchestrate.ts, then agent/task-life.ts.
+// May import: engines, networks, containers, cluster, api, runtime, cnm, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
+export { ClosedPort, LogBatch, LogReceipt, mostReports, TaskReports } from "./protocol.ts";
+export { serviceFeature } from "./service-feature.ts";

@@ -1,11 +1,13 @@
 import type { StackChange } from "../api/index.ts";
-import { answers, type ClusterNode, refuseUsedByServices } from "../cluster/index.ts";
-import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
+import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
+import { type Clock, isWeftError, stackLabel, WeftError } from "../core/index.ts";
+import { refuseUsedByServices } from "./manager/put-service.ts";
+import { Services } from "./manager/services.ts";
 
 /** How often the tasks and networks are looked at, in ms. */
-const lookEveryMs = 100;
+const checkRemovalEveryMs = 100;
 /** How long the news that a task's endpoint is gone may come later than the news of the task's end, in ms. */
-const patienceMs = 15_000;
+const waitForEndpointsMs = 15_000;
 
 /**
  * Removes a stack's services, waits for the end of their tasks, and removes its networks. After an error, another call does the rest.
@@ -17,7 +19,7 @@ export async function removeStack(
   name: string,
   signal: AbortSignal,
 ): Promise<readonly StackChange[]> {
-  const { services } = node.manager;
+  const services = Services.of(node.manager);
   const networks = node.manager.overlays().filter(({ labels }) => labels[stackLabel] === name);
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
   if (changes.length + networks.length === 0)
@@ -30,9 +32,9 @@ export async function removeStack(
       .filter((task) => task.node === undefined || answers(node.manager.statusOf(task.node))) // the others end when their node returns
       .some(({ sandbox, service }) => sandbox.Labels[stackLabel] === name && !existing.has(service));
   };
-  while (hasEndingTasks()) await clock.sleep(lookEveryMs, signal);
+  while (hasEndingTasks()) await clock.sleep(checkRemovalEveryMs, signal);
 
-  const removals = networks.map(({ id }) => removeNetwork(node, clock, id, signal));
+  const removals = networks.map((network) => removeNetwork(node, clock, network, signal));
   await Promise.allSettled(removals); // a network that is in use does not keep the others
   await Promise.all(removals);
   return [
@@ -41,13 +43,20 @@ export async function removeStack(
   ];
 }
 
-async function removeNetwork(node: ClusterNode, clock: Clock, id: Id, signal: AbortSignal): Promise<void> {
-  refuseUsedByServices(node.manager.records, id);
-  for (const end = clock.monotonic() + patienceMs; ; await clock.sleep(lookEveryMs, signal)) {
+async function removeNetwork(
+  node: ClusterNode,
+  clock: Clock,
+  network: OverlayRecord,
+  signal: AbortSignal,
+): Promise<void> {
+  refuseUsedByServices(node.manager.store, network);
+  const end = clock.monotonic() + waitForEndpointsMs;
+  for (;;) {
     try {
-      return await node.removeNetwork(id);
+      return await node.removeNetwork(network.id);
     } catch (error) {
       if (!isWeftError(error, "NETWORK_HAS_ENDPOINTS") || clock.monotonic() > end) throw error;
     }
+    await clock.sleep(checkRemovalEveryMs, signal);
   }
 }

@@ -1,4 +1,4 @@
-import { type Clock, KeyedLock, newId, type Random, WeftError } from "../core/index.ts";
+import { type Clock, type Job, type Jobs, KeyedLock, newId, type Random, WeftError } from "../core/index.ts";
 import { type EtcdClient, type EtcdEntry, toEtcd } from "./etcd-client.ts";
 import { MemoryStore } from "./memory-store.ts";
 import type { TextWrites } from "./overlay.ts";
@@ -9,6 +9,7 @@ export interface EtcdStoreInit {
   readonly client: EtcdClient;
   readonly clock: Clock;
   readonly random: Random;
+  readonly jobs: Jobs;
   /** How long a transaction waits for an etcd that does not answer, in ms. The default outlasts some elections. */
   readonly patienceMs?: number;
 }
@@ -133,18 +134,16 @@ export class EtcdStore extends MemoryStore {
     if (!reached.signal.aborted) throw new Error("the watch of etcd is behind");
   }
 
-  async #follow(): Promise<void> {
-    const { clock } = this.#init;
+  #follow(): Promise<void> {
     const { signal } = this.#closing;
-    while (!signal.aborted) {
-      await this.#watch(signal).catch(() => {}); // transactions report that etcd does not answer
-      await clock.sleep(retryMs, signal).catch(() => {}); // the store is closed
-    }
+    const job = this.#init.jobs.group(signal).add("copy of etcd's records");
+    return job.repeat({ pauseMs: retryMs, longestPauseMs: 10 * retryMs }, () => this.#watch(job, signal));
   }
 
-  async #watch(signal: AbortSignal): Promise<void> {
+  async #watch(job: Job, signal: AbortSignal): Promise<void> {
     const news = this.#init.client.watch({ ...allKeys, start_revision: this.#seen.etcd + 1 }, signal);
     for await (const { events = [], compact_revision } of news) {
+      job.succeed();
       if (compact_revision !== undefined) return this.#load();
       const entries = events.map(({ kv }) => kv);
       for (const revision of new Set(entries.map(({ mod_revision }) => mod_revision)))

@@ -123,6 +123,7 @@ test("etcd answers another manager's etcd, but no worker", async () => {
     await readBackup(await buffer(node(1).client.backupCluster())),
     systemClock,
     systemRandom,
+    [],
   );
   const idOf = (role: string) => signer.nodes().find((one) => one.role === role)?.id ?? assert.fail();
   const { key, request } = await createSigningRequest();
@@ -134,7 +135,7 @@ test("etcd answers another manager's etcd, but no worker", async () => {
       timeout: from === 5 ? 2000 : 60_000,
       key,
       cert,
-      ca: signer.cluster.ca,
+      ca: signer.authority.ca,
     });
     return node(from).exec(
       process.execPath,
@@ -142,9 +143,9 @@ test("etcd answers another manager's etcd, but no worker", async () => {
       `https.get(${options}, (answer) => answer.pipe(process.stdout)).on("timeout", () => process.exit(1))`,
     );
   };
-  const ofEtcd = await signer.certifyEtcd(idOf("manager"), request);
+  const ofEtcd = await signer.authority.certifyEtcd(idOf("manager"), request);
   assert.match(await members(2, ofEtcd), /peerURLs/);
-  await assert.rejects(members(2, await signer.renew({ id: idOf("worker") }, request)));
+  await assert.rejects(members(2, await signer.authority.renew({ id: idOf("worker") }, request)));
   await assert.rejects(members(5, ofEtcd), "a worker's address gets no connection");
 });
 

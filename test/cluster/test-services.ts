@@ -26,9 +26,9 @@ export async function settled(
   await until(
     `${service} has settled`,
     async () => {
-      const { Settled, Wanted } = await manager.client.service(service);
+      const { Settled, Desired } = await manager.client.service(service);
       tasks = await runningTasks(manager, service);
-      return Settled && tasks.length === Wanted && isSo(tasks);
+      return Settled && tasks.length === Desired && isSo(tasks);
     },
     () => JSON.stringify(tasks),
   );

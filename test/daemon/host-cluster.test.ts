@@ -5,6 +5,7 @@ import { Manager } from "../../src/cluster/manager/manager.ts";
 import { systemClock } from "../../src/core/index.ts";
 import { HostCluster } from "../../src/daemon/host-cluster.ts";
 import { caFindings } from "../../src/explain/doctor/ca-findings.ts";
+import { serviceFeature } from "../../src/services/index.ts";
 import { MemoryCluster, MemoryHost } from "../cluster/node/memory-cluster.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
@@ -13,7 +14,7 @@ test("of two clients that create a cluster, one succeeds, also after a crash whi
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
   await cluster.during(host.start());
-  const half = new Manager(host.managerStore, systemClock, cluster.random);
+  const half = new Manager(host.managerStore, systemClock, cluster.random, [serviceFeature]);
   await half.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const operations = new HostCluster(host.node);
   const request = { AdvertiseAddr: host.address, DataPathPort: 4789, GossipPort: 7946, DefaultAddrPools: [] };
@@ -36,7 +37,9 @@ test("node ls and doctor name a node whose move holds up a new CA, and say how t
   const { node: id, credentials } = scene.host(2).node.records.joined;
   await scene.host(2).stop();
   const { request } = await createSigningRequest();
-  await cluster.during(manager.renew({ id, key: keyOf(credentials.certificate) }, request, "192.0.2.66"));
+  await cluster.during(
+    manager.authority.renew({ id, key: keyOf(credentials.certificate) }, request, "192.0.2.66"),
+  );
   assert.deepEqual(await findings(), []);
   assert.doesNotMatch(await message(), /CA/);
 

@@ -5,6 +5,7 @@ import { type PlannerInit, planRequest } from "../../src/daemon/planner.ts";
 import { Launcher } from "../../src/runtime/index.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
 import { type ContainerFixture, containerTest, withCommand } from "../containers/container-fixture.ts";
+import { testJobs } from "../core/job-fixture.ts";
 
 /** A clock on which every wait ends at once. */
 class HastyClock extends TestClock {
@@ -25,6 +26,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     launcher: new Launcher({ root: "/weft-twin" }),
     engines: async () => [],
     metrics: async () => "",
+    jobs: testJobs(),
     cluster: { health: async () => undefined },
   };
 }

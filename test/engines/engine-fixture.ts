@@ -9,6 +9,7 @@ import { Attachments } from "../../src/engines/attachments.ts";
 import { HostEngines } from "../../src/engines/host-engines.ts";
 import { HostNetworks } from "../../src/networks/host-networks.ts";
 import { type ContainerFixture, containerTest } from "../containers/container-fixture.ts";
+import { testJobs } from "../core/job-fixture.ts";
 import { FixedFacts } from "../facts/fixed-facts.ts";
 import { FakeEngine } from "./fake-engine.ts";
 
@@ -79,6 +80,7 @@ export class EngineFixture {
       records: controller.own("engines"),
       engineFolders: {},
       clock,
+      jobs: testJobs(clock, this.logged),
       log: pino({}, { write }),
       root: this.root,
       pluginSocket: join(this.root, "plugin.sock"),

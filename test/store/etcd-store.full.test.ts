@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
 import { systemClock, systemRandom } from "../../src/core/index.ts";
 import { EtcdClient, EtcdStore, type Store, toEtcd } from "../../src/store/index.ts";
+import { testJobs } from "../core/job-fixture.ts";
 import { until } from "../e2e/until.ts";
 import { findProgram } from "../peers/programs.ts";
 import { atEnd } from "./cleanup.ts";
@@ -71,7 +72,13 @@ async function open(t: TestContext, breaks = (_piece: string) => false, patience
   });
   await once(wire.listen(path), "listening");
   const client = new EtcdClient(path);
-  const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, patienceMs });
+  const store = await EtcdStore.open({
+    client,
+    clock: systemClock,
+    random: systemRandom,
+    jobs: testJobs(),
+    patienceMs,
+  });
   isOpen = true;
   atEnd(t, async () => {
     await store.close();

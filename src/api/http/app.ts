@@ -17,7 +17,7 @@ import { expectBody } from "./tls-handshake.ts";
 /** The input of {@link Application.answerRequests}. */
 export interface AnswerParts<Service> {
   /** Returns the service for the requests of a connection. */
-  readonly serviceOf: (connection: Socket) => Service;
+  readonly sessionOf: (connection: Socket) => Service;
   readonly limits: HttpLimits;
   readonly log: HttpLog;
   readonly observe: Observe | undefined;
@@ -87,7 +87,7 @@ export class Application<Service> {
     return { Status: answer.status, Answer: text === "" ? null : JSON.parse(text) };
   }
 
-  #answer(exchange: Exchange, { serviceOf, log, observe, stop }: AnswerParts<Service>): void {
+  #answer(exchange: Exchange, { sessionOf, log, observe, stop }: AnswerParts<Service>): void {
     const { incoming, outgoing } = exchange;
     const begun = performance.now();
     const gone = new AbortController();
@@ -99,7 +99,7 @@ export class Application<Service> {
       if (stop.aborted) incoming.socket.destroySoon();
       logRequest(log, exchange, performance.now() - begun);
     });
-    const service = serviceOf(incoming.socket);
+    const service = sessionOf(incoming.socket);
     const bindings: Bindings = { service, signal: gone.signal, log, observe, exchange };
     const listener = getRequestListener((request) => this.#app.fetch(request, bindings), {
       hostname: "localhost",

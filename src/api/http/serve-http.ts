@@ -49,7 +49,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   setMaxListeners(0, stop.signal); // one listener for each running request
   const main = newServer(limits, log);
   hostApplication.answerRequests(main.server, {
-    serviceOf: () => service,
+    sessionOf: () => service,
     limits,
     log,
     observe,
@@ -86,7 +86,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
 export interface TlsServerOptions<Service> {
   readonly application: Application<Service>;
   /** Returns the service for the requests of a connection, which is a TLSSocket. */
-  readonly serviceOf: (connection: Socket) => Service;
+  readonly sessionOf: (connection: Socket) => Service;
   /** Makes the server listen on a TCP port. */
   readonly listen: (server: Server) => void;
   /** The server asks each client for a certificate, and leaves its check to the service. */
@@ -108,7 +108,7 @@ export interface TlsServer extends Pick<HttpServer, "close"> {
 
 /** Answers the requests to a TCP port over TLS. Throws the errors of `listen`. */
 export async function serveTls<Service>(options: TlsServerOptions<Service>): Promise<TlsServer> {
-  const { application, serviceOf, listen, tls, log } = options;
+  const { application, sessionOf, listen, tls, log } = options;
   const limits = { ...defaultLimits, ...options.limits };
   const stop = new AbortController();
   setMaxListeners(0, stop.signal); // one listener for each running request
@@ -133,7 +133,7 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
     });
   });
   application.answerRequests(server, {
-    serviceOf,
+    sessionOf,
     limits,
     log,
     observe: undefined,

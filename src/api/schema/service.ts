@@ -3,7 +3,7 @@ import { StringMap, Time } from "./fields.ts";
 import { CommandConfig, SandboxCreate } from "./sandbox.ts";
 
 /** What each task of a service runs. The other fields of a sandbox follow from the service. */
-const TaskSandbox = SandboxCreate.omit({
+export const TaskSandbox = SandboxCreate.omit({
   Name: true,
   Netns: true,
   Ports: true,
@@ -173,7 +173,7 @@ export const Service = z
     Version: z.number().int().meta({ description: "Counts the changes of the configuration." }),
     Spec: ServiceSpec,
     Running: z.number().int().meta({ description: "The number of tasks that run." }),
-    Wanted: z.number().int().meta({ description: "The number of tasks that should run." }),
+    Desired: z.number().int().meta({ description: "The number of tasks that should run." }),
     VirtualIPs: z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "By the names of the networks." }),
@@ -216,7 +216,7 @@ export const Task = z
     Service: z.string(),
     Slot: z.number().int().meta({ description: "Counts a service's replicas from 1. 0 for mode global." }),
     Node: z.string().meta({ description: "The node's hostname. Empty while no node has the task." }),
-    Wanted: z.enum(["running", "shutdown"]),
+    DesiredState: z.enum(["running", "shutdown"]),
     State: TaskState,
     Message: z.string().meta({ description: "Why the task waits or has ended." }),
     Created: Time,

@@ -124,7 +124,7 @@ export const serviceListing: Listing<Service> = {
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Name", header: "NAME", value: ({ Spec }) => Spec.Name },
     { name: "Mode", header: "MODE", value: ({ Spec }) => Spec.Mode },
-    { name: "Replicas", header: "REPLICAS", value: ({ Running, Wanted }) => `${Running}/${Wanted}` },
+    { name: "Replicas", header: "REPLICAS", value: ({ Running, Desired }) => `${Running}/${Desired}` },
     {
       name: "Command",
       header: "COMMAND",
@@ -162,7 +162,7 @@ export const taskListing: Listing<Task> = {
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
     { name: "Node", header: "NODE", value: ({ Node }) => Node },
-    { name: "DesiredState", header: "DESIRED STATE", value: ({ Wanted }) => Wanted },
+    { name: "DesiredState", header: "DESIRED STATE", value: ({ DesiredState }) => DesiredState },
     {
       name: "CurrentState",
       header: "CURRENT STATE",

@@ -7,7 +7,7 @@ import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { ComposeValue, type Remark } from "./compose-value.ts";
 import { declarationsOf, type StackOrigin } from "./declarations.ts";
-import { serviceOf } from "./service.ts";
+import { sessionOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
 /** A Compose file as a request. Each warning and each error begins with `FILE:LINE`. */
@@ -71,7 +71,7 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
   if (name?.text() !== origin.stack) name?.warn(`weft ignores this key: the stack's name is ${origin.stack}`);
   const declarations = declarationsOf(file, origin);
   const Services = (file.get("services")?.entries() ?? []).map(([key, service]) => {
-    const spec = serviceOf(key, service, declarations);
+    const spec = sessionOf(key, service, declarations);
     const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon checks this too, but knows no lines
     if (issue !== undefined) service.refuse(`${issue.path.join(".")}: ${issue.message}`);
     return spec;

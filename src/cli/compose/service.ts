@@ -8,7 +8,7 @@ import { mountsOf } from "./service-volumes.ts";
 type SandboxFields = NonNullable<ServiceSpecInput["Sandbox"]>;
 
 /** Translates the service `key` of a Compose file (compose-spec, 05-services.md and deploy.md). */
-export function serviceOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
+export function sessionOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
   const image = service.get("image")?.text();
   const Entrypoint = wordsOf(service.get("entrypoint"));
   const command = wordsOf(service.get("command")) ?? [];

@@ -1,8 +1,8 @@
-import type { Clock } from "../../core/index.ts";
+import type { Clock, Jobs } from "../../core/index.ts";
 import { type EtcdClient, toEtcd } from "../../store/index.ts";
 
-/** How a manager stands among the managers. Only the leader runs the cluster's loops. */
-export type Standing = "leader" | "follower" | "no quorum";
+/** What a manager knows of the election. Only the leader runs the leader's jobs. */
+export type Leadership = "leader" | "follower" | "no quorum";
 
 const key = toEtcd("leader");
 /** How long etcd keeps the lease of a silent leader, in seconds. */
@@ -13,18 +13,18 @@ const attemptMs = 1000;
 const renewEveryMs = 500;
 
 /**
- * Tries to become the leader and to stay the leader, until `signal` fires. Calls `onStanding` after each attempt. The leader is the
+ * Tries to become the leader and to stay the leader, until `jobs` ends. Calls `onChange` after each attempt. The leader is the
  * manager whose lease holds a key in etcd. Two leaders for a moment would do no harm, because each decision is a transaction.
  */
 export async function campaign(
   etcd: EtcdClient,
   clock: Clock,
-  onStanding: (standing: Standing) => void,
-  signal: AbortSignal,
+  jobs: Jobs,
+  onChange: (leadership: Leadership) => void,
 ): Promise<void> {
   let lease: string | undefined;
   let confirmed = clock.monotonic();
-  const attempt = async (): Promise<Standing> => {
+  const attempt = async (): Promise<Leadership> => {
     const { kvs: [holder] = [] } = await etcd.call("kv/range", { key }, attemptMs); // etcd answers only with a quorum
     if (holder === undefined) {
       lease = (await etcd.call("lease/grant", { TTL: leaseSeconds })).ID;
@@ -38,13 +38,17 @@ export async function campaign(
     const { result } = await etcd.call("lease/keepalive", { ID: lease }, attemptMs);
     return result.TTL === undefined ? "follower" : "leader";
   };
-  while (!signal.aborted) {
+  await jobs.add("election").repeat({ pauseMs: renewEveryMs, longestPauseMs: renewEveryMs }, async () => {
     const began = clock.monotonic();
-    const standing = await attempt().catch(() => undefined);
-    if (standing !== undefined) confirmed = began;
-    if (!signal.aborted && (standing !== undefined || clock.monotonic() - confirmed > silenceMs))
-      onStanding(standing ?? "no quorum");
-    await clock.sleep(renewEveryMs, signal).catch(() => {}); // the manager ends
-  }
+    try {
+      const leadership = await attempt();
+      confirmed = began;
+      if (!jobs.signal.aborted) onChange(leadership);
+    } catch (error) {
+      if (clock.monotonic() - confirmed <= silenceMs) return; // etcd loses requests during its own elections
+      if (!jobs.signal.aborted) onChange("no quorum");
+      throw error;
+    }
+  });
   if (lease !== undefined) await etcd.call("lease/revoke", { ID: lease }, attemptMs).catch(() => {}); // the lease expires anyway
 }

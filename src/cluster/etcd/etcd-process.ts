@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { type Clock, type Id, messageOf, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
 import { lockHolder } from "../../kernel/index.ts";
 import { findProgram } from "../../runtime/index.ts";
 import { EtcdClient } from "../../store/index.ts";
@@ -25,6 +25,8 @@ export interface EtcdConfig {
 const socketName = "client:0";
 /** The pause before etcd starts again, in ms. */
 const restartMs = 500;
+/** After this time, in ms, a start of etcd counts as a success. */
+const startedMs = 3000;
 
 /** Whether this host has the program that a cluster with several managers needs. */
 export function hasEtcd(): boolean {
@@ -39,12 +41,14 @@ export class EtcdProcess {
   readonly client: EtcdClient;
   readonly #folder: string;
   readonly #clock: Clock;
+  readonly #jobs: Jobs;
   #config: EtcdConfig | undefined;
   #supervision: { readonly stop: AbortController; readonly ended: Promise<void> } | undefined;
   #lastWords = "";
 
-  constructor(folder: string, clock: Clock) {
+  constructor(folder: string, clock: Clock, jobs: Jobs) {
     this.#folder = folder;
+    this.#jobs = jobs;
     this.#clock = clock;
     this.client = new EtcdClient(join(folder, socketName));
   }
@@ -95,13 +99,22 @@ export class EtcdProcess {
     renameSync(`${path}.new`, path);
   }
 
-  async #supervise(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted && this.#config !== undefined) {
-      await this.#runOnce(this.#config, signal).catch((error: unknown) => {
+  #supervise(signal: AbortSignal): Promise<void> {
+    const job = this.#jobs.group(signal, "cluster").add("etcd");
+    return job.repeat({ pauseMs: restartMs }, async () => {
+      const ended = new AbortController();
+      this.#clock.sleep(startedMs, ended.signal).then(
+        () => job.succeed(),
+        () => {}, // etcd has ended before
+      );
+      try {
+        if (this.#config !== undefined) await this.#runOnce(this.#config, signal);
+      } catch (error) {
         this.#lastWords = messageOf(error);
-      });
-      await this.#clock.sleep(restartMs, signal).catch(() => {}); // stop() was called
-    }
+      }
+      ended.abort();
+      throw new WeftError("STORE", `etcd has ended: ${this.#lastWords}`);
+    });
   }
 
   async #runOnce(config: EtcdConfig, signal: AbortSignal): Promise<void> {

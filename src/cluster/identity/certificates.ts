@@ -1,9 +1,12 @@
 import { createHash, createPrivateKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import { z } from "zod";
 import { keyOfP256 } from "../../api/index.ts";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
+import { recordOf } from "../../store/index.ts";
 
 /** What a node may do in the cluster. A manager may also do all that a worker may. */
-export type Role = "manager" | "worker";
+export const Role = z.enum(["manager", "worker"]);
+export type Role = z.infer<typeof Role>;
 
 /** Who a node is. Its certificate proves both. */
 export interface NodeIdentity {
@@ -14,21 +17,23 @@ export interface NodeIdentity {
 /** The name in the certificates of the managers' etcd. No node has it as its id. */
 export const etcdName = "weft etcd";
 
-/** The cluster's certificate authority (CA), a value for a Store. Both members are PEM texts. */
-export interface CertificateAuthority {
-  readonly certificate: string;
+/** The cluster's certificate authority (CA). Both members are PEM texts. */
+export const CertificateAuthority = recordOf({
+  certificate: z.string(),
   /** Who has this private key can act as any node. */
-  readonly key: string;
-}
+  key: z.string(),
+});
+export type CertificateAuthority = z.infer<typeof CertificateAuthority>;
 
-/** What a node needs to prove its identity and to check others, a value for a Store. All members are PEM texts. */
-export interface NodeCredentials {
-  readonly certificate: string;
+/** What a node needs to prove its identity and to check others. All members are PEM texts. */
+export const NodeCredentials = recordOf({
+  certificate: z.string(),
   /** The node's private key. */
-  readonly key: string;
+  key: z.string(),
   /** The CA's certificate. */
-  readonly ca: string;
-}
+  ca: z.string(),
+});
+export type NodeCredentials = z.infer<typeof NodeCredentials>;
 
 const hour = 3_600_000;
 const day = 24 * hour;

@@ -1,3 +1,4 @@
+import { z } from "zod";
 import {
   addressFromBigInt,
   addressToBigInt,
@@ -10,7 +11,9 @@ import {
   rangeOf,
   WeftError,
 } from "../../core/index.ts";
-import type { StoreKey, StoreReader, Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
+import { type AnyTable, ClusterTable } from "../cluster-table.ts";
 import type { OverlayRecord, OverlaySubnet } from "./records.ts";
 
 /** What a node says about its addresses in one subnet, and what it needs. */
@@ -28,12 +31,28 @@ export interface AddressRequest {
   readonly quota?: number;
 }
 
-/** All addresses that a node has in a subnet. */
-export interface AssignedAddresses {
+/** All addresses that a holder has in a subnet. A holder is a node, or something that a feature gives addresses to. */
+const AssignedAddresses = recordOf({
+  network: IdText,
+  holder: IdText,
   /** Grows with each change. */
-  readonly revision: number;
-  readonly addresses: readonly IpAddress[];
-}
+  revision: z.number(),
+  addresses: arrayOf(AddressText),
+});
+export type AssignedAddresses = z.infer<typeof AssignedAddresses>;
+
+/** Each holder's addresses, by `NETWORK/HOLDER/SUBNET`. All nodes get them, so that no node can claim another's address. */
+export const assignedTable = new ClusterTable({
+  name: "assigned",
+  schema: AssignedAddresses,
+  audience: "all nodes",
+});
+/** The holder of each address, by `NETWORK/ADDRESS`. This record makes an address unique. */
+const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
+/** The address that was chosen last, by `NETWORK/SUBNET`. */
+const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
+/** The tables of this file. */
+export const addressTables: readonly AnyTable[] = [assignedTable, takenTable, lastTable];
 
 /**
  * Gives a node addresses of an overlay network. Returns all addresses that the node has in the subnet afterwards.
@@ -58,8 +77,8 @@ export function assignAddresses(
     throw new WeftError("INVALID_POOL", `network ${overlay.name} has no subnet ${prefix}`);
   const former = assignedTo(transaction, overlay.id, node, prefix);
   const own = former.addresses;
-  const holder = (address: IpAddress) => transaction.get(takenKey(overlay.id, address));
-  const isFree = (address: IpAddress) => [undefined, node].includes(holder(address) as Id | undefined); // as put below
+  const isFree = (address: IpAddress) =>
+    (takenTable.get(transaction, `${overlay.id}/${address}`) ?? node) === node;
 
   // `held` has all addresses that the node will have. `assigned` lacks those that it has without knowing it.
   const named = new Set(kept);
@@ -101,51 +120,49 @@ export function assignAddresses(
         );
 
   for (const address of held) assigned.add(address);
-  for (const address of own) if (!assigned.has(address)) transaction.delete(takenKey(overlay.id, address));
-  for (const address of assigned)
-    if (holder(address) === undefined) transaction.put(takenKey(overlay.id, address), node);
   const addresses = [...assigned];
   if (revision === former.revision && deepEqual(addresses, kept) && deepEqual(addresses, own)) return former;
-  const now: AssignedAddresses = { revision: former.revision + 1, addresses };
-  transaction.put(assignedKey(overlay.id, node, prefix), now);
-  return now;
+  return putAssigned(transaction, prefix, former, addresses);
 }
 
-/** Returns how many addresses of a network each node or service has. Those without any are left out. */
+/** Replaces a holder's addresses in a subnet, and returns the new record. */
+function putAssigned(
+  transaction: Transaction,
+  subnet: Prefix,
+  former: AssignedAddresses,
+  addresses: readonly IpAddress[],
+): AssignedAddresses {
+  const { network, holder, revision } = former;
+  const [before, after] = [new Set(former.addresses), new Set(addresses)];
+  for (const address of before)
+    if (!after.has(address)) takenTable.delete(transaction, `${network}/${address}`);
+  for (const address of after)
+    if (!before.has(address)) takenTable.put(transaction, `${network}/${address}`, holder);
+  const record = { network, holder, revision: revision + 1, addresses };
+  assignedTable.put(transaction, `${network}/${holder}/${subnet}`, record);
+  return record;
+}
+
+/** Returns how many addresses of a network each holder has. Those without any are left out. */
 export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, number> {
   const counts = new Map<Id, number>();
-  for (const { key, value } of reader.range(`${assignedFolder}${network}/`)) {
-    const { holder, addresses } = readAssigned(key, value);
+  for (const { holder, addresses } of assignedTable.list(reader, `${network}/`))
     if (addresses.length > 0) counts.set(holder, (counts.get(holder) ?? 0) + addresses.length);
-  }
   return counts;
 }
 
 /** Whether a node has addresses of a network. */
 export function holdsAddresses(reader: StoreReader, network: Id, node: Id): boolean {
-  return [...reader.range(`${assignedFolder}${network}/${node}/`)].some(
-    ({ key, value }) => readAssigned(key, value).addresses.length > 0,
-  );
+  return assignedTable.list(reader, `${network}/${node}/`).some(({ addresses }) => addresses.length > 0);
 }
 
-/** Reads an entry of {@link assignedFolder}. A deleted entry has the value null, and no addresses. */
-export function readAssigned(key: StoreKey, value: unknown) {
-  const [, network, holder] = key.split("/") as [string, Id, Id]; // as assignedKey() made it
-  const addresses = (value as AssignedAddresses | null)?.addresses ?? []; // as assignAddresses() wrote it
-  return { network, holder, addresses };
-}
-
-/** Makes all addresses of a network free, or only those of one node. */
-export function freeAll(transaction: Transaction, network: Id, node?: Id): void {
-  for (const { key, value } of [
-    ...transaction.range(`${assignedFolder}${network}/${node === undefined ? "" : `${node}/`}`),
-  ]) {
-    const { addresses } = value as AssignedAddresses; // as assignAddresses() wrote it
-    for (const address of addresses) transaction.delete(takenKey(network, address));
-    transaction.delete(key);
-  }
-  if (node === undefined)
-    for (const { key } of [...transaction.range(`${lastFolder}${network}/`)]) transaction.delete(key);
+/** Makes all addresses of a network free, or only those of one holder. */
+export function freeAll(transaction: Transaction, network: Id, holder?: Id): void {
+  const prefix = holder === undefined ? `${network}/` : `${network}/${holder}/`;
+  for (const { addresses } of assignedTable.list(transaction, prefix))
+    for (const address of addresses) takenTable.delete(transaction, `${network}/${address}`);
+  assignedTable.deleteAll(transaction, prefix);
+  if (holder === undefined) lastTable.deleteAll(transaction, prefix);
 }
 
 /**
@@ -156,32 +173,17 @@ export function skipAhead(transaction: Transaction, { id, subnets }: OverlayReco
   for (const { subnet, range } of subnets) {
     const { family, first, last } = rangeOf(range);
     const size = last - first + 1n;
-    const key = `${lastFolder}${id}/${subnet}`;
-    const former = transaction.get(key) as IpAddress | undefined; // chooseFree() wrote it
+    const key = `${id}/${subnet}`;
+    const former = lastTable.get(transaction, key);
     const offset = former === undefined ? 0n : addressToBigInt(former) - first;
-    transaction.put(key, addressFromBigInt(family, first + ((offset + size / 2n) % size)));
+    lastTable.put(transaction, key, addressFromBigInt(family, first + ((offset + size / 2n) % size)));
   }
-}
-
-/** Which addresses each node has: `assigned/NETWORK/NODE/SUBNET`. All nodes get it, so that no node can claim another's address. */
-export const assignedFolder = "assigned/";
-/** Which node has an address: `taken/NETWORK/ADDRESS`. This entry makes an address unique. */
-const takenFolder = "taken/";
-/** The last address that was chosen in a subnet: `last/NETWORK/SUBNET`. */
-const lastFolder = "last/";
-
-function takenKey(network: Id, address: IpAddress): StoreKey {
-  return `${takenFolder}${network}/${address}`;
-}
-
-function assignedKey(network: Id, node: Id, subnet: Prefix): StoreKey {
-  return `${assignedFolder}${network}/${node}/${subnet}`;
 }
 
 /** Returns the addresses that a node has in a subnet of a network. */
 export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: Prefix): AssignedAddresses {
-  const known = reader.get(assignedKey(network, node, subnet)) as AssignedAddresses | undefined; // as put above
-  return known ?? { revision: 0, addresses: [] };
+  const known = assignedTable.get(reader, `${network}/${node}/${subnet}`);
+  return known ?? { network, holder: node, revision: 0, addresses: [] };
 }
 
 /** Whether an endpoint may have the address: it is neither the subnet's own nor its broadcast address, nor reserved. */
@@ -206,16 +208,16 @@ function chooseFree(
 ): IpAddress[] {
   const { family, first, last } = rangeOf(subnet.range);
   const size = last - first + 1n;
-  const key = `${lastFolder}${network}/${subnet.subnet}`;
-  const former = transaction.get(key) as IpAddress | undefined; // as put below
+  const key = `${network}/${subnet.subnet}`;
+  const former = lastTable.get(transaction, key);
   const start = former === undefined ? 0n : addressToBigInt(former) + 1n - first;
   const chosen: IpAddress[] = [];
   for (let step = 0n; step < size && chosen.length < count; step++) {
     const address = addressFromBigInt(family, first + ((start + step) % size));
-    const isFree = !assigned.has(address) && transaction.get(takenKey(network, address)) === undefined;
+    const isFree = !assigned.has(address) && !takenTable.has(transaction, `${network}/${address}`);
     if (isFree && isAssignable(subnet, address)) chosen.push(address);
   }
   const end = chosen.at(-1);
-  if (end !== undefined) transaction.put(key, end);
+  if (end !== undefined) lastTable.put(transaction, key, end);
   return chosen;
 }

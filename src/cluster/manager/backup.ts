@@ -3,18 +3,20 @@ import { z } from "zod";
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
 import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
 import { skipAhead } from "./addresses.ts";
-import { clusterKey, type FabricRecord, fabricIn, fabricKey, newSecret } from "./cluster-records.ts";
+import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
+import { restarted } from "./keyring.ts";
 import { openKeys } from "./node-keys.ts";
-import { statusKeys } from "./node-status.ts";
-import { nodeKey, nodesIn, overlayKey, overlaysIn, removedManagerKey } from "./records.ts";
-import { restarted } from "./rings.ts";
+import { statusTables } from "./node-status.ts";
+import { nodeTable, overlayTable, removedManagerTable } from "./records.ts";
 
-const format = "weft cluster 1";
+const format = "weft cluster 2";
 const Backup = z.object({
   format: z.literal(format),
   entries: z
     .array(z.object({ key: z.string(), value: z.unknown() }))
-    .refine((all) => [clusterKey, fabricKey].every((needed) => all.some(({ key }) => key === needed))),
+    .refine((all) =>
+      [clusterTable, fabricTable].every(({ folder }) => all.some(({ key }) => key === folder + settingsKey)),
+    ),
 });
 
 /** Returns all records of a cluster, secrets included, as compressed JSON. */
@@ -44,25 +46,31 @@ export async function readBackup(file: Uint8Array): Promise<Store> {
 export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
   const now = clock.now();
   return store.transact((transaction) => {
-    for (const { seat: _, isNewManager: __, ...node } of nodesIn(transaction)) {
-      transaction.put(nodeKey(node.id), { ...node, role: node.id === manager ? "manager" : "worker" });
-      if (node.role === "manager") transaction.put(removedManagerKey(node.id), true);
+    for (const { membership: _, ...node } of nodeTable.list(transaction)) {
+      nodeTable.put(
+        transaction,
+        node.id,
+        node.id === manager
+          ? { ...node, role: "manager", membership: { state: "sole" } }
+          : { ...node, role: "worker" },
+      );
+      if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
       // The node may have a newer certificate than the backup knows, and says again how it is.
       openKeys(transaction, node);
-      for (const key of statusKeys(node.id)) transaction.delete(key);
+      for (const table of statusTables) table.deleteAll(transaction, node.id);
     }
-    transaction.delete(removedManagerKey(manager));
+    removedManagerTable.delete(transaction, manager);
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
-    for (const overlay of overlaysIn(transaction)) {
-      transaction.put(overlayKey(overlay.id), { ...overlay, recalls: now });
+    for (const overlay of overlayTable.list(transaction)) {
+      overlayTable.put(transaction, overlay.id, { ...overlay, recalls: now });
       skipAhead(transaction, overlay);
     }
     // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.
     const fabric = fabricIn(transaction);
-    transaction.put(fabricKey, {
+    fabricTable.put(transaction, settingsKey, {
       ...fabric,
-      keys: restarted(newSecret(random), now),
+      keyring: restarted(newSecret(random), now),
       restored: now,
-    } satisfies FabricRecord);
+    });
   });
 }

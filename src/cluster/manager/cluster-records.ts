@@ -1,63 +1,74 @@
-import { type Id, type Random, WeftError } from "../../core/index.ts";
-import type { AddressPoolConfig } from "../../ipam/index.ts";
-import type { StoreKey, StoreReader } from "../../store/index.ts";
-import type { CertificateAuthority, Role } from "../identity/index.ts";
-import type { LivenessTimes } from "./node-status.ts";
-import type { Ring } from "./rings.ts";
+import { z } from "zod";
+import { type Random, WeftError } from "../../core/index.ts";
+import { arrayOf, IdText, recordOf, type StoreReader } from "../../store/index.ts";
+import { ClusterTable } from "../cluster-table.ts";
+import { CertificateAuthority } from "../identity/certificates.ts";
+import { keyringOf } from "./keyring.ts";
+import { LivenessTimes } from "./node-status.ts";
 
 /** What only the managers know about the cluster. */
-export interface ClusterRecord {
-  readonly id: Id;
+const ClusterRecord = recordOf({
+  id: IdText,
   /** Time of creation, in ms since 1970. */
-  readonly created: number;
+  created: z.number(),
   /** Signs the nodes' certificates. */
-  readonly cas: Ring<CertificateAuthority>;
-  readonly tokens: Readonly<Record<Role, string>>;
+  cas: keyringOf(CertificateAuthority),
+  tokens: recordOf({ manager: z.string(), worker: z.string() }),
   /** The blocks for the subnets of new overlay networks. Empty for the default. */
-  readonly pools: readonly AddressPoolConfig[];
+  pools: arrayOf(recordOf({ base: z.string(), size: z.number() })),
   /** How long the nodes' certificates are valid, in ms. */
-  readonly certificateExpiry: number;
+  certificateExpiry: z.number(),
   /** Whether a removed node, or the thief of a former certificate, may know the cluster's keys. */
-  readonly areKeysKnown: boolean;
+  areKeysKnown: z.boolean(),
   /** Whether that was the reason for the last replacement of the keys. */
-  readonly replacesKnownKeys?: boolean;
-}
+  replacesKnownKeys: z.boolean().optional(),
+});
+export type ClusterRecord = z.infer<typeof ClusterRecord>;
 
 /** What all nodes need to know about the cluster. */
-export interface FabricRecord {
+const FabricRecord = recordOf({
   /** The UDP port of VXLAN. */
-  readonly dataPort: number;
+  dataPort: z.number(),
   /** The TCP and UDP port of the gossip between nodes. */
-  readonly gossipPort: number;
+  gossipPort: z.number(),
   /** Secrets of 32 bytes in base64, from which the nodes derive the keys of everything that they send to each other. */
-  readonly keys: Ring<string>;
+  keyring: keyringOf(z.string()),
   /** The certificates of the CAs (PEM). The first one signs. */
-  readonly cas: Ring<string>;
-  readonly times: LivenessTimes;
+  cas: keyringOf(z.string()),
+  times: LivenessTimes,
   /** When the records were last restored from a backup, in ms since 1970. */
-  readonly restored?: number;
-}
+  restored: z.number().optional(),
+});
+export type FabricRecord = z.infer<typeof FabricRecord>;
 
-/** The key of what only the managers know about the cluster. */
-export const clusterKey: StoreKey = "cluster";
-/** The key of the {@link FabricRecord}. */
-export const fabricKey: StoreKey = "fabric";
+/** The key of the only record in {@link clusterTable} and in {@link fabricTable}. */
+export const settingsKey = "settings";
+/** Has the {@link ClusterRecord}. */
+export const clusterTable = new ClusterTable({
+  name: "cluster",
+  schema: ClusterRecord,
+  audience: "managers",
+});
+/** Has the {@link FabricRecord}. */
+export const fabricTable = new ClusterTable({ name: "fabric", schema: FabricRecord, audience: "all nodes" });
 
 /** Returns what only the managers know about the cluster. Throws INTERNAL if the store has no cluster. */
 export function clusterIn(reader: StoreReader): ClusterRecord {
-  const cluster = reader.get(clusterKey) as ClusterRecord | undefined; // Manager.create() writes it
-  if (cluster === undefined) throw new WeftError("INTERNAL", "the manager's store has no cluster");
-  return cluster;
+  return clusterTable.get(reader, settingsKey) ?? noCluster();
 }
 
-/** Returns what all nodes know about the cluster, from a manager's store. */
+/** Returns what all nodes know about the cluster, from a manager's store. Throws INTERNAL if the store has no cluster. */
 export function fabricIn(reader: StoreReader): FabricRecord {
-  return reader.get(fabricKey) as FabricRecord; // Manager.create() writes it
+  return fabricTable.get(reader, settingsKey) ?? noCluster();
+}
+
+function noCluster(): never {
+  throw new WeftError("INTERNAL", "the manager's store has no cluster");
 }
 
 const keyBytes = 32;
 
-/** Returns a new member of {@link FabricRecord.keys}. */
+/** Returns a new key for {@link FabricRecord.keyring}. */
 export function newSecret(random: Random): string {
   return Buffer.from(random.bytes(keyBytes)).toString("base64");
 }

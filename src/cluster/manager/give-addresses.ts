@@ -9,18 +9,19 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../store/index.ts";
+import type { ClusterFeature } from "../feature.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
 import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
 import { nodeOf } from "./nodes.ts";
-import { type NodeRecord, nodesIn, type OverlayRecord, overlayOf } from "./records.ts";
+import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf } from "./records.ts";
 import { recallAddresses } from "./remove-overlay.ts";
-import { hasEnded, tasksIn } from "./services/service-records.ts";
 
 /** A node's request for addresses. */
 export interface AddressOrder {
   readonly node: Id;
   readonly network: string;
   readonly request: AddressesRequest;
+  readonly features: readonly ClusterFeature[];
   /** Asked before the other nodes have to give back their spare addresses. */
   readonly mayRecall: () => boolean;
   /** Gets the number of addresses that change their holder, before the commit. It throws to refuse the request. */
@@ -55,7 +56,10 @@ export async function giveAddresses(store: Store, clock: Clock, order: AddressOr
   }
 }
 
-function give(transaction: Transaction, { node, network, request, beforeCommit }: AddressOrder): Addresses {
+function give(
+  transaction: Transaction,
+  { node, network, request, features, beforeCommit }: AddressOrder,
+): Addresses {
   const asker = nodeOf(transaction, node);
   const overlay = overlayOf(transaction, network);
   const subnet = parsePrefix(request.Subnet);
@@ -66,16 +70,17 @@ function give(transaction: Transaction, { node, network, request, beforeCommit }
     chosen: request.Chosen.map(parseAddress),
     count: request.Count,
     revision: request.Revision,
-    quota: quotaOf(transaction, asker, overlay, subnet),
+    quota: quotaOf(transaction, features, asker, overlay, subnet),
   });
   const staying = addresses.filter((address) => former.has(address)).length;
   beforeCommit(former.size + addresses.length - 2 * staying);
   return { Addresses: [...addresses], Revision: revision };
 }
 
-/** A worker may have half of a subnet, and an address for each of its tasks that has not ended. The rest is for the other nodes. */
+/** A worker may have half of a subnet, and what the features need there. The rest is for the other nodes. */
 function quotaOf(
   reader: StoreReader,
+  features: readonly ClusterFeature[],
   { id, role }: NodeRecord,
   overlay: OverlayRecord,
   prefix: Prefix,
@@ -83,15 +88,18 @@ function quotaOf(
   if (role === "manager") return mostAddresses;
   const { first, last } = rangeOf(overlay.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
   const share = Math.max(smallShare, Number((last - first + 1n) / 2n));
-  const tasks = tasksIn(reader, id).filter(
-    (task) => !hasEnded(task) && task.sandbox.Networks.some(({ Network }) => Network === overlay.name),
+  const needed = features.reduce(
+    (sum, feature) => sum + (feature.addressesNeeded?.(reader, id, overlay) ?? 0),
+    0,
   );
-  return Math.min(mostAddresses, share + tasks.length);
+  return Math.min(mostAddresses, share + needed);
 }
 
 function withLargestHolder(reader: StoreReader, { id }: OverlayRecord, cause: WeftError): WeftError {
   const counts = holdersOf(reader, id);
-  const [largest] = nodesIn(reader).toSorted((a, b) => (counts.get(b.id) ?? 0) - (counts.get(a.id) ?? 0));
+  const [largest] = nodeTable
+    .list(reader)
+    .toSorted((a, b) => (counts.get(b.id) ?? 0) - (counts.get(a.id) ?? 0));
   const count = largest && counts.get(largest.id);
   if (count === undefined) return cause;
   return new WeftError(cause.code, `${cause.message}: node ${largest?.hostname} has the most, ${count}`, {

@@ -1,43 +1,28 @@
 import { type Clock, compact, type Id, newId, type Random, WeftError } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
-import type { Store, StoreKey, StoreReader, Transaction } from "../../store/index.ts";
-import {
-  caLifetime,
-  createCa,
-  defaultLifetime,
-  keyOf,
-  type NodeIdentity,
-  type Peer,
-  type Role,
-  roleOfToken,
-  signRequest,
-} from "../identity/index.ts";
-import type {
-  Addresses,
-  AddressesRequest,
-  Goodbye,
-  Heartbeat,
-  Joined,
-  JoinRequest,
-  NodeFacts,
-  RecordChanges,
-  Renewed,
-} from "../protocol.ts";
-import { assignedFolder, holdsAddresses } from "./addresses.ts";
+import type { Store } from "../../store/index.ts";
+import type { AnyTable } from "../cluster-table.ts";
+import type { ClusterFeature, ManagerParts } from "../feature.ts";
+import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
+import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import { holdsAddresses } from "./addresses.ts";
+import { Authority } from "./authority.ts";
 import {
   type ClusterRecord,
   clusterIn,
-  clusterKey,
+  clusterTable,
   type FabricRecord,
   fabricIn,
-  fabricKey,
+  fabricTable,
   newSecret,
+  settingsKey,
 } from "./cluster-records.ts";
 import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
-import { checkLatestKey, contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./node-keys.ts";
+import { newKeyring } from "./keyring.ts";
+import { checkLatestKey } from "./node-keys.ts";
 import {
   defaultTimes,
-  goodbyeFolder,
+  goodbyeTable,
   isNews,
   type LivenessTimes,
   type NodeStatus,
@@ -45,32 +30,13 @@ import {
   statusOf,
 } from "./node-status.ts";
 import { NodeWatch } from "./node-watch.ts";
-import { addNode, type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
-import {
-  type NodeRecord,
-  nodeFolder,
-  nodeKey,
-  nodesIn,
-  type OverlayRecord,
-  overlayFolder,
-  overlaysIn,
-  removedManagerFolder,
-  retiredFolder,
-  votersAmong,
-} from "./records.ts";
+import { type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
+import { type NodeRecord, nodeTable, type OverlayRecord, overlayTable } from "./records.ts";
 import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
-import { newRing } from "./rings.ts";
 import { believedHeartbeat, certificatesOf, newTokens, Rotation } from "./rotation.ts";
-import { backendFolder, logRequestFolder, tasksOfNode, virtualFolder } from "./services/service-records.ts";
-import { Services } from "./services/services.ts";
-import { createOverlay, type OverlayRequest } from "./subnets.ts";
+import { addOverlay, type OverlayRequest } from "./subnets.ts";
+import { tablesWith } from "./tables.ts";
 
-/** The records that all nodes get. Each node gets its own tasks too. The others are the managers' own: keys, tokens and allocations. */
-const shared = [
-  ...[fabricKey, nodeFolder, removedManagerFolder, goodbyeFolder],
-  ...[overlayFolder, retiredFolder, assignedFolder],
-  ...[virtualFolder, backendFolder, logRequestFolder],
-];
 const hour = 3_600_000;
 
 /** The settings of a new cluster. */
@@ -89,77 +55,66 @@ export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
   Pick<FabricRecord, "dataPort" | "restored">;
 
 /**
- * A manager of the cluster. It lets nodes join, creates overlay networks, gives nodes their addresses, and tells them of
- * changes. Everything is in its store, so that a manager can die at any time.
+ * A manager of the cluster. It keeps the records of nodes and overlay networks, and gives nodes their addresses. Everything is in its
+ * store, so that a manager can die at any time.
  */
-export class Manager {
-  readonly #store: Store;
-  readonly #clock: Clock;
-  readonly #random: Random;
-  readonly services: Services;
+export class Manager implements ManagerParts {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly features: readonly ClusterFeature[];
+  readonly tables: readonly AnyTable[];
+  readonly authority: Authority;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
   /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
   readonly sources = new Map<Id, string>();
 
-  constructor(store: Store, clock: Clock, random: Random) {
-    this.#store = store;
-    this.#clock = clock;
-    this.#random = random;
+  constructor(store: Store, clock: Clock, random: Random, features: readonly ClusterFeature[]) {
+    this.store = store;
+    this.clock = clock;
+    this.random = random;
+    this.features = features;
+    this.tables = tablesWith(features);
+    this.authority = new Authority(this);
     this.watch = new NodeWatch(store, clock);
     this.rotation = new Rotation(store, clock, random);
-    this.services = new Services(store, {
-      clock,
-      newId: () => newId(random),
-      createOverlay: (transaction, request) => this.#createOverlay(transaction, request),
-    });
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
   async create({ pools, dataPort, gossipPort }: ClusterOptions): Promise<void> {
     const settings = { pools, certificateExpiry: defaultLifetime };
     checkSettings(settings);
-    const id = newId(this.#random);
-    const cas = newRing(await createCa(id, this.#clock), this.#clock.now());
-    const tokens = newTokens(cas, dataPort, this.#random);
-    const keys = newRing(newSecret(this.#random), this.#clock.now());
-    await this.#store.transact((transaction) => {
-      if (transaction.get(clusterKey) !== undefined)
+    const id = newId(this.random);
+    const cas = newKeyring(await createCa(id, this.clock), this.clock.now());
+    const tokens = newTokens(cas, dataPort, this.random);
+    const keyring = newKeyring(newSecret(this.random), this.clock.now());
+    await this.store.transact((transaction) => {
+      if (clusterTable.has(transaction, settingsKey))
         throw new WeftError("IN_CLUSTER", "this node is already a manager of a cluster");
-      const created = this.#clock.now();
+      const created = this.clock.now();
       const cluster: ClusterRecord = { id, created, cas, tokens, areKeysKnown: false, ...settings };
-      transaction.put(clusterKey, cluster);
-      transaction.put(fabricKey, {
+      clusterTable.put(transaction, settingsKey, cluster);
+      fabricTable.put(transaction, settingsKey, {
         dataPort,
         gossipPort,
-        keys,
+        keyring,
         cas: certificatesOf(cas),
         times: defaultTimes,
-      } satisfies FabricRecord);
+      });
     });
-  }
-
-  /** The id of the cluster, and the certificates of its CAs (PEM), the one that signs first. */
-  get cluster(): { readonly id: Id; readonly ca: string } {
-    const { id, cas } = this.#cluster;
-    return { id, ca: certificatesOf(cas).members.join("\n") };
-  }
-
-  /** All records. They may lack the latest changes of other managers: see {@link catchUp}. */
-  get records(): StoreReader {
-    return this.#store;
   }
 
   /** Resolves when this manager has all changes that any manager has confirmed. Throws NO_QUORUM. */
   catchUp(): Promise<void> {
-    return this.#store.transact(() => {});
+    return this.store.transact(() => {});
   }
 
   /** Returns the cluster's settings. */
   info(): ClusterInfo {
-    const { id, created, pools, certificateExpiry } = this.#cluster;
-    const { dataPort, restored, times } = fabricIn(this.#store);
-    return { id, created, pools, certificateExpiry, dataPort, ...times, ...compact({ restored }) };
+    const { id, created, pools, certificateExpiry } = clusterIn(this.store);
+    const { dataPort, restored, times } = fabricIn(this.store);
+    return { id, created, pools, certificateExpiry, dataPort, ...times, restored };
   }
 
   /**
@@ -168,119 +123,13 @@ export class Manager {
    */
   async update({ heartbeatTimeout, restartGrace, ...settings }: Partial<ClusterSettings>): Promise<void> {
     const times = compact({ heartbeatTimeout, restartGrace });
-    await this.#store.transact((transaction) => {
+    await this.store.transact((transaction) => {
       const cluster = { ...clusterIn(transaction), ...compact(settings) };
       checkSettings(cluster);
-      transaction.put(clusterKey, cluster);
+      clusterTable.put(transaction, settingsKey, cluster);
       const fabric = fabricIn(transaction);
-      transaction.put(fabricKey, { ...fabric, times: { ...fabric.times, ...times } });
+      fabricTable.put(transaction, settingsKey, { ...fabric, times: { ...fabric.times, ...times } });
     });
-  }
-
-  /** Returns the token by which nodes join with this role. */
-  joinToken(role: Role): string {
-    return this.#cluster.tokens[role];
-  }
-
-  /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
-  async rotateToken(role: Role): Promise<string> {
-    const token = newTokens(this.#cluster.cas, this.info().dataPort, this.#random)[role];
-    await this.#store.transact((transaction) => {
-      const cluster = clusterIn(transaction);
-      transaction.put(clusterKey, { ...cluster, tokens: { ...cluster.tokens, [role]: token } });
-    });
-    return token;
-  }
-
-  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
-  roleOfToken(token: string): Role {
-    return roleOfToken(token, this.#cluster.tokens);
-  }
-
-  /** Lets a node join. `source` is the address from which it asks. Throws as {@link roleOfToken}, signRequest() and addNode() do. */
-  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
-    const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
-    const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
-    await this.#store.transact((transaction) => {
-      roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
-      addNode(transaction, identity, Node, source, this.#clock);
-      recordKey(transaction, identity.id, certified);
-    });
-    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
-  }
-
-  /**
-   * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
-   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEYS_CHANGING and the errors of recordKey().
-   */
-  async renew(
-    { id, key }: Pick<Peer, "id"> & Partial<Peer>,
-    signingRequest: string,
-    source = "",
-  ): Promise<Renewed> {
-    const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
-    await this.#store.transact((transaction) => {
-      if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
-        throw new WeftError(
-          "CERTIFICATE_REFUSED",
-          "a manager signs its own certificate: it has to reach a majority of the managers first",
-        );
-      // The record must not name the former CA if another manager has just answered the same request with the new one.
-      if (certified.issuer !== keyOf(clusterIn(transaction).cas.members[0].certificate))
-        throw new WeftError("KEYS_CHANGING", "the CA has just been replaced: the node has to ask again");
-      recordKey(transaction, id, certified, key);
-    });
-    return { Certificate };
-  }
-
-  /** Notes that a machine at `source` has proved a key of a node. Writes only if that is news; see isUsedElsewhere() and isRival(). */
-  async noteKey(peer: Peer, source: string): Promise<void> {
-    if (isUsedElsewhere(this.#store, peer, source))
-      await this.#store.transact((transaction) => recordUse(transaction, peer, source));
-    if (isRival(this.#store, peer, source, this.#clock.now()))
-      await this.#store.transact((transaction) => contestKey(transaction, peer, source, this.#clock.now()));
-  }
-
-  async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
-    const { cas, certificateExpiry } = this.#cluster;
-    const Certificate = await signRequest(
-      cas.members[0],
-      signingRequest,
-      identity,
-      this.#clock,
-      certificateExpiry,
-    );
-    const signed = this.#clock.now();
-    return {
-      Certificate,
-      certified: {
-        key: keyOf(Certificate),
-        issuer: keyOf(cas.members[0].certificate),
-        source,
-        signed,
-        expires: signed + certificateExpiry,
-      },
-    };
-  }
-
-  /**
-   * Returns a certificate for a manager's etcd. It is valid as long as a CA, because nobody could renew it without etcd, and a
-   * manager has the CA's key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST and NODE_REMOVED.
-   */
-  async certifyEtcd(id: Id, signingRequest: string): Promise<Renewed> {
-    const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    if (role !== "manager")
-      throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
-    return {
-      Certificate: await signRequest(
-        this.#cluster.cas.members[0],
-        signingRequest,
-        { etcdAt: address },
-        this.#clock,
-        caLifetime,
-      ),
-    };
   }
 
   /**
@@ -288,7 +137,7 @@ export class Manager {
    * key that the node has proved. Throws CERTIFICATE_REPLACED for a former key, because a thief must not have the last word.
    */
   updateFacts(id: Id, facts: NodeFacts, source = "", key?: string): Promise<void> {
-    return this.#store.transact((transaction) => {
+    return this.store.transact((transaction) => {
       if (key !== undefined) checkLatestKey(transaction, id, key);
       updateFacts(transaction, id, facts, source);
     });
@@ -297,11 +146,11 @@ export class Manager {
   /** Records what a node's heartbeat says. `key` is the key that the node has proved. Throws NODE_REMOVED. */
   async heartbeat(id: Id, heartbeat: Heartbeat, key?: string): Promise<void> {
     if (
-      !isNews(this.#store, id, believedHeartbeat(this.#store, id, heartbeat, key)) &&
-      !heartbeat.Released.some((network) => holdsAddresses(this.#store, network, id))
+      !isNews(this.store, id, believedHeartbeat(this.store, id, heartbeat, key)) &&
+      !heartbeat.Released.some((network) => holdsAddresses(this.store, network, id))
     )
       return;
-    await this.#store.transact((transaction) => {
+    await this.store.transact((transaction) => {
       nodeOf(transaction, id);
       recordHeartbeat(transaction, id, believedHeartbeat(transaction, id, heartbeat, key));
       releaseRetired(transaction, id, heartbeat.Released);
@@ -311,25 +160,25 @@ export class Manager {
 
   /** Records that a node's daemon ends in order. Throws NODE_REMOVED. */
   goodbye(id: Id, goodbye: Goodbye): Promise<void> {
-    return this.#store.transact((transaction) => {
+    return this.store.transact((transaction) => {
       nodeOf(transaction, id);
-      transaction.put(goodbyeFolder + id, goodbye);
+      goodbyeTable.put(transaction, id, goodbye);
     });
   }
 
   /** Returns how a node is. */
   statusOf(id: Id): NodeStatus {
-    return statusOf(this.#store, id);
+    return statusOf(this.store, id);
   }
 
   /** Records what a user sets about a node; see updateNode() for what it throws. */
   updateNode(id: Id, change: NodeChange): Promise<void> {
-    return this.#store.transact((transaction) => updateNode(transaction, id, change));
+    return this.store.transact((transaction) => updateNode(transaction, id, change));
   }
 
   /** Returns all nodes. */
   nodes(): readonly NodeRecord[] {
-    return nodesIn(this.#store);
+    return nodeTable.list(this.store);
   }
 
   /**
@@ -337,35 +186,25 @@ export class Manager {
    * it knows are replaced. Throws NODE_REMOVED.
    */
   removeNode(id: Id): Promise<void> {
-    return this.#store.transact((transaction) => {
-      removeNode(transaction, id);
-      transaction.put(clusterKey, { ...clusterIn(transaction), areKeysKnown: true });
+    return this.store.transact((transaction) => {
+      removeNode(transaction, this.tables, id);
+      clusterTable.put(transaction, settingsKey, { ...clusterIn(transaction), areKeysKnown: true });
     });
-  }
-
-  /** Whether a node was removed from the cluster, or never was in it. */
-  isRemoved(id: Id): boolean {
-    return this.#store.get(nodeKey(id)) === undefined;
   }
 
   /** Returns all overlay networks. */
   overlays(): readonly OverlayRecord[] {
-    return overlaysIn(this.#store);
+    return overlayTable.list(this.store);
   }
 
-  /** Creates an overlay network; see createOverlay() for what it throws. */
+  /** Creates an overlay network; see addOverlay() for what it throws. */
   createOverlay(request: OverlayRequest): Promise<OverlayRecord> {
-    return this.#store.transact((transaction) => this.#createOverlay(transaction, request));
-  }
-
-  #createOverlay(transaction: Transaction, request: OverlayRequest): OverlayRecord {
-    const { id: cluster, pools } = clusterIn(transaction);
-    return createOverlay(transaction, newId(this.#random), request, { cluster, pools }, this.#clock);
+    return this.store.transact((transaction) => addOverlay(transaction, this, request));
   }
 
   /** Removes an overlay network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
   removeOverlay(id: Id, { force = false } = {}): Promise<void> {
-    return removeOverlay(this.#store, this.#clock, id, force);
+    return removeOverlay(this, this.features, id, force);
   }
 
   /** Gives a node addresses of a network; see {@link giveAddresses}. */
@@ -379,52 +218,15 @@ export class Manager {
       inTurn = (attempt) => attempt(),
     }: Partial<AddressOrder> = {},
   ): Promise<Addresses> {
-    return giveAddresses(this.#store, this.#clock, {
+    return giveAddresses(this.store, this.clock, {
       node,
       network,
       request,
+      features: this.features,
       mayRecall,
       beforeCommit,
       inTurn,
     });
-  }
-
-  /** Returns all records that a node needs. */
-  recordsFor(node: Id): RecordChanges {
-    const records = [...shared, tasksOfNode(node)].flatMap((prefix) => [...this.#store.range(prefix)]);
-    return { Complete: true, Records: Object.fromEntries(records.map(({ key, value }) => [key, value])) };
-  }
-
-  /** Yields the records that a node needs: first all of them, then each change, until `signal` fires. */
-  async *follow(node: Id, signal: AbortSignal): AsyncIterable<RecordChanges> {
-    const folders = [...shared, tasksOfNode(node)];
-    const changed = new Map<StoreKey, unknown>();
-    let wake = () => {};
-    const stops = folders.map((prefix) =>
-      this.#store.watch(prefix, ({ writes }) => {
-        for (const { key, value } of writes) changed.set(key, value ?? null);
-        wake();
-      }),
-    );
-    signal.addEventListener("abort", () => wake(), { once: true });
-    try {
-      yield this.recordsFor(node);
-      while (!signal.aborted) {
-        if (changed.size === 0)
-          await new Promise<void>((resolve) => {
-            wake = resolve;
-          });
-        const Records = Object.fromEntries(changed);
-        changed.clear();
-        if (!signal.aborted) yield { Complete: false, Records };
-      }
-    } finally {
-      for (const stop of stops) stop();
-    }
-  }
-
-  get #cluster(): ClusterRecord {
-    return clusterIn(this.#store);
   }
 }
 

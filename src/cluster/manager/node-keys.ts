@@ -1,26 +1,31 @@
 // A signature of the CA is not enough to act as a node: the managers record each node's public key, and accept only that key. So a
 // stolen key ends when the node gets a new certificate, and a stolen key of the CA cannot make a node's certificate.
+
+import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
-import type { StoreKey, StoreReader, Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import { arrayOf, recordOf } from "../../store/index.ts";
+import { ClusterTable } from "../cluster-table.ts";
 import type { Peer } from "../identity/index.ts";
-import { type NodeRecord, nodeKey } from "./records.ts";
+import { type NodeRecord, nodeTable } from "./records.ts";
 
 /** A public key for which a node has got a certificate. */
-export interface CertifiedKey {
+const CertifiedKey = recordOf({
   /** See keyOf(), or {@link anyKey}. */
-  readonly key: string;
+  key: z.string(),
   /** The address from which the request came. Empty for a manager's own. */
-  readonly source: string;
+  source: z.string(),
   /** The key of the CA that has signed; see keyOf(). */
-  readonly issuer: string;
+  issuer: z.string(),
   /** Times of the signature and of the certificate's end, in ms since 1970. */
-  readonly signed: number;
-  readonly expires: number;
+  signed: z.number(),
+  expires: z.number(),
   /** Another address at which this key or an earlier one was certified or used. Each key inherits it, until {@link confirmAddress}. */
-  readonly alsoAt?: string | undefined;
+  alsoAt: z.string().optional(),
   /** Set on the latest key if two machines claim the node; see {@link isRival}. No key counts any more then. */
-  readonly isContested?: true;
-}
+  isContested: z.literal(true).optional(),
+});
+export type CertifiedKey = z.infer<typeof CertifiedKey>;
 
 /** Stands for every key that the managers have not recorded; see {@link openKeys}. */
 const anyKey = "*";
@@ -31,20 +36,26 @@ const mostKeys = 100;
 /** The most addresses at which a node has got them. */
 const mostHomes = 4;
 
-/** The folder with each node's keys, the oldest first. */
-const nodeKeysFolder = "node-keys/";
-
-/** Returns the store's key of a node's keys. */
-export function nodeKeysKey(node: Id): StoreKey {
-  return nodeKeysFolder + node;
-}
+/** Each node's keys, the oldest first. */
+export const nodeKeysTable = new ClusterTable({
+  name: "node-keys",
+  schema: arrayOf(CertifiedKey),
+  audience: "managers",
+  endsWithNode: true,
+});
 
 function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
-  return (reader.get(nodeKeysKey(node)) as readonly CertifiedKey[] | undefined) ?? []; // only this file writes it
+  return nodeKeysTable.get(reader, node) ?? [];
+}
+
+function changeLatest(transaction: Transaction, node: Id, fields: Partial<CertifiedKey>): void {
+  const keys = keysOf(transaction, node);
+  const latest = keys.at(-1);
+  if (latest !== undefined) nodeKeysTable.put(transaction, node, keys.with(-1, { ...latest, ...fields }));
 }
 
 /** Returns the record of a key. */
-function recordOf(keys: readonly CertifiedKey[], key: string): CertifiedKey | undefined {
+function findKey(keys: readonly CertifiedKey[], key: string): CertifiedKey | undefined {
   return keys.find((one) => one.key === key) ?? keys.findLast((one) => one.key === anyKey);
 }
 
@@ -53,20 +64,17 @@ function recordOf(keys: readonly CertifiedKey[], key: string): CertifiedKey | un
  * thief who renews first is still told from the node.
  */
 export function openKeys(transaction: Transaction, { id, address }: NodeRecord): void {
-  const keys = keysOf(transaction, id);
-  const latest = keys.at(-1);
-  if (latest === undefined) return;
-  transaction.put(nodeKeysKey(id), [
-    ...keys.slice(0, -1),
-    latest.source === ""
-      ? { ...latest, key: anyKey, source: address, alsoAt: undefined }
-      : { ...latest, key: anyKey },
-  ]);
+  const isManagers = keysOf(transaction, id).at(-1)?.source === "";
+  changeLatest(
+    transaction,
+    id,
+    isManagers ? { key: anyKey, source: address, alsoAt: undefined } : { key: anyKey },
+  );
 }
 
 /** Returns the address at which a node got its key. Undefined if the key is not recorded. */
 export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | undefined {
-  return recordOf(keysOf(reader, id), key)?.source;
+  return findKey(keysOf(reader, id), key)?.source;
 }
 
 /**
@@ -108,15 +116,13 @@ export function twoAddressesOf(reader: StoreReader, node: Id): TwoAddresses | un
 export function isUsedElsewhere(reader: StoreReader, { id, key }: Peer, source: string): boolean {
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
-  if (latest === undefined || latest !== recordOf(keys, key) || latest.alsoAt !== undefined) return false;
+  if (latest === undefined || latest !== findKey(keys, key) || latest.alsoAt !== undefined) return false;
   return latest.source !== "" && latest.source !== source;
 }
 
 /** Records the address if {@link isUsedElsewhere} is true. */
 export function recordUse(transaction: Transaction, peer: Peer, source: string): void {
-  if (!isUsedElsewhere(transaction, peer, source)) return;
-  const keys = keysOf(transaction, peer.id);
-  transaction.put(nodeKeysKey(peer.id), [...keys.slice(0, -1), { ...keys.at(-1), alsoAt: source }]);
+  if (isUsedElsewhere(transaction, peer, source)) changeLatest(transaction, peer.id, { alsoAt: source });
 }
 
 /**
@@ -132,8 +138,9 @@ export function confirmAddress(transaction: Transaction, node: Id, address: stri
       "INVALID_REQUEST",
       `the node's latest certificate did not go to ${address}: see weft node ls`,
     );
-  transaction.put(
-    nodeKeysKey(node),
+  nodeKeysTable.put(
+    transaction,
+    node,
     keys.filter(({ source }) => source === address).map(({ alsoAt: _, ...key }) => key),
   );
 }
@@ -151,12 +158,12 @@ export function hasOtherIssuer(reader: StoreReader, node: Id, issuer: string): b
 /** Throws CERTIFICATE_REPLACED if a node has got a later key than this one, however short a time ago. */
 export function checkLatestKey(reader: StoreReader, node: Id, key: string): void {
   const keys = keysOf(reader, node);
-  if (recordOf(keys, key) !== keys.at(-1)) throw replaced();
+  if (findKey(keys, key) !== keys.at(-1)) throw replaced();
 }
 
 /** Returns the key of the CA that has signed a key of a node. Undefined if the key is not recorded. */
 export function issuerOfKey(reader: StoreReader, node: Id, key: string): string | undefined {
-  return recordOf(keysOf(reader, node), key)?.issuer;
+  return findKey(keysOf(reader, node), key)?.issuer;
 }
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
@@ -168,7 +175,7 @@ export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): v
 
 function counts(keys: readonly CertifiedKey[], key: string, now: number): boolean {
   const [latest, former] = keys.toReversed();
-  const record = recordOf(keys, key);
+  const record = findKey(keys, key);
   if (latest === undefined || record === latest) return true;
   return record !== undefined && record === former && Math.abs(now - latest.signed) < overlapMs;
 }
@@ -181,18 +188,16 @@ export function isRival(reader: StoreReader, { id, key }: Peer, source: string, 
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
   if (latest === undefined || latest.isContested || counts(keys, key, now)) return false;
-  const home = recordOf(keys, key)?.source;
+  const home = findKey(keys, key)?.source;
   if (source === latest.source || source === home) return false; // the node itself, or the owner that takes its identity back
-  const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only managers write it
+  const node = nodeTable.get(reader, id);
   if (node?.role !== "worker") return false;
   return source === node.address || (home !== undefined && home !== latest.source);
 }
 
 /** Ends all keys of a worker if {@link isRival} is true. A wrong guess would give the node's secrets to the thief for good. */
 export function contestKey(transaction: Transaction, peer: Peer, source: string, now: number): void {
-  if (!isRival(transaction, peer, source, now)) return;
-  const keys = keysOf(transaction, peer.id);
-  transaction.put(nodeKeysKey(peer.id), [...keys.slice(0, -1), { ...keys.at(-1), isContested: true }]);
+  if (isRival(transaction, peer, source, now)) changeLatest(transaction, peer.id, { isContested: true });
 }
 
 /**
@@ -208,12 +213,12 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   if (latest?.isContested && proved !== undefined) throw contested();
   // The answer was lost, and the same machine asks again. Anybody else would get a certificate of a new CA for a stolen key.
   if (latest?.key === next.key && latest.source === next.source && proved !== next.key) {
-    transaction.put(nodeKeysKey(node), [...keys.slice(0, -1), { ...latest, ...next, signed: latest.signed }]);
+    changeLatest(transaction, node, { ...next, signed: latest.signed });
     return;
   }
   // With a former key as its new one, a thief would become the machine that got that key.
   if (proved !== undefined && keys.some(({ key }) => key === next.key)) throw replaced();
-  const record = proved === undefined ? latest : recordOf(keys, proved);
+  const record = proved === undefined ? latest : findKey(keys, proved);
   const isOwner = record?.source === next.source && latest?.source !== next.source;
   if (record !== latest && !isOwner) throw replaced();
   const earlier = record === undefined ? [] : keys.slice(0, keys.indexOf(record) + 1);
@@ -224,7 +229,7 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
       "QUOTA_EXCEEDED",
       `a node can have ${mostKeys} valid certificates from ${mostHomes} addresses, and this one has them: remove the node, and let it join again`,
     );
-  transaction.put(nodeKeysKey(node), kept.slice(-mostKeys));
+  nodeKeysTable.put(transaction, node, kept.slice(-mostKeys));
 }
 
 /** Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. */

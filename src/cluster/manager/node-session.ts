@@ -1,5 +1,6 @@
 import type { RequestHead } from "../../api/index.ts";
 import { type Clock, type Id, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import type { NodeRequest } from "../feature.ts";
 import type { Peer } from "../identity/index.ts";
 import type {
   Addresses,
@@ -9,19 +10,17 @@ import type {
   Heartbeat,
   Joined,
   JoinRequest,
-  LogBatch,
-  LogReceipt,
   ManagerStatus,
   NodeFacts,
   RecordChanges,
   Renewed,
-  TaskReports,
 } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
 import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
+import { streamRecords } from "./record-stream.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
 import { Turns } from "./turns.ts";
 
@@ -85,7 +84,7 @@ const bytesPerBroadcast = 32_768;
 /** The most streams of records of a node. Each one gets every change. A node needs one, and may have lost others without a word. */
 const mostStreams = 3;
 /** How long a request may wait for its tokens, in ms. */
-const patienceMs = 5000;
+const waitForTokensMs = 5000;
 
 /**
  * One request to a manager. One of the `admit` methods has to pass first: it finds out who asks, before anything else is read. The
@@ -102,10 +101,14 @@ export class NodeSession {
     this.#connection = connection;
   }
 
+  get manager(): Manager {
+    return this.#parts.manager;
+  }
+
   /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED and QUOTA_EXCEEDED. */
   admitJoiner({ token, bodyBytes }: RequestHead): Promise<void> {
     return this.#logged(async () => {
-      this.#parts.manager.roleOfToken(token);
+      this.manager.authority.roleOfToken(token);
       const tokens = heavyTokens + bodyBytes / bytesPerToken;
       const { work, broadcasts } = this.#parts.quotas;
       // Every node works for a join, and again when the new node leaves. Each new node also has quotas of its own.
@@ -123,7 +126,11 @@ export class NodeSession {
     return this.#logged(async () => {
       const { quotas, clock } = this.#parts;
       const peer = await this.#provedPeer();
-      const waitMs = quotas.work.reserve(this.#holder(peer), tokens + bodyBytes / bytesPerToken, patienceMs);
+      const waitMs = quotas.work.reserve(
+        this.#holder(peer),
+        tokens + bodyBytes / bytesPerToken,
+        waitForTokensMs,
+      );
       if (waitMs === undefined) throw tooOften(peer.id, "asks");
       if (waitMs > 0) await clock.sleep(waitMs);
       await this.#identify(anyKey);
@@ -145,8 +152,8 @@ export class NodeSession {
     await this.admitNode(head);
     await this.#logged(async () => {
       const { manager } = this.#parts;
-      if (nodeOf(manager.records, this.#node).role !== "manager") await manager.catchUp(); // it may have been promoted just now
-      const { role, hostname } = nodeOf(manager.records, this.#node);
+      if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have been promoted just now
+      const { role, hostname } = nodeOf(manager.store, this.#node);
       if (role !== "manager")
         throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
     });
@@ -155,21 +162,23 @@ export class NodeSession {
   join(request: JoinRequest): Promise<Joined> {
     const { manager, turns } = this.#parts;
     const { source } = this.#connection;
-    return this.#logged(() => turns.run(this.#joiner, () => manager.join(this.#token, request, source)));
+    return this.#logged(() =>
+      turns.run(this.#joiner, () => manager.authority.join(this.#token, request, source)),
+    );
   }
 
   renew(signingRequest: string): Promise<Renewed> {
     const { source } = this.#connection;
     return this.#logged(() =>
-      this.#inTurn(() => this.#parts.manager.renew(this.#peer, signingRequest, source)),
+      this.#inTurn(() => this.manager.authority.renew(this.#peer, signingRequest, source)),
     );
   }
 
   /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REFUSED then. */
   async certifyEtcd(signingRequest: string): Promise<Renewed> {
     const { manager } = this.#parts;
-    const certified = await manager.certifyEtcd(this.#node, signingRequest);
-    this.#connection.peer(fabricIn(manager.records).cas.members[0]);
+    const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
+    this.#connection.peer(fabricIn(manager.store).cas.keys[0]);
     return certified;
   }
 
@@ -188,26 +197,26 @@ export class NodeSession {
   }
 
   heard(): HeardNodes {
-    return this.#parts.manager.watch.heard();
+    return this.manager.watch.heard();
   }
 
   async goodbye(goodbye: Goodbye): Promise<void> {
     const bytes = JSON.stringify(goodbye.Endpoints).length;
-    this.#takeBroadcast("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
-    this.#parts.manager.watch.hear(this.#node);
-    await this.#inTurn(() => this.#parts.manager.goodbye(this.#node, goodbye));
+    this.#limitBroadcasts("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
+    this.manager.watch.hear(this.#node);
+    await this.#inTurn(() => this.manager.goodbye(this.#node, goodbye));
   }
 
   async update(facts: NodeFacts): Promise<void> {
-    this.#takeBroadcast("changes its addresses or its MTU");
+    this.#limitBroadcasts("changes its addresses or its MTU");
     await this.#inTurn(() => {
       const { id, key } = this.#peer;
-      return this.#parts.manager.updateFacts(id, facts, this.#connection.source, key);
+      return this.manager.updateFacts(id, facts, this.#connection.source, key);
     });
   }
 
   leave(): Promise<void> {
-    return this.#inTurn(() => this.#parts.manager.removeNode(this.#node));
+    return this.#inTurn(() => this.manager.removeNode(this.#node));
   }
 
   /**
@@ -219,7 +228,7 @@ export class NodeSession {
     const peer = this.#peer;
     const holder = this.#holder(peer);
     const pay = (tokens: number) => {
-      if (quotas.work.reserve(holder, tokens, patienceMs) === undefined) throw tooOften(peer.id, "asks");
+      if (quotas.work.reserve(holder, tokens, waitForTokensMs) === undefined) throw tooOften(peer.id, "asks");
     };
     pay(request.Kept.length / addressesPerToken);
     const answer = await manager.assignAddresses(peer.id, network, request, {
@@ -234,14 +243,10 @@ export class NodeSession {
     return answer;
   }
 
-  async reportTasks(reports: TaskReports): Promise<void> {
-    // The list can be long, and etcd keeps each version for minutes.
-    if (reports.ClosedPorts !== undefined) this.#takeBroadcast("reports closed ports");
-    await this.#inTurn(() => this.#parts.manager.services.report(this.#node, reports));
-  }
-
-  sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return this.#inTurn(() => this.#parts.manager.services.logs.take(this.#node, batch));
+  /** Runs a feature's route when it is the node's turn. */
+  forFeature<T>(run: (request: NodeRequest) => Promise<T> | T): Promise<T> {
+    const limitBroadcasts = (what: string) => this.#limitBroadcasts(what);
+    return this.#inTurn(async () => run({ manager: this.manager, node: this.#node, limitBroadcasts }));
   }
 
   /**
@@ -257,7 +262,8 @@ export class NodeSession {
     streams.set(holder, open.add(own));
     for (const oldest of [...open].slice(0, -mostStreams)) oldest.abort();
     try {
-      for await (const changes of manager.follow(
+      for await (const changes of streamRecords(
+        manager,
         this.#node,
         AbortSignal.any([signal, quorum(), own.signal]),
       )) {
@@ -280,14 +286,14 @@ export class NodeSession {
     if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
     const refusal = this.#refusal(this.#admitted.anyKey);
     if (refusal !== undefined) throw refusal;
-    return this.#connection.peer(this.#parts.manager.cluster.ca);
+    return this.#connection.peer(this.manager.authority.ca);
   }
 
   /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
   #holder(peer: Peer): string {
     const { manager } = this.#parts;
     const { source } = this.#connection;
-    const homes = sourceOfKey(manager.records, peer) === source ? homesOf(manager.records, peer.id) : [];
+    const homes = sourceOfKey(manager.store, peer) === source ? homesOf(manager.store, peer.id) : [];
     return holderAt(peer.id, source, homes);
   }
 
@@ -303,8 +309,8 @@ export class NodeSession {
   /** Comes before the quotas, so that a thief cannot keep the node from being heard. */
   async #provedPeer(): Promise<Peer> {
     const { manager } = this.#parts;
-    const peer = this.#connection.peer(manager.cluster.ca);
-    await manager.noteKey(peer, this.#connection.source);
+    const peer = this.#connection.peer(manager.authority.ca);
+    await manager.authority.noteKey(peer, this.#connection.source);
     return peer;
   }
 
@@ -322,9 +328,9 @@ export class NodeSession {
   #refusal(anyKey: boolean): WeftError | undefined {
     const { manager, clock } = this.#parts;
     try {
-      const peer = this.#connection.peer(manager.cluster.ca);
-      nodeOf(manager.records, peer.id);
-      if (!anyKey) checkKey(manager.records, peer, clock.now());
+      const peer = this.#connection.peer(manager.authority.ca);
+      nodeOf(manager.store, peer.id);
+      if (!anyKey) checkKey(manager.store, peer, clock.now());
       return undefined;
     } catch (error) {
       if (isWeftError(error)) return error;
@@ -332,7 +338,7 @@ export class NodeSession {
     }
   }
 
-  #takeBroadcast(what: string, tokens = 1): void {
+  #limitBroadcasts(what: string, tokens = 1): void {
     if (this.#parts.quotas.broadcasts.reserve(`${this.#holder(this.#peer)} ${what}`, tokens, 0) === undefined)
       throw tooOften(this.#node, what);
   }

@@ -1,24 +1,29 @@
-import type { NodeState } from "../../api/index.ts";
+import { z } from "zod";
+import { NodeState } from "../../api/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
-import type { StoreKey, StoreReader, Transaction } from "../../store/index.ts";
-import type { Goodbye, Heartbeat } from "../protocol.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import { recordOf } from "../../store/index.ts";
+import { type AnyTable, ClusterTable } from "../cluster-table.ts";
+import { Goodbye, Heartbeat } from "../protocol.ts";
 
 /** How a node is. It follows from the node's own words to a manager, and from their absence. Gossip has no part in it. */
-export interface NodeStatus {
-  readonly state: NodeState;
+const NodeStatus = recordOf({
+  state: NodeState,
   /** Why the node is not ready. */
-  readonly reason: string;
+  reason: z.string(),
   /** Set if the manager heard nobody at that time. Then the manager itself may have been cut off. */
-  readonly isDoubtful?: true;
-}
+  isDoubtful: z.literal(true).optional(),
+});
+export type NodeStatus = z.infer<typeof NodeStatus>;
 
 /** The times after which a silent node loses its tasks, in ms. */
-export interface LivenessTimes {
+export const LivenessTimes = recordOf({
   /** Without a heartbeat for so long, a node gets no new tasks. If its host is dead, it loses its running tasks too. */
-  readonly heartbeatTimeout: number;
+  heartbeatTimeout: z.number(),
   /** While its host answers, a node keeps its running tasks and its names for so long. */
-  readonly restartGrace: number;
-}
+  restartGrace: z.number(),
+});
+export type LivenessTimes = z.infer<typeof LivenessTimes>;
 
 /** With these times, a dead host's tasks run elsewhere within ten seconds. */
 export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrace: 300_000 };
@@ -26,42 +31,43 @@ export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrac
 /** A node sends so many heartbeats within the timeout, so that some may get lost. */
 export const heartbeatsPerTimeout = 6;
 
-/** What a node's last heartbeat said. Only the managers have it: if all nodes got it, each change would reach each node. */
-export type ReportedRecord = Pick<Heartbeat, "KeysRevision" | "CasRevision" | "Hindrance">;
+const ReportedRecord = Heartbeat.pick({ KeysRevision: true, CasRevision: true, Hindrance: true });
+type ReportedRecord = z.infer<typeof ReportedRecord>;
 
-/** The folders of each node's {@link ReportedRecord}, of its {@link Goodbye} until it returns, and of its status while it is silent. */
-const reportedFolder = "reported/";
-export const goodbyeFolder = "goodbyes/";
-export const silenceFolder = "silent/";
+/** What each node's last heartbeat said. If all nodes got it, each change would reach each node. */
+const reportedTable = new ClusterTable({
+  name: "reported",
+  schema: ReportedRecord,
+  audience: "managers",
+  endsWithNode: true,
+});
+/** The last words of the nodes whose daemons have ended in order, until they return. */
+export const goodbyeTable = new ClusterTable({
+  name: "goodbyes",
+  schema: Goodbye,
+  audience: "all nodes",
+  endsWithNode: true,
+});
+/** What the leader has found out about the nodes that send no heartbeats. */
+export const silenceTable = new ClusterTable({
+  name: "silent",
+  schema: NodeStatus,
+  audience: "managers",
+  endsWithNode: true,
+});
 
-/** The folders from which {@link statusOf} reads. */
-export const statusFolders = [reportedFolder, goodbyeFolder, silenceFolder];
-
-/** Returns the keys of everything from which a node's status follows. */
-export function statusKeys(node: Id): readonly StoreKey[] {
-  return statusFolders.map((folder) => folder + node);
-}
+/** The tables from which {@link statusOf} reads. Their keys are the nodes' ids. */
+export const statusTables: readonly AnyTable[] = [reportedTable, goodbyeTable, silenceTable];
 
 /** Returns what a node's last heartbeat said. */
 export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
-  const reported = reader.get(reportedFolder + node) as ReportedRecord | undefined; // recordHeartbeat() wrote it
-  return reported ?? { KeysRevision: 0, CasRevision: 0, Hindrance: "" };
-}
-
-/** Returns the last words of a node whose daemon has ended in order. */
-export function goodbyeOf(reader: StoreReader, node: Id): Goodbye | undefined {
-  return reader.get(goodbyeFolder + node) as Goodbye | undefined; // Manager.goodbye() wrote it
-}
-
-/** Returns what the leader has recorded about a node that sends no heartbeats. */
-export function silenceOf(reader: StoreReader, node: Id): NodeStatus | undefined {
-  return reader.get(silenceFolder + node) as NodeStatus | undefined; // NodeWatch wrote it
+  return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, Hindrance: "" };
 }
 
 /** Returns how a node is. */
 export function statusOf(reader: StoreReader, node: Id): NodeStatus {
-  const silence = silenceOf(reader, node);
-  const goodbye = goodbyeOf(reader, node);
+  const silence = silenceTable.get(reader, node);
+  const goodbye = goodbyeTable.get(reader, node);
   if (goodbye?.Reason === "shutdown") return { state: "down", reason: "its host has shut down" };
   if (silence?.state === "down") return silence;
   if (goodbye !== undefined)
@@ -83,12 +89,12 @@ export function isNews(reader: StoreReader, node: Id, heartbeat: Heartbeat): boo
 
 /** Records what a heartbeat says about its node. */
 export function recordHeartbeat(transaction: Transaction, node: Id, heartbeat: Heartbeat): void {
-  if (endsGoodbye(transaction, node, heartbeat)) transaction.delete(goodbyeFolder + node);
-  transaction.put(reportedFolder + node, reportOf(heartbeat));
+  if (endsGoodbye(transaction, node, heartbeat)) goodbyeTable.delete(transaction, node);
+  reportedTable.put(transaction, node, reportOf(heartbeat));
 }
 
 function endsGoodbye(reader: StoreReader, node: Id, { Run }: Heartbeat): boolean {
-  return (goodbyeOf(reader, node)?.Run ?? Run) !== Run;
+  return (goodbyeTable.get(reader, node)?.Run ?? Run) !== Run;
 }
 
 function reportOf({ KeysRevision, CasRevision, Hindrance }: Heartbeat): ReportedRecord {

@@ -3,16 +3,8 @@ import type { Store } from "../../store/index.ts";
 import type { HostSigns } from "../host-probes.ts";
 import type { HeardNodes } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
-import {
-  goodbyeFolder,
-  goodbyeOf,
-  type LivenessTimes,
-  type NodeStatus,
-  silenceFolder,
-  silenceOf,
-  statusOf,
-} from "./node-status.ts";
-import { type NodeRecord, nodeKey, nodesIn } from "./records.ts";
+import { goodbyeTable, type LivenessTimes, type NodeStatus, silenceTable, statusOf } from "./node-status.ts";
+import { type NodeRecord, nodeTable } from "./records.ts";
 
 /** What one look at the nodes needs besides the records. */
 export interface WatchFacts {
@@ -82,17 +74,16 @@ export class NodeWatch {
   /** Looks at all nodes, and records the changes. It has to be called every {@link watchEveryMs}. Throws the store's errors. */
   async look(facts: WatchFacts): Promise<void> {
     const changes = [...this.#judgeAll(facts)].filter(
-      ([id, status]) => !deepEqual(status, silenceOf(this.#store, id)),
+      ([id, status]) => !deepEqual(status, silenceTable.get(this.#store, id)),
     );
     if (!facts.leads || changes.length === 0) return;
     await this.#store.transact((transaction) => {
       for (const [id, status] of changes) {
-        if (status === undefined || transaction.get(nodeKey(id)) === undefined)
-          transaction.delete(silenceFolder + id);
-        else transaction.put(silenceFolder + id, status);
+        if (status === undefined || !nodeTable.has(transaction, id)) silenceTable.delete(transaction, id);
+        else silenceTable.put(transaction, id, status);
         // No node shall learn the names of a dead host's containers from its goodbye.
-        if (status?.state === "down" && goodbyeOf(transaction, id)?.Reason === "restart")
-          transaction.delete(goodbyeFolder + id);
+        if (status?.state === "down" && goodbyeTable.get(transaction, id)?.Reason === "restart")
+          goodbyeTable.delete(transaction, id);
       }
     });
   }
@@ -101,7 +92,7 @@ export class NodeWatch {
   #judgeAll({ own, hasQuorum, probe }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
     const now = this.#clock.monotonic();
     const { times } = fabricIn(this.#store);
-    const nodes = nodesIn(this.#store).filter(({ id }) => id !== own);
+    const nodes = nodeTable.list(this.#store).filter(({ id }) => id !== own);
     const verdicts = new Map<Id, NodeStatus | undefined>([[own, undefined]]);
     const silent: SilentNode[] = [];
     let hearsOthers = false;

@@ -12,21 +12,20 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { AnyTable } from "../cluster-table.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
-import { confirmAddress, homesOf, nodeKeysKey } from "./node-keys.ts";
-import { statusKeys, statusOf } from "./node-status.ts";
+import { confirmAddress, homesOf } from "./node-keys.ts";
+import { statusOf } from "./node-status.ts";
 import {
   type Availability,
-  closedPortsKey,
   type NodeRecord,
-  nodeKey,
-  nodesIn,
-  overlaysIn,
-  removedManagerKey,
-  retiredIn,
+  nodeTable,
+  overlayTable,
+  removedManagerTable,
+  retiredTable,
   votersAmong,
   weightOf,
 } from "./records.ts";
@@ -57,7 +56,7 @@ export function addNode(
   source: string,
   clock: Clock,
 ): void {
-  const others = nodesIn(transaction);
+  const others = nodeTable.list(transaction);
   if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= mostAtOneAddress)
     throw new WeftError(
       "CLUSTER_FULL",
@@ -68,11 +67,13 @@ export function addNode(
   while (numbers.has(number)) number++;
   if (number > maxNodes)
     throw new WeftError("CLUSTER_FULL", `the cluster has ${maxNodes} nodes, which is the limit`);
+  const isFirstManager = others.length === 0 && role === "manager";
   const node: NodeRecord = {
     id,
     number,
     ...named(facts.Hostname, others),
-    role: others.length === 0 ? role : "worker",
+    role: isFirstManager ? "manager" : "worker",
+    ...(isFirstManager && { membership: { state: "sole" } }),
     availability: "active",
     labels: {},
     joined: clock.now(),
@@ -83,7 +84,7 @@ export function addNode(
     others,
     (other) => other.address === source || statusOf(transaction, other.id).state === "down",
   );
-  transaction.put(nodeKey(id), node);
+  nodeTable.put(transaction, id, node);
   if (role !== node.role) updateNode(transaction, id, { role });
 }
 
@@ -94,11 +95,11 @@ export function addNode(
  */
 export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
   const node = nodeOf(transaction, id);
-  const others = nodesIn(transaction).filter((other) => other.id !== id);
+  const others = nodeTable.list(transaction).filter((other) => other.id !== id);
   const changed = { ...node, ...checkedFacts(facts, others) };
   const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
   refuseTaken(added, others, (other) => other.address === source);
-  if (!deepEqual(changed, node)) transaction.put(nodeKey(id), changed);
+  if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
 }
 
 /** Throws INVALID_REQUEST if another node has one of `addresses`. `isGone` says whether that node has given the address up. */
@@ -139,7 +140,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
     ...(change.hostname !== undefined &&
       named(
         change.hostname,
-        nodesIn(transaction).filter((other) => other.id !== id && !other.isNamesake), // the user chooses among namesakes
+        nodeTable.list(transaction).filter((other) => other.id !== id && !other.isNamesake), // the user chooses among namesakes
       )),
     availability,
     labels: Object.fromEntries(labels),
@@ -150,49 +151,51 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "INVALID_REQUEST",
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
-  transaction.put(nodeKey(id), changed);
+  nodeTable.put(transaction, id, changed);
 }
 
 function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
   if (role === node.role) return node;
-  const others = votersAmong(nodesIn(transaction)).filter(({ id }) => id !== node.id);
+  const others = votersAmong(nodeTable.list(transaction)).filter(({ id }) => id !== node.id);
   if (role === "worker") {
     if (others.length === 0)
       throw new WeftError(
         "NODE_IN_USE",
         `node ${node.hostname} is the last manager: promote another node first`,
       );
-    transaction.put(removedManagerKey(node.id), true);
+    removedManagerTable.put(transaction, node.id, true);
   } else {
     const lacking = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
     if (lacking !== undefined) throw etcdMissing(`node ${lacking.hostname}`);
-    transaction.delete(removedManagerKey(node.id));
+    removedManagerTable.delete(transaction, node.id);
   }
-  return { ...node, role, isNewManager: role === "manager" };
+  return { ...node, role };
 }
 
-/** Removes a node and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */
-export function removeNode(transaction: Transaction, id: Id): void {
-  const { role, seat, hostname } = nodeOf(transaction, id);
-  if (seat?.votes === true && votersAmong(nodesIn(transaction)).some((voter) => voter.id !== id))
+/** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */
+export function removeNode(transaction: Transaction, tables: readonly AnyTable[], id: Id): void {
+  const { role, membership, hostname } = nodeOf(transaction, id);
+  if (
+    membership?.state === "voter" &&
+    votersAmong(nodeTable.list(transaction)).some((voter) => voter.id !== id)
+  )
     throw new WeftError(
       "NODE_IN_USE",
       `node ${hostname} is a manager: run weft node demote ${hostname} first`,
     );
-  for (const key of [nodeKey(id), nodeKeysKey(id), closedPortsKey(id), ...statusKeys(id)])
-    transaction.delete(key);
+  for (const table of tables) if (table.endsWithNode) table.deleteAll(transaction, id);
   releaseRetired(
     transaction,
     id,
-    retiredIn(transaction).map((network) => network.id),
+    retiredTable.list(transaction).map((network) => network.id),
   );
-  if (role === "manager") transaction.put(removedManagerKey(id), true);
-  for (const overlay of overlaysIn(transaction)) freeAll(transaction, overlay.id, id);
+  if (role === "manager") removedManagerTable.put(transaction, id, true);
+  for (const overlay of overlayTable.list(transaction)) freeAll(transaction, overlay.id, id);
 }
 
 /** Returns the record of a node. Throws NODE_REMOVED. */
 export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
-  const node = reader.get(nodeKey(id)) as NodeRecord | undefined; // only this file writes it
+  const node = nodeTable.get(reader, id);
   if (node === undefined)
     throw new WeftError(
       "NODE_REMOVED",

@@ -1,14 +1,14 @@
-import { type Clock, type Id, WeftError } from "../../core/index.ts";
-import type { Store, StoreReader, Transaction } from "../../store/index.ts";
+import { type Id, WeftError } from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { freeAll, holdersOf } from "./addresses.ts";
 import { answers, statusOf } from "./node-status.ts";
-import { type NodeRecord, nodesIn, overlayKey, overlayOf, retiredFolder } from "./records.ts";
-import { virtualsIn } from "./services/service-records.ts";
+import { type NodeRecord, nodeTable, overlayOf, overlayTable, retiredTable } from "./records.ts";
 
 /** How long the nodes may take to give back their addresses, how often they are asked, and how often the manager looks, in ms. */
-const patienceMs = 3000;
+const returnOfAddressesMs = 3000;
 const recallEveryMs = 500;
-const lookEveryMs = 20;
+const checkAddressesEveryMs = 20;
 
 /**
  * Removes an overlay network. No container can start without an address from the manager, and a node gives its addresses back only
@@ -16,61 +16,61 @@ const lookEveryMs = 20;
  * starts meanwhile. With `force`, the addresses of nodes that do not answer are no obstacle. Throws NETWORK_NOT_FOUND and
  * NETWORK_HAS_ENDPOINTS.
  */
-export async function removeOverlay(store: Store, clock: Clock, id: Id, force: boolean): Promise<void> {
+export async function removeOverlay(
+  { store, clock }: ManagerParts,
+  features: readonly ClusterFeature[],
+  id: Id,
+  force: boolean,
+): Promise<void> {
   const start = clock.monotonic();
   const obstacles = (reader: StoreReader) =>
     usersOf(reader, id).filter((node) => !force || answers(statusOf(reader, node.id)));
   for (;;) {
     const isRemoved = await store.transact((transaction) => {
-      refuseUsedByServices(transaction, id);
+      const overlay = overlayOf(transaction, id);
+      for (const feature of features) feature.refuseNetworkRemoval?.(transaction, overlay);
       if (obstacles(transaction).length === 0) return remove(transaction, id);
-      if (clock.monotonic() - start >= patienceMs) throw inUse(transaction, id, obstacles(transaction));
+      if (clock.monotonic() - start >= returnOfAddressesMs)
+        throw inUse(transaction, id, obstacles(transaction));
       recallAddresses(transaction, id);
       return false;
     });
     if (isRemoved) return;
-    for (let waited = 0; waited < recallEveryMs && obstacles(store).length > 0; waited += lookEveryMs)
-      await clock.sleep(lookEveryMs);
+    for (
+      let waited = 0;
+      waited < recallEveryMs && obstacles(store).length > 0;
+      waited += checkAddressesEveryMs
+    )
+      await clock.sleep(checkAddressesEveryMs);
   }
-}
-
-/** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network, and NETWORK_NOT_FOUND. */
-export function refuseUsedByServices(reader: StoreReader, id: Id): void {
-  const { name } = overlayOf(reader, id);
-  const users = virtualsIn(reader).filter(({ network }) => network === id);
-  if (users.length > 0)
-    throw new WeftError(
-      "NETWORK_HAS_ENDPOINTS",
-      `network ${name} is in use by service ${users.map((user) => user.name).join(", ")}: remove the service first`,
-    );
 }
 
 /** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
 export function recallAddresses(transaction: Transaction, id: Id): void {
   const overlay = overlayOf(transaction, id);
-  transaction.put(overlayKey(id), { ...overlay, recalls: overlay.recalls + 1 });
+  overlayTable.put(transaction, id, { ...overlay, recalls: overlay.recalls + 1 });
 }
 
 /** Records that a node has nothing left of networks that were removed by force. After the last such node, their subnets are free. */
 export function releaseRetired(transaction: Transaction, node: Id, networks: readonly Id[]): void {
   for (const id of networks) {
-    if (transaction.get(retiredFolder + id) === undefined) continue;
+    if (!retiredTable.has(transaction, id)) continue;
     freeAll(transaction, id, node);
     if (holdersOf(transaction, id).size > 0) continue;
     freeAll(transaction, id);
-    transaction.delete(retiredFolder + id);
+    retiredTable.delete(transaction, id);
   }
 }
 
 function usersOf(reader: StoreReader, network: Id): readonly NodeRecord[] {
   const holders = holdersOf(reader, network);
-  return nodesIn(reader).filter(({ id }) => holders.has(id));
+  return nodeTable.list(reader).filter(({ id }) => holders.has(id));
 }
 
 function remove(transaction: Transaction, id: Id): true {
   if (usersOf(transaction, id).length === 0) freeAll(transaction, id);
-  else transaction.put(retiredFolder + id, overlayOf(transaction, id));
-  transaction.delete(overlayKey(id));
+  else retiredTable.put(transaction, id, overlayOf(transaction, id));
+  overlayTable.delete(transaction, id);
   return true;
 }
 

@@ -5,15 +5,16 @@ import type { Heartbeat } from "../protocol.ts";
 import {
   type ClusterRecord,
   clusterIn,
-  clusterKey,
+  clusterTable,
   fabricIn,
-  fabricKey,
+  fabricTable,
   newSecret,
+  settingsKey,
 } from "./cluster-records.ts";
+import { dropsNext, isSettled, type Keyring, rotated } from "./keyring.ts";
 import { hasOtherIssuer, homesOf, issuerOfKey, type TwoAddresses, twoAddressesOf } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
-import { type NodeRecord, nodesIn, overlayKey, overlaysIn } from "./records.ts";
-import { dropsNext, isSettled, type Ring, turned } from "./rings.ts";
+import { type NodeRecord, nodeTable, overlayTable } from "./records.ts";
 
 /** How long the nodes use a key, in ms. */
 const keyLifetime = 12 * 3_600_000;
@@ -43,40 +44,43 @@ export class Rotation {
   }
 
   /** Returns the keys of the cluster, and the nodes that do not follow their last change. */
-  keys(): { readonly ring: Ring<string>; readonly lagging: readonly NodeRecord[] } {
-    const { keys: ring } = fabricIn(this.#store);
+  keys(): { readonly keyring: Keyring<string>; readonly lagging: readonly NodeRecord[] } {
+    const { keyring } = fabricIn(this.#store);
     return {
-      ring,
-      lagging: nodesIn(this.#store).filter(
-        ({ id }) => reportedBy(this.#store, id).KeysRevision !== ring.revision,
-      ),
+      keyring,
+      lagging: nodeTable
+        .list(this.#store)
+        .filter(({ id }) => reportedBy(this.#store, id).KeysRevision !== keyring.revision),
     };
   }
 
   /**
    * Does the next step of a replacement of the keys, if all nodes that answer have followed the last one. Begins a new
-   * replacement when the keys are old, when a removed node knows them, or with `isWanted`. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
+   * replacement when the keys are old, when a removed node knows them, or with `isAsked`. Throws KEYS_CHANGING if `isAsked` is set during a replacement.
    */
-  async turnKeys(isAlive: (node: Id) => boolean, isWanted = false): Promise<void> {
-    const { ring, lagging } = this.keys();
+  async turnKeys(isAlive: (node: Id) => boolean, isAsked = false): Promise<void> {
+    const { keyring, lagging } = this.keys();
     const now = this.#clock.now();
-    const age = Math.abs(now - ring.changed); // the clock may have been set back
-    const settled = isSettled(ring);
-    if (isWanted && !settled)
+    const age = Math.abs(now - keyring.changed); // the clock may have been set back
+    const settled = isSettled(keyring);
+    if (isAsked && !settled)
       throw new WeftError("KEYS_CHANGING", "the keys are being replaced now: see weft cluster keys ls");
     const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
     const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
     const isDue = settled
-      ? isWanted || areKeysKnown || age >= keyLifetime
+      ? isAsked || areKeysKnown || age >= keyLifetime
       : age >= (lagging.some(({ id }) => isAlive(id)) ? patience : keyPause);
     if (!isDue) return;
     await this.#store.transact((transaction) => {
       const fabric = fabricIn(transaction);
-      if (fabric.keys.revision !== ring.revision) return; // another manager was faster
-      transaction.put(fabricKey, { ...fabric, keys: turned(ring, () => newSecret(this.#random), now) });
+      if (fabric.keyring.revision !== keyring.revision) return; // another manager was faster
+      fabricTable.put(transaction, settingsKey, {
+        ...fabric,
+        keyring: rotated(keyring, newSecret(this.#random), now),
+      });
       const cluster = clusterIn(transaction);
       if (settled)
-        transaction.put(clusterKey, {
+        clusterTable.put(transaction, settingsKey, {
           ...cluster,
           areKeysKnown: false,
           replacesKnownKeys: cluster.areKeysKnown,
@@ -88,13 +92,15 @@ export class Rotation {
   nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return [];
-    const issuer = keyOf(cas.members[0].certificate);
+    const issuer = keyOf(cas.keys[0].certificate);
     // A thief can send heartbeats in a node's name, so the managers' own record of the certificate has to agree.
-    return nodesIn(reader).filter(
-      ({ id }) =>
-        reportedBy(reader, id).CasRevision !== cas.revision ||
-        (dropsNext(cas) && hasOtherIssuer(reader, id, issuer)),
-    );
+    return nodeTable
+      .list(reader)
+      .filter(
+        ({ id }) =>
+          reportedBy(reader, id).CasRevision !== cas.revision ||
+          (dropsNext(cas) && hasOtherIssuer(reader, id, issuer)),
+      );
   }
 
   /** Returns a node's two addresses if a replacement of the CA waits until a user confirms one. */
@@ -110,19 +116,20 @@ export class Rotation {
   awaitedNodes(reader: StoreReader = this.#store): readonly AwaitedNode[] | undefined {
     if (isSettled(clusterIn(reader).cas)) return undefined;
     const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
-    return nodesIn(reader)
+    return nodeTable
+      .list(reader)
       .map((node) => ({ node, addresses: this.addressesToConfirm(node.id, reader) }))
       .filter(({ node, addresses }) => behind.has(node.id) || addresses !== undefined);
   }
 
   /**
-   * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isWanted`. The
-   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isWanted` is set during a replacement.
+   * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isAsked`. The
+   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isAsked` is set during a replacement.
    */
-  async turnCa(isWanted = false): Promise<void> {
+  async turnCa(isAsked = false): Promise<void> {
     const { id, cas } = clusterIn(this.#store);
     const settled = isSettled(cas);
-    if (isWanted && !settled) {
+    if (isAsked && !settled) {
       const names = this.awaitedNodes()
         ?.map(({ node }) => node.hostname)
         .join(", ");
@@ -131,26 +138,26 @@ export class Rotation {
         `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
       );
     }
-    if (settled ? !isWanted : this.awaitedNodes()?.length) return;
-    const created = settled ? await createCa(id, this.#clock) : undefined;
+    if (settled ? !isAsked : this.awaitedNodes()?.length) return;
+    const added = settled ? await createCa(id, this.#clock) : cas.keys[0];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       if (cluster.cas.revision !== cas.revision) return; // another manager was faster
       if (this.awaitedNodes(transaction)?.length) return; // a renewal has come in between
-      const next = turned(cas, () => created as CertificateAuthority, this.#clock.now()); // a settled ring gets a new member
-      const isNew = next.members[0] !== cas.members[0];
+      const next = rotated(cas, added, this.#clock.now());
+      const isNew = next.keys[0] !== cas.keys[0];
       const fabric = fabricIn(transaction);
-      transaction.put(clusterKey, {
+      clusterTable.put(transaction, settingsKey, {
         ...cluster,
         cas: next,
         areKeysKnown: cluster.areKeysKnown || isSettled(next),
         ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
       });
-      transaction.put(fabricKey, { ...fabric, cas: certificatesOf(next) });
+      fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
       // A thief may have given a node's addresses back. A recall makes each node name all addresses that it uses.
       if (isSettled(next))
-        for (const overlay of overlaysIn(transaction))
-          transaction.put(overlayKey(overlay.id), { ...overlay, recalls: overlay.recalls + 1 });
+        for (const overlay of overlayTable.list(transaction))
+          overlayTable.put(transaction, overlay.id, { ...overlay, recalls: overlay.recalls + 1 });
     });
   }
 }
@@ -167,13 +174,13 @@ export function believedHeartbeat(
 ): Heartbeat {
   const { cas } = clusterIn(reader);
   if (key === undefined || !dropsNext(cas)) return heartbeat;
-  if (issuerOfKey(reader, node, key) === keyOf(cas.members[0].certificate)) return heartbeat;
+  if (issuerOfKey(reader, node, key) === keyOf(cas.keys[0].certificate)) return heartbeat;
   return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 
 /** Returns a new join token for each role. A token pins the CA that signs, and names the data path port. */
 export function newTokens(
-  { members: [ca] }: Ring<CertificateAuthority>,
+  { keys: [ca] }: Keyring<CertificateAuthority>,
   dataPort: number,
   random: Random,
 ): ClusterRecord["tokens"] {
@@ -182,7 +189,7 @@ export function newTokens(
 }
 
 /** Returns the CAs without their private keys, as all nodes may have them. */
-export function certificatesOf(cas: Ring<CertificateAuthority>): Ring<string> {
-  const [first, ...others] = cas.members;
-  return { ...cas, members: [first.certificate, ...others.map(({ certificate }) => certificate)] };
+export function certificatesOf(cas: Keyring<CertificateAuthority>): Keyring<string> {
+  const [first, ...others] = cas.keys;
+  return { ...cas, keys: [first.certificate, ...others.map(({ certificate }) => certificate)] };
 }

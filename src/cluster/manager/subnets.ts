@@ -1,3 +1,4 @@
+import { z } from "zod";
 import { checkName } from "../../cnm/index.ts";
 import {
   type Clock,
@@ -5,6 +6,7 @@ import {
   type Id,
   isWeftError,
   lengthOf,
+  newId,
   overlaps,
   type Prefix,
   parseAddress,
@@ -28,14 +30,16 @@ import {
   uniqueLocalPool,
 } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
+import { PrefixText } from "../../store/index.ts";
+import type { ManagerParts } from "../feature.ts";
+import { clusterIn } from "./cluster-records.ts";
 import {
   type NodeRecord,
-  nodesIn,
+  nodeTable,
   type OverlayRecord,
   type OverlaySubnet,
-  overlayKey,
-  overlaysIn,
-  retiredIn,
+  overlayTable,
+  retiredTable,
 } from "./records.ts";
 
 /** A user's request for an overlay network. */
@@ -62,6 +66,16 @@ export interface SubnetSource {
  */
 const firstVni = 0x80_0000;
 
+/** Records a new overlay network with the cluster's address pools; see {@link createOverlay}. */
+export function addOverlay(
+  transaction: Transaction,
+  { clock, random }: Omit<ManagerParts, "store">,
+  request: OverlayRequest,
+): OverlayRecord {
+  const { id: cluster, pools } = clusterIn(transaction);
+  return createOverlay(transaction, newId(random), request, { cluster, pools }, clock);
+}
+
 /**
  * Records a new overlay network with a VNI and subnets that no other network of the cluster has. Throws INVALID_NAME,
  * NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP and POOLS_EXHAUSTED; the transaction
@@ -74,10 +88,10 @@ export function createOverlay(
   source: SubnetSource,
   clock: Clock,
 ): OverlayRecord {
-  const overlays = overlaysIn(transaction);
-  const retired = retiredIn(transaction);
+  const overlays = overlayTable.list(transaction);
+  const retired = retiredTable.list(transaction);
   const others = [...overlays, ...retired];
-  const nodes = nodesIn(transaction);
+  const nodes = nodeTable.list(transaction);
   const { name, internal, labels } = request;
   checkName("network", name);
   if (overlays.some((other) => other.name === name))
@@ -94,7 +108,7 @@ export function createOverlay(
     created: clock.now(),
     recalls: 0,
   };
-  transaction.put(overlayKey(id), overlay);
+  overlayTable.put(transaction, id, overlay);
   return overlay;
 }
 
@@ -218,8 +232,10 @@ function besideNodes<T>(
 
 /** Names the manager with the largest subnet in the way. */
 function exhausted(managers: readonly NodeRecord[], cause: WeftError): WeftError {
-  const excluded = cause.details.excluded as readonly Prefix[]; // PoolTable.allocateAny() wrote it
-  const [largest] = [...excluded].sort((a, b) => lengthOf(a) - lengthOf(b));
+  const [largest] = z
+    .array(PrefixText)
+    .parse(cause.details.excluded)
+    .sort((a, b) => lengthOf(a) - lengthOf(b));
   const node = managers.find(({ subnets }) => subnets.some((one) => one === largest));
   const why = node === undefined ? "" : `, also because node ${node.hostname} is connected to ${largest}`;
   return new WeftError(

@@ -1,25 +1,25 @@
 import type { Id, IpAddress } from "../../core/index.ts";
-import { readAssigned } from "../manager/addresses.ts";
+import type { AssignedAddresses } from "../manager/addresses.ts";
 
 /**
- * Which node or service has which address of the overlay networks, as the managers' records say. A node keeps this only in memory:
+ * Which holder has which address of the overlay networks, as the managers' records say. A node keeps this only in memory:
  * it changes with every few containers anywhere, and the node can do without it.
  */
 export class AddressHolders {
-  readonly #entries = new Map<string, ReturnType<typeof readAssigned>>();
+  readonly #entries = new Map<string, AssignedAddresses>();
   /** The holders by network and address. */
   readonly #holders = new Map<string, Id>();
 
-  /** Takes a changed entry of assignedFolder. The value null deletes it. */
-  take(key: string, value: unknown): void {
+  /** Takes a changed record of assignedTable. Undefined deletes it. */
+  take(key: string, entry: AssignedAddresses | undefined): void {
     const former = this.#entries.get(key);
     for (const address of former?.addresses ?? [])
       if (former !== undefined && this.holderOf(former.network, address) === former.holder)
         this.#holders.delete(`${former.network} ${address}`);
-    const entry = readAssigned(key, value);
+    this.#entries.delete(key);
+    if (entry === undefined || entry.addresses.length === 0) return;
+    this.#entries.set(key, entry);
     for (const address of entry.addresses) this.#holders.set(`${entry.network} ${address}`, entry.holder);
-    if (entry.addresses.length === 0) this.#entries.delete(key);
-    else this.#entries.set(key, entry);
   }
 
   clear(): void {

@@ -1,28 +1,31 @@
 import { join } from "node:path";
 import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../cnm/index.ts";
-import { type Clock, type Id, isWeftError, messageOf, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, type Jobs, type Random, WeftError } from "../../core/index.ts";
 import { hostParts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
+import type { ClusterFeature } from "../feature.ts";
 import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
-import { overlayKey, votersAmong } from "../manager/records.ts";
+import { votersAmong } from "../manager/records.ts";
 import type { AwaitedNode } from "../manager/rotation.ts";
+import { managerRoutes } from "../manager/routes.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
+import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
-import type { ManagerAddress } from "./manager-client.ts";
 import { Managers } from "./managers.ts";
+import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
+import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
-import { type MemberRecord, NodeRecords, notInCluster } from "./node-records.ts";
+import { NodeRecords, notInCluster } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
-import type { NodeLog } from "./problems.ts";
-import { changeRole, type Quorum, type QuorumParts, quorumOf, untilSeated } from "./quorum.ts";
+import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
 
@@ -36,6 +39,8 @@ export interface ClusterNodeInit {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: NodeLog;
+  readonly jobs: Jobs;
+  readonly features: readonly ClusterFeature[];
   /** Default: the machine's own. */
   readonly network?: NodeNetwork;
 }
@@ -69,8 +74,6 @@ export interface NodeHealth {
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
-  /** What failed and is tried again. */
-  readonly problems: readonly { readonly what: string; readonly message: string }[];
 }
 
 /**
@@ -89,26 +92,23 @@ export class ClusterNode {
   #session: Session | undefined;
 
   constructor(init: ClusterNodeInit) {
-    const { store, log, clock, random } = init;
+    const { store, log, clock, random, jobs, features } = init;
     this.#init = init;
-    this.#records = new NodeRecords(new FolderStore(store, "node/"));
+    this.#records = new NodeRecords(new FolderStore(store, "node/"), tablesWith(features));
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#managerStore = new FolderStore(store, "manager/");
-    this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock);
+    this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
     this.overlay = new NodeOverlay({
       store,
       clock,
       random,
       records: this.#records,
-      ask: (network, request) => this.managers.ask((manager) => manager.assignAddresses(network, request)),
-      onReserveError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
+      ask: (network, request) => this.managers.call(managerRoutes.assignAddresses, request, network),
+      onIpamError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
       etcdPeers: () => this.#session?.role.etcdPeers(),
-      removal: () => {
-        const problem = this.#session?.problems.get("manager");
-        return isWeftError(problem, "NODE_REMOVED") ? problem : undefined;
-      },
+      removal: () => this.#session?.removal,
       onJoin: (network) => this.#session?.remotes.check(network),
       onEncryptionChange: () => void this.#session?.update(),
     });
@@ -147,7 +147,8 @@ export class ClusterNode {
   async create(options: InitOptions): Promise<MemberRecord> {
     this.#refuseSecondCluster();
     refuseSharedPort(options.dataPort, options.gossipPort);
-    const manager = new Manager(this.#managerStore, this.#init.clock, this.#init.random);
+    const { clock, random, features } = this.#init;
+    const manager = new Manager(this.#managerStore, clock, random, features);
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
       await manager.create(options);
@@ -193,8 +194,8 @@ export class ClusterNode {
     this.#refuseSecondCluster();
     refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
     const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
-    const membership = await this.#network.join(manager, token, facts);
-    return this.#become({ ...membership, manager, advertise, dataPath, chosen: withChoice([], facts) });
+    const admission = await this.#network.join(manager, token, facts);
+    return this.#become({ ...admission, manager, advertise, dataPath, chosen: withChoice([], facts) });
   }
 
   /**
@@ -207,7 +208,7 @@ export class ClusterNode {
     if (!force) this.#refuseToLeave();
     try {
       if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
-      await session.managers.ask((manager) => manager.leave());
+      await session.managers.call(managerRoutes.leave);
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
     }
@@ -216,18 +217,19 @@ export class ClusterNode {
 
   /**
    * Tells a manager that this host leaves the cluster, and deletes this host's etcd. For a host from which weft is removed. Throws
-   * the errors of ManagerClient.leave().
+   * a manager's errors.
    */
   async leaveForGood(): Promise<void> {
     await this.#etcd.erase();
-    if (this.member === undefined || (this.member.listen !== undefined && !this.#hasOtherManagers)) return;
+    if (this.member === undefined || (this.member.management !== undefined && !this.#hasOtherManagers))
+      return;
     const managers = new Managers({
       ...this.#init,
       network: this.#network,
       records: this.#records,
       gossip: () => undefined,
     });
-    await managers.ask((manager) => manager.leave());
+    await managers.call(managerRoutes.leave);
   }
 
   /**
@@ -237,12 +239,12 @@ export class ClusterNode {
   async createNetwork(request: OverlayRequest): Promise<Id> {
     const manager = this.manager;
     const overlay = await manager.createOverlay(request);
-    await this.#records.take({ Complete: false, Records: { [overlayKey(overlay.id)]: overlay } });
+    await this.#records.takeOverlay(overlay.id, overlay);
     await this.#joined.update();
-    const problem = this.#joined.problems.get(overlay.id);
+    const problem = this.#joined.overlays.failureOf(overlay.id);
     if (problem === undefined) return overlay.id;
     await manager.removeOverlay(overlay.id);
-    await this.#records.take({ Complete: false, Records: { [overlayKey(overlay.id)]: null } });
+    await this.#records.takeOverlay(overlay.id, undefined);
     throw problem;
   }
 
@@ -250,7 +252,7 @@ export class ClusterNode {
   async removeNetwork(id: Id, { force = false } = {}): Promise<void> {
     const session = this.#joined;
     await this.manager.removeOverlay(id, { force });
-    await this.#records.take({ Complete: false, Records: { [overlayKey(id)]: null } });
+    await this.#records.takeOverlay(id, undefined);
     await session.update();
   }
 
@@ -272,8 +274,6 @@ export class ClusterNode {
     if (session === undefined) return undefined;
     await session.tunnels.keepPorts({ again: true });
     const [quorum] = await Promise.all([this.quorum(), session.checkPaths({ again: true })]);
-    const names = new Map<string, string>(this.#overlays().map(({ id, name }) => [id, name]));
-    for (const { id, name } of this.#records.overlays) names.set(id, name);
     const nodes = this.#records.nodes;
     return {
       quorum,
@@ -283,12 +283,6 @@ export class ClusterNode {
       awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
       droppedEntries: this.droppedEntries,
       paths: session.paths.all().filter(({ node }) => this.isAlive(node.id)),
-      problems: [...session.problems]
-        .filter(([what]) => what !== "heartbeats" || !session.problems.has("manager"))
-        .map(([what, error]) => {
-          const network = names.get(what);
-          return { what: network === undefined ? what : `network ${network}`, message: messageOf(error) };
-        }),
     };
   }
 
@@ -315,7 +309,7 @@ export class ClusterNode {
 
   /** Whether other managers count on this host's vote. */
   get isOneOfManagers(): boolean {
-    return this.#records.own?.seat?.votes === true && this.#hasOtherManagers;
+    return this.#records.own?.membership?.state === "voter" && this.#hasOtherManagers;
   }
 
   /** Asks the managers whether they answer. Throws NOT_IN_CLUSTER. */
@@ -333,16 +327,18 @@ export class ClusterNode {
     return this.#joined.managers;
   }
 
-  /** Resolves when this host has the networks and services of its records. Throws the reason if it lacks one of `networks`. */
+  /** Resolves when this host matches its records. Throws the reason if it lacks one of `networks`. */
   async catchUp(networks: readonly string[]): Promise<void> {
     const session = this.#joined;
     await session.update();
-    for (const { id, name } of this.#records.overlays)
-      if (networks.includes(name) && session.problems.has(id)) throw session.problems.get(id);
+    for (const { id } of this.#records.overlays.filter(({ name }) => networks.includes(name))) {
+      const failure = session.overlays.failureOf(id);
+      if (failure !== undefined) throw failure;
+    }
   }
 
   /** Takes the controller's events, also those from before {@link start}. */
-  heed({ event }: ControllerEvent): void {
+  handleEvent({ event }: ControllerEvent): void {
     if (event !== "states-lost") return;
     this.overlay.peers.renew();
     void this.#session?.update();
@@ -366,7 +362,7 @@ export class ClusterNode {
   }
 
   get #quorumParts(): QuorumParts {
-    return { session: this.#joined, records: this.#records, clock: this.#init.clock };
+    return { ...this.#init, session: this.#joined, records: this.#records };
   }
 
   get #hasOtherManagers(): boolean {
@@ -378,21 +374,22 @@ export class ClusterNode {
     if (this.#controller !== undefined) this.start(this.#controller);
     const session = this.#joined;
     await Promise.race([session.ready, this.#init.clock.sleep(readyTimeoutMs)]);
-    let problem = session.problems.get("manager's server") ?? session.problems.get("gossip");
-    if (member.listen === undefined && this.#records.own?.role === "manager")
-      problem ??= await untilSeated(this.#quorumParts, member.node, "manager").catch(
+    let problem = session.startFailure;
+    if (member.management === undefined && this.#records.own?.role === "manager")
+      problem ??= await untilRoleTaken(this.#quorumParts, member.node, "manager").catch(
         (error: unknown) => error,
       );
     if (problem === undefined) return member;
     // With a vote, this host has to leave in order, or the other managers may lose their quorum.
-    await this.leave({ force: this.#records.own?.seat?.votes !== true });
+    await this.leave({ force: this.#records.own?.membership?.state !== "voter" });
     throw problem;
   }
 
   /** Removes everything of the cluster from this host. After an error, {@link leave} can try again. */
   async #end(session: Session): Promise<void> {
     await session.close({ leaves: true });
-    await this.#controller?.setServices([]);
+    for (const feature of this.#init.features)
+      if (this.#controller !== undefined) await feature.leave?.(this.#controller);
     for (const network of this.#overlays()) {
       for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
       await network.delete();
@@ -423,7 +420,7 @@ export class ClusterNode {
     const reason =
       used.length > 0
         ? `sandboxes on this host use its networks: ${used.join(", ")}`
-        : this.member?.listen === undefined || this.#hasOtherManagers
+        : this.member?.management === undefined || this.#hasOtherManagers
           ? undefined
           : "this is its last manager, and the cluster ends with it";
     if (reason !== undefined)

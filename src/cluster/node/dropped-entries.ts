@@ -1,6 +1,6 @@
 import { type Clock, type Id, shortId } from "../../core/index.ts";
+import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
-import type { NodeLog } from "./problems.ts";
 
 /** How long gossip and the records may disagree about an honest node, in ms. */
 const lateMs = 4000;

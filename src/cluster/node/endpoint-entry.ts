@@ -1,5 +1,7 @@
 // An endpoint as an entry of gossip. Every node has the key of the gossip, so an entry may come from a hostile node.
+
 import { z } from "zod";
+import { Backend } from "../../balancer/index.ts";
 import type { RemoteRecord } from "../../cnm/index.ts";
 import {
   type Id,
@@ -12,7 +14,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Announcement } from "../../drivers/index.ts";
-import { IdText, listOf, longestEntry } from "../protocol.ts";
+import { listOf, longestEntry } from "../protocol.ts";
 
 /** The most names of an endpoint, and the longest name (RFC 1035 §2.3.4). */
 const mostNames = 256;
@@ -55,7 +57,7 @@ const Entry = z.object({
     .custom((members) => typeof members === "object" && Object.keys(members ?? {}).length <= mostAnnounced)
     .pipe(z.record(z.string().max(longestName), z.string().max(2048)))
     .optional(),
-  backend: z.object({ service: IdText, weight: z.int().min(0).max(100) }).optional(),
+  backend: Backend.optional(),
 });
 
 /** What a node says in each of its entries about itself. */

@@ -1,13 +1,15 @@
-import { type Clock, isIpv4, parseAddress, type Random, WeftError } from "../../core/index.ts";
+import { isIpv4, parseAddress, WeftError } from "../../core/index.ts";
 import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
+import { recordsFor } from "../manager/record-stream.ts";
+import { nodeTable } from "../manager/records.ts";
 import type { RecordChanges } from "../protocol.ts";
-import type { ManagerAddress } from "./manager-client.ts";
 import { localAddressFor } from "./managers.ts";
+import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
-import type { MemberRecord, NodeRecords } from "./node-records.ts";
+import type { NodeRecords } from "./node-records.ts";
 import { refuseTakenPorts } from "./tunnel-ports.ts";
 
 /** The TCP port of managers, as in Docker's swarm. */
@@ -23,7 +25,7 @@ export interface HostAddresses {
 
 /**
  * Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION, PORT_IN_USE and the errors
- * of Manager.join().
+ * of Manager.authority.join().
  */
 export async function firstManager(
   host: FactSources,
@@ -34,11 +36,14 @@ export async function firstManager(
   refuseTakenPorts(host.facts, manager.info().dataPort);
   const Node = await nodeFacts(host, { advertise, dataPath });
   const { key, request } = await createSigningRequest();
-  const joined = await manager.join(manager.joinToken(role), { SigningRequest: request, Node });
+  const joined = await manager.authority.join(manager.authority.joinToken(role), {
+    SigningRequest: request,
+    Node,
+  });
   return {
     cluster: joined.Cluster,
     node: joined.Node,
-    credentials: { certificate: joined.Certificate, key, ca: manager.cluster.ca },
+    credentials: { certificate: joined.Certificate, key, ca: manager.authority.ca },
     ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
     advertise,
     dataPath,
@@ -59,46 +64,48 @@ export interface Restoration {
  * {@link firstManager}.
  */
 export async function restoredManager(
-  { clock, random, ...host }: FactSources & { readonly clock: Clock; readonly random: Random },
+  { clock, random, features, ...host }: FactSources & Pick<Manager, "clock" | "random" | "features">,
   backup: Uint8Array,
   records: NodeRecords,
   addresses: HostAddresses,
 ): Promise<Restoration> {
-  const { member: former, own, fabric } = records;
+  const { member: former, own } = records;
   const store = await readBackup(backup);
-  const manager = new Manager(store, clock, random);
-  const { ca } = manager.cluster;
-  const refusal =
-    former &&
-    [
-      manager.isRemoved(former.node) &&
-        "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
-      records.isRemoved(former.node) &&
-        "this host was demoted, so no node would trust it as a manager: restore on another node",
-      fabric !== undefined &&
-        !ca.includes(fabric.cas.members[0]) &&
-        "the backup is older than the cluster's CA, so no node would trust it: use a newer backup",
-      Object.values(addresses).some((one) => one !== undefined) &&
-        "this host keeps its addresses in the cluster: leave the options out",
-    ].find((one) => one !== false);
-  if (refusal !== undefined) throw new WeftError("INVALID_REQUEST", refusal);
+  const manager = new Manager(store, clock, random, features);
+  const { ca } = manager.authority;
+  if (former !== undefined) checkRestore(manager, records, addresses);
 
   const node = former ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random);
   const { key, request } = await createSigningRequest();
-  const { Certificate: certificate } = await manager.renew({ id: node.node }, request);
-  const listen = node.listen ?? anyAddress(own?.address ?? "0.0.0.0", node.manager.port);
+  const { Certificate: certificate } = await manager.authority.renew({ id: node.node }, request);
+  const listen = node.management?.listen ?? anyAddress(own?.address ?? "0.0.0.0", node.manager.port);
   return {
     member: {
       ...node,
       ...servedAt(listen),
       credentials: { certificate, key, ca },
-      etcd: undefined,
       renewal: undefined,
     },
     entries: [...store.range("")],
-    copies: manager.recordsFor(node.node),
+    copies: recordsFor(manager, node.node),
   };
+}
+
+/** Throws INVALID_REQUEST if a host that is a node cannot become the manager of the records in a backup. */
+function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddresses): void {
+  const { joined, fabric } = records;
+  const refuse = (why: string) => new WeftError("INVALID_REQUEST", why);
+  if (!nodeTable.has(backup.store, joined.node))
+    throw refuse(
+      "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
+    );
+  if (records.isRemoved(joined.node))
+    throw refuse("this host was demoted, so no node would trust it as a manager: restore on another node");
+  if (fabric !== undefined && !backup.authority.ca.includes(fabric.cas.keys[0]))
+    throw refuse("the backup is older than the cluster's CA, so no node would trust it: use a newer backup");
+  if (Object.values(addresses).some((one) => one !== undefined))
+    throw refuse("this host keeps its addresses in the cluster: leave the options out");
 }
 
 /** Returns where a manager listens by default: on all addresses of the family of its own address. */
@@ -106,6 +113,6 @@ export function anyAddress(own: string, port: number): ManagerAddress {
   return { host: isIpv4(parseAddress(own)) ? "0.0.0.0" : "::", port };
 }
 
-function servedAt(listen: ManagerAddress): Pick<MemberRecord, "listen" | "manager"> {
-  return { listen, manager: { ...listen, host: localAddressFor(listen.host) } };
+function servedAt(listen: ManagerAddress): Pick<MemberRecord, "management" | "manager"> {
+  return { management: { store: "own", listen }, manager: { ...listen, host: localAddressFor(listen.host) } };
 }

@@ -1,15 +1,17 @@
-import { type Clock, deepEqual, type Id, newId, type Random } from "../../core/index.ts";
+import { type Clock, deepEqual, type Id, type Job, type Jobs, newId, type Random } from "../../core/index.ts";
 import { defaultTimes, heartbeatsPerTimeout } from "../manager/node-status.ts";
+import { managerRoutes } from "../manager/routes.ts";
+import type { ManagerCaller } from "../manager-route.ts";
 import { type EntryText, type Goodbye, goodbyeBytes, type Heartbeat, mostEndpoints } from "../protocol.ts";
-import type { Managers } from "./managers.ts";
 import type { NodeRecords } from "./node-records.ts";
-import type { Problems } from "./problems.ts";
 
 /** The parts of a node that {@link Heartbeats} uses. */
 export interface HeartbeatsInit {
   readonly records: NodeRecords;
-  readonly managers: Managers;
-  readonly problems: Problems;
+  readonly managers: ManagerCaller;
+  readonly jobs: Jobs;
+  /** The job that follows the managers' records. */
+  readonly stream: Job;
   readonly clock: Clock;
   readonly random: Random;
   /** Returns what the node has to say now. */
@@ -24,38 +26,26 @@ const retryMs = 1000;
 /** Tells a manager again and again that this node is alive, and at last that its daemon ends. */
 export class Heartbeats {
   readonly #init: HeartbeatsInit;
+  readonly job: Job;
   readonly #run: Id;
   #sent: Omit<Heartbeat, "Run"> | undefined;
-  #pause = new AbortController();
   /** The time between two heartbeats with which the last pause began, in ms. */
   #pausedFor = 0;
 
   constructor(init: HeartbeatsInit) {
     this.#init = init;
+    this.job = init.jobs.add("heartbeats", { cause: init.stream });
     this.#run = newId(init.random);
   }
 
-  /** Sends heartbeats until `signal` fires. Never rejects. */
-  async run(signal: AbortSignal): Promise<void> {
-    const { problems, clock } = this.#init;
-    signal.addEventListener("abort", () => this.#pause.abort(), { once: true });
-    while (!signal.aborted) {
-      this.#pause = new AbortController();
-      const began = clock.monotonic();
-      await problems.attempt("heartbeats", () => this.#send());
-      const everyMs = this.#everyMs;
-      this.#pausedFor = everyMs;
-      const pauseMs = problems.has("heartbeats") ? Math.min(everyMs, retryMs) : everyMs;
-      if (!this.#pause.signal.aborted)
-        await clock
-          .sleep(Math.max(0, began + pauseMs - clock.monotonic()), this.#pause.signal)
-          .catch(() => {}); // there is news, or the end
-    }
+  /** Sends heartbeats until the jobs end. They never back off: a node that waits longer would lose its tasks. */
+  run(): void {
+    void this.job.repeat({ pauseMs: Number.POSITIVE_INFINITY }, () => this.#beat());
   }
 
   /** Sends the next heartbeat at once if it has news, or if the cluster's timeout has changed. */
   hurry(): void {
-    if (this.#pausedFor !== this.#everyMs || !deepEqual(this.#sent, this.#init.words())) this.#pause.abort();
+    if (this.#pausedFor !== this.#everyMs || !deepEqual(this.#sent, this.#init.words())) this.job.wake();
   }
 
   /** Says that this node's daemon ends. Returns false if no manager has confirmed it in time. Throws a manager's errors. */
@@ -67,7 +57,7 @@ export class Heartbeats {
       return bytes <= goodbyeBytes;
     });
     const done = new AbortController();
-    const said = managers.ask((manager) => manager.goodbye({ Run: this.#run, Reason, Endpoints }));
+    const said = managers.call(managerRoutes.goodbye, { Run: this.#run, Reason, Endpoints });
     return Promise.race([
       said.then(() => true),
       clock.sleep(goodbyeMs, done.signal).then(() => false),
@@ -78,9 +68,20 @@ export class Heartbeats {
     return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
   }
 
-  #send(): Promise<void> {
-    const words = this.#init.words();
-    this.#sent = words;
-    return this.#init.managers.ask((manager) => manager.heartbeat({ Run: this.#run, ...words }));
+  async #beat(): Promise<void> {
+    const { managers, clock, stream } = this.#init;
+    const began = clock.monotonic();
+    let isHeard = false;
+    try {
+      this.#sent = this.#init.words();
+      await managers.call(managerRoutes.heartbeat, { Run: this.#run, ...this.#sent });
+      isHeard = true;
+      // A manager is back, so the stream need not wait for the end of its back-off.
+      if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();
+    } finally {
+      this.#pausedFor = this.#everyMs;
+      const pauseMs = isHeard ? this.#pausedFor : Math.min(this.#pausedFor, retryMs);
+      this.job.runAgainIn(began + pauseMs - clock.monotonic());
+    }
   }
 }

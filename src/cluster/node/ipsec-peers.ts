@@ -1,12 +1,16 @@
+import { z } from "zod";
 import type { Clock, IpAddress, Random } from "../../core/index.ts";
+import { parseAddress } from "../../core/index.ts";
 import type { EncryptingHost } from "../../drivers/index.ts";
 import type { Store } from "../../store/index.ts";
+import { mapOf, readRecord, recordOf } from "../../store/index.ts";
 
-interface PeersRecord {
-  readonly epoch: string;
+const PeersRecord = recordOf({
+  epoch: z.string(),
   /** The epochs of the other hosts by their VTEPs. */
-  readonly peers: Readonly<Record<string, string>>;
-}
+  peers: mapOf(z.string()),
+});
+type PeersRecord = z.infer<typeof PeersRecord>;
 
 const key = "peers";
 const timeDigits = 12;
@@ -37,7 +41,8 @@ export class IpsecPeers {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
-    this.#record = (store.get(key) as PeersRecord | undefined) ?? this.#fresh(); // only #put() writes it
+    const stored = store.get(key);
+    this.#record = stored === undefined ? this.#fresh() : readRecord(PeersRecord, `ipsec/${key}`, stored);
     this.#storedEpoch = this.#record.epoch;
   }
 
@@ -47,7 +52,7 @@ export class IpsecPeers {
   }
 
   get all(): readonly EncryptingHost[] {
-    return Object.entries(this.#record.peers).map(([vtep, epoch]) => ({ vtep: vtep as IpAddress, epoch })); // see meet()
+    return Object.entries(this.#record.peers).map(([vtep, epoch]) => ({ vtep: parseAddress(vtep), epoch }));
   }
 
   /**
@@ -73,7 +78,7 @@ export class IpsecPeers {
   /** Forgets the peers that are no nodes of the cluster any more. */
   keepOnly(vteps: ReadonlySet<IpAddress>): void {
     const { epoch, peers } = this.#record;
-    const kept = Object.entries(peers).filter(([vtep]) => vteps.has(vtep as IpAddress)); // see meet()
+    const kept = Object.entries(peers).filter(([vtep]) => vteps.has(parseAddress(vtep)));
     if (kept.length < Object.keys(peers).length) this.#put({ epoch, peers: Object.fromEntries(kept) });
   }
 

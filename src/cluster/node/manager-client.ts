@@ -1,7 +1,8 @@
-import { z } from "zod";
+import type { z } from "zod";
 import { type ApiRequest, Connection, linesOf } from "../../api/index.ts";
 import {
   type Clock,
+  compact,
   type Id,
   isWeftError,
   parseForeignJson,
@@ -9,35 +10,10 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
-import {
-  Addresses,
-  type AddressesRequest,
-  type Goodbye,
-  HeardNodes,
-  type Heartbeat,
-  Joined,
-  type LogBatch,
-  LogReceipt,
-  ManagerStatus,
-  type NodeFacts,
-  RecordChanges,
-  Renewed,
-  silenceMs,
-  type TaskReports,
-} from "../protocol.ts";
-
-/** The address of a manager. */
-export interface ManagerAddress {
-  readonly host: string;
-  readonly port: number;
-}
-
-/** What a node has to keep to stay in the cluster. */
-export interface Membership {
-  readonly cluster: Id;
-  readonly node: Id;
-  readonly credentials: NodeCredentials;
-}
+import { managerRoutes, recordsPath } from "../manager/routes.ts";
+import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
+import { Joined, type NodeFacts, RecordChanges, silenceMs } from "../protocol.ts";
+import type { Admission, ManagerAddress } from "./member-record.ts";
 
 /** How long a node waits for a manager's certificate, and for each answer, in ms. */
 const timeoutMs = 10_000;
@@ -53,24 +29,24 @@ export async function joinCluster(
   { host, port }: ManagerAddress,
   token: string,
   facts: NodeFacts,
-): Promise<Membership> {
+): Promise<Admission> {
   const ca = await fetchCa(token, host, port, AbortSignal.timeout(timeoutMs));
   const { key, request } = await createSigningRequest();
   const isRemoved = () => false; // this node knows no other nodes yet
   const connection = new Connection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
-  const joining = { ...post("/v1/join", { SigningRequest: request, Node: facts }), token };
+  const joining = { ...requestOf(managerRoutes.join, { SigningRequest: request, Node: facts }), token };
   const { Cluster, Node, Certificate } = await answerOf(connection, joining, Joined);
   return { cluster: Cluster, node: Node, credentials: { certificate: Certificate, key, ca } };
 }
 
 /** A node's connection to a manager. The methods throw the errors of the manager, and those of Connection.send(). */
-export class ManagerClient {
+export class ManagerClient implements ManagerCaller {
   readonly #connection: Connection;
   /** For the requests that come every second. A TLS handshake for each would cost the manager too much. */
   readonly #kept: Connection;
   readonly #clock: Clock;
 
-  /** `isRemoved` says which managers were removed from the cluster. The records have their ids: removedManagerKey(). */
+  /** `isRemoved` says which managers were removed from the cluster. */
   constructor(
     { host, port }: ManagerAddress,
     credentials: NodeCredentials,
@@ -83,56 +59,10 @@ export class ManagerClient {
     this.#clock = clock;
   }
 
-  /** Returns a new certificate for the key of a signing request. */
-  renew(SigningRequest: string): Promise<Renewed> {
-    return answerOf(this.#connection, post("/v1/certificate", { SigningRequest }), Renewed);
-  }
-
-  /** Returns a certificate for this manager's etcd. */
-  certifyEtcd(SigningRequest: string): Promise<Renewed> {
-    return answerOf(this.#connection, post("/v1/etcd/certificate", { SigningRequest }), Renewed);
-  }
-
-  status(): Promise<ManagerStatus> {
-    return answerOf(this.#connection, { Method: "GET", Path: "/v1/status" }, ManagerStatus);
-  }
-
-  heartbeat(heartbeat: Heartbeat): Promise<void> {
-    return answerOf(
-      this.#kept,
-      { ...post("/v1/heartbeat", heartbeat), isIdempotent: true },
-      Nothing,
-      quickMs,
-    );
-  }
-
-  goodbye(goodbye: Goodbye): Promise<void> {
-    return answerOf(this.#kept, { ...post("/v1/goodbye", goodbye), isIdempotent: true }, Nothing, quickMs);
-  }
-
-  /** Returns whose heartbeats the manager gets. Only for managers. */
-  heard(): Promise<HeardNodes> {
-    return answerOf(this.#kept, { Method: "GET", Path: "/v1/heard" }, HeardNodes, quickMs);
-  }
-
-  update(facts: NodeFacts): Promise<void> {
-    return answerOf(this.#connection, post("/v1/node", facts), Nothing);
-  }
-
-  leave(): Promise<void> {
-    return answerOf(this.#connection, { Method: "DELETE", Path: "/v1/node" }, Nothing);
-  }
-
-  assignAddresses(network: Id, request: AddressesRequest): Promise<Addresses> {
-    return answerOf(this.#connection, post(`/v1/networks/${network}/addresses`, request), Addresses);
-  }
-
-  reportTasks(reports: TaskReports): Promise<void> {
-    return answerOf(this.#connection, post("/v1/tasks", reports), Nothing);
-  }
-
-  sendLogs(batch: LogBatch): Promise<LogReceipt> {
-    return answerOf(this.#connection, post("/v1/logs", batch), LogReceipt);
+  call<Body, Answer>(route: ManagerRoute<never, Body, Answer>, body?: Body, reference = ""): Promise<Answer> {
+    const request = requestOf(route, body, reference);
+    if (!route.isFrequent) return answerOf(this.#connection, request, route.answer);
+    return answerOf(this.#kept, { ...request, isIdempotent: true }, route.answer, quickMs);
   }
 
   /**
@@ -143,7 +73,7 @@ export class ManagerClient {
     const end = new AbortController();
     const either = AbortSignal.any([signal, end.signal]);
     try {
-      const request = { Method: "GET", Path: "/v1/records" } as const;
+      const request = { Method: "GET", Path: recordsPath } as const;
       const answer = await this.#inTime(this.#connection.send(request, either));
       const chunks = this.#heard(this.#connection.chunks(answer, either));
       for await (const line of linesOf(chunks)) yield read(line, RecordChanges);
@@ -174,26 +104,24 @@ export class ManagerClient {
   }
 }
 
-/** The answer to a request that only has to succeed. */
-const Nothing = z.void();
-
-function post(Path: string, Body: unknown): ApiRequest {
-  return { Method: "POST", Path, Body };
+function requestOf({ method, path }: ManagerRoute<never>, Body: unknown, reference = ""): ApiRequest {
+  return { Method: method, Path: path.replace("{reference}", reference), ...compact({ Body }) };
 }
 
-/** Throws MANAGER_UNREACHABLE if the manager is silent for `patienceMs`, besides the errors of Connection.send() and {@link read}. */
+/** Throws MANAGER_UNREACHABLE if the manager is silent for `answerWithinMs`, besides the errors of Connection.send() and {@link read}. */
 async function answerOf<T>(
   connection: Connection,
   request: ApiRequest,
-  schema: z.ZodType<T>,
-  patienceMs = timeoutMs,
+  schema: z.ZodType<T> | undefined,
+  answerWithinMs = timeoutMs,
 ): Promise<T> {
-  const signal = AbortSignal.timeout(patienceMs);
+  const signal = AbortSignal.timeout(answerWithinMs);
   try {
-    return read(await connection.text(await connection.send(request, signal), signal), schema);
+    const text = await connection.text(await connection.send(request, signal), signal);
+    return schema === undefined ? (undefined as T) : read(text, schema); // a route without a schema has the answer void
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
-    const message = `the manager did not answer within ${patienceMs / 1000} s: the request may have been carried out or not`;
+    const message = `the manager did not answer within ${answerWithinMs / 1000} s: the request may have been carried out or not`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
   }
 }
@@ -201,7 +129,7 @@ async function answerOf<T>(
 /** Throws BAD_ANSWER. The error has no cause, because the cause would quote the answer, which may have secrets. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
-    return schema.parse(text === "" ? undefined : parseForeignJson(text));
+    return schema.parse(parseForeignJson(text));
   } catch {
     throw new WeftError(
       "BAD_ANSWER",

@@ -1,5 +1,7 @@
 import { type Clock, type Id, isWeftError, WeftError } from "../../core/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
+import { managerRoutes } from "../manager/routes.ts";
+import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
@@ -14,7 +16,7 @@ export interface ManagersInit {
 }
 
 /** How long a node waits for a manager before it asks the next manager too, in ms. */
-const patienceMs = 1500;
+const askNextAfterMs = 1500;
 /** How long a manager may take to say how it is, in ms. */
 const surveyMs = 3000;
 const workersAtOnce = 8;
@@ -34,7 +36,7 @@ export function isManagerAway(error: unknown): boolean {
  * The node talks only to the addresses that its records give for managers, and to the one at which it joined. A manager that answers
  * elsewhere may be behind a worker's relay, which could hold back what the manager says. From there the node fetches the records once.
  */
-export class Managers {
+export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
   /** The host of the manager that answered last. */
   #current: string | undefined;
@@ -52,12 +54,12 @@ export class Managers {
   }
 
   /** Sends a request to one manager after the other until one answers. The request must do no harm if it arrives twice. */
-  async ask<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
-    const [host = "", ...others] = this.#hosts();
-    if (others.length === 0) return request(this.#connect(host));
-    const { at, answer } = await this.#firstAnswer(request, host, others);
-    if (at !== host) this.#turnTo(at);
-    return answer;
+  call<Body, Answer>(
+    route: ManagerRoute<never, Body, Answer>,
+    body?: Body,
+    reference?: string,
+  ): Promise<Answer> {
+    return this.#ask((manager) => manager.call(route, body, reference));
   }
 
   /** Returns the connection to one manager. Throws NOT_A_MANAGER for an unknown node. */
@@ -121,21 +123,37 @@ export class Managers {
     if (newer !== undefined) this.#turnTo(newer.host);
   }
 
+  async #ask<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
+    const [host = "", ...others] = this.#hosts();
+    if (others.length === 0) return request(this.#connect(host));
+    const { at, answer } = await this.#firstAnswer(request, host, others);
+    if (at !== host) this.#turnTo(at);
+    return answer;
+  }
+
+  /** Whether a manager at a known host has a quorum. The node turns to that manager. */
+  async #findQuorum(): Promise<boolean> {
+    try {
+      await this.#ask(async (manager) => {
+        const { HasQuorum } = await manager.call(managerRoutes.status);
+        if (!HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
+      });
+      return true;
+    } catch {
+      return false; // the next request reports the reason
+    }
+  }
+
   /** Looks for a manager with a quorum. If there is none, asks at other hosts: the managers may have moved, or may all have been replaced. */
   async #search(): Promise<void> {
-    const found = this.ask(async (manager) => {
-      if (!(await manager.status()).HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    }).then(
-      () => true,
-      () => false,
-    ); // the next request reports the reason
-    if (await this.#within(patienceMs * this.#hosts().length, found)) return;
+    if (await this.#within(askNextAfterMs * this.#hosts().length, this.#findQuorum())) return;
+    const silent = this.#someSilent().filter(({ role }) => role === "worker");
+    // A worker that gossip hears may have been promoted meanwhile, so each search asks another one.
     const workers = this.#nodes("worker");
-    const asked = [...this.#someSilent(), workers[this.#turns % workers.length] ?? []].flat();
-    const hosts = asked.filter(({ role }) => role === "worker").map((node) => this.#hostOf(node));
-    const other = (await this.#statuses([...this.#movedHosts(), ...hosts])).find(
-      ({ HasQuorum }) => HasQuorum,
-    );
+    const next = workers[this.#turns % workers.length];
+    const hosts = [...silent, ...(next === undefined ? [] : [next])].map((node) => this.#hostOf(node));
+    const statuses = await this.#statuses([...this.#movedHosts(), ...hosts]);
+    const other = statuses.find(({ HasQuorum }) => HasQuorum);
     if (other !== undefined) this.#turnTo(other.host);
   }
 
@@ -180,12 +198,15 @@ export class Managers {
 
   /** Returns the status of each host that answers as a manager in time. */
   async #statuses(hosts: readonly string[]) {
-    const statuses = hosts.map(async (host) => ({ host, ...(await this.#connect(host).status()) }));
+    const statuses = hosts.map(async (host) => ({
+      host,
+      ...(await this.#connect(host).call(managerRoutes.status)),
+    }));
     const timely = await Promise.all(
       statuses.map((status) =>
         this.#within(
           surveyMs,
-          status.catch(() => undefined),
+          status.catch(() => undefined), // no manager answers there
         ),
       ),
     );
@@ -214,8 +235,8 @@ export class Managers {
       .then(() => ({ at: host, answer }));
     if (next === undefined) return own;
     const early = await this.#within(
-      patienceMs,
-      own.catch(() => undefined),
+      askNextAfterMs,
+      own.catch(() => undefined), // Promise.any() below gets the error
     );
     if (early !== undefined) return early;
     return Promise.any([own, this.#firstAnswer(request, next, rest)]).catch(({ errors }: AggregateError) => {
@@ -244,8 +265,8 @@ export class Managers {
   }
 
   #hostOf({ id, address }: NodeRecord): string {
-    const { node, listen } = this.#init.records.joined;
-    if (id === node && listen !== undefined) return localAddressFor(listen.host);
+    const { node, management } = this.#init.records.joined;
+    if (id === node && management !== undefined) return localAddressFor(management.listen.host);
     return address;
   }
 

@@ -1,4 +1,4 @@
-import { type Clock, isWeftError } from "../../core/index.ts";
+import { type Clock, deepEqual, isWeftError, type Job } from "../../core/index.ts";
 import {
   createSigningRequest,
   isSignedBy,
@@ -6,17 +6,19 @@ import {
   renewalTime,
   roleIn,
 } from "../identity/index.ts";
+import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerRole } from "./manager-role.ts";
 import type { Managers } from "./managers.ts";
+import { etcdOf } from "./member-record.ts";
 import type { NodeRecords } from "./node-records.ts";
-import type { Problems } from "./problems.ts";
 
 /** The parts of a node that {@link NodeCertificate} uses. */
 export interface NodeCertificateInit {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly role: ManagerRole;
-  readonly problems: Problems;
+  /** Its failure says whether a thief has renewed the certificate. */
+  readonly heartbeats: Job;
   readonly clock: Clock;
 }
 
@@ -28,7 +30,7 @@ export class NodeCertificate {
   /** When this node needs a new certificate, in ms since 1970. */
   #renewal = 0;
   /** What this node's certificates were last compared with. */
-  #basis = "";
+  #basis: object | undefined;
 
   constructor(init: NodeCertificateInit) {
     this.#init = init;
@@ -39,14 +41,19 @@ export class NodeCertificate {
    * a thief has renewed it. Throws the errors of the store and of a manager.
    */
   async keep(): Promise<void> {
-    const { clock, records, problems, managers, role } = this.#init;
+    const { clock, records, heartbeats, managers, role } = this.#init;
     const { own, fabric, joined: member } = records;
     const cas = fabric?.cas;
-    const basis = `${cas?.revision} ${own?.role} ${own?.address} ${member.etcd?.member}`;
+    const basis = {
+      cas: cas?.revision,
+      role: own?.role,
+      address: own?.address,
+      etcd: etcdOf(member)?.member,
+    };
     const isReplaced =
-      member.renewal !== undefined || isWeftError(problems.get("heartbeats"), "CERTIFICATE_REPLACED");
-    if (basis === this.#basis && clock.now() < this.#renewal && !isReplaced) return;
-    const ca = cas?.members.join("\n") ?? member.credentials.ca;
+      member.renewal !== undefined || isWeftError(heartbeats.failure, "CERTIFICATE_REPLACED");
+    if (deepEqual(basis, this.#basis) && clock.now() < this.#renewal && !isReplaced) return;
+    const ca = cas?.keys.join("\n") ?? member.credentials.ca;
     const { certificate } = member.credentials;
     const isCurrent =
       !isReplaced &&
@@ -59,7 +66,7 @@ export class NodeCertificate {
     if (!isCurrent) await records.putMember({ ...records.joined, credentials, renewal: undefined });
     await role.renew();
     if (!isCurrent) {
-      problems.delete("heartbeats");
+      heartbeats.succeed();
       managers.reconnect(); // the stream of records has the former key
     }
     this.#basis = basis;
@@ -72,8 +79,10 @@ export class NodeCertificate {
     const renewal = records.joined.renewal ?? (await createSigningRequest());
     if (records.joined.renewal === undefined) await records.putMember({ ...records.joined, renewal });
     // A manager signs its own. If it has expired, because the host was off for long, no connection works any more.
-    const { Certificate } = await (role.manager?.renew({ id: records.joined.node }, renewal.request) ??
-      managers.ask((manager) => manager.renew(renewal.request)));
+    const { Certificate } = await (role.manager?.authority.renew(
+      { id: records.joined.node },
+      renewal.request,
+    ) ?? managers.call(managerRoutes.renew, { SigningRequest: renewal.request }));
     return { certificate: Certificate, key: renewal.key };
   }
 }

@@ -13,8 +13,8 @@ import {
 } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { NodeFacts } from "../protocol.ts";
+import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
-import type { ChosenAddresses, MemberRecord } from "./node-records.ts";
 
 /** The parts of a host that {@link nodeFacts} asks. */
 export interface FactSources {
@@ -29,11 +29,11 @@ export interface FactSources {
  */
 export async function nodeFacts(
   { facts, network = socketNetwork }: FactSources,
-  { advertise, dataPath, manager, listen, chosen = [] }: Partial<MemberRecord>,
+  { advertise, dataPath, manager, management, chosen = [] }: Partial<MemberRecord>,
 ): Promise<NodeFacts> {
   const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
   const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
-  const other = listen === undefined ? manager?.host : undefined; // a manager's own address says nothing
+  const other = management === undefined ? manager?.host : undefined; // a manager's own address says nothing
   const Address = kept("Address") ?? (await chooseOwnAddress(facts, advertise, other));
   const DataAddress =
     kept("DataAddress") ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
@@ -127,6 +127,6 @@ async function sourceTo(host: string): Promise<IpAddress | undefined> {
       socket.close();
     }
   } catch {
-    return undefined;
+    return undefined; // the join reports that the manager cannot be reached
   }
 }

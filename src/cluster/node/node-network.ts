@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { hostname } from "node:os";
-import { type Clock, type Id, systemClock, systemRandom } from "../../core/index.ts";
+import { type Clock, type Id, type Jobs, systemClock, systemRandom } from "../../core/index.ts";
 import {
   openSocketTransport,
   processSockets,
@@ -14,10 +14,10 @@ import { findPathMtu, type Path } from "../../kernel/index.ts";
 import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
-import { type ManagerServerOptions, serveManager } from "../manager/routes.ts";
+import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
 import { type NodeFacts, silenceMs } from "../protocol.ts";
-import { joinCluster, type ManagerAddress, ManagerClient, type Membership } from "./manager-client.ts";
-import type { MemberRecord } from "./node-records.ts";
+import { joinCluster, ManagerClient } from "./manager-client.ts";
+import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
 /** What a node asks of a manager; see {@link ManagerClient}. */
 export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
@@ -31,7 +31,7 @@ export interface NodeNetwork {
   /** See {@link probeHost}. */
   probe(to: SocketAddress): Promise<ProbeResult>;
   /** See {@link joinCluster}. */
-  join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Membership>;
+  join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Admission>;
   /** `isRemoved` says which managers were removed from the cluster. */
   connect(member: MemberRecord, isRemoved: (id: Id) => boolean): ManagerConnection;
   /** See {@link serveManager}. */
@@ -41,7 +41,7 @@ export interface NodeNetwork {
   /** Whether the program etcd is installed on this host. A manager of several needs it. */
   hasEtcd(): boolean;
   /** Returns this host's etcd, which does not run yet. It keeps its data in `folder`. */
-  etcd(folder: string, clock: Clock): EtcdProcess;
+  etcd(folder: string, clock: Clock, jobs: Jobs): EtcdProcess;
 }
 
 /** The network of this machine. */
@@ -56,7 +56,7 @@ export const socketNetwork: NodeNetwork = {
   serve: serveManager,
   hostname,
   hasEtcd,
-  etcd: (folder, clock) => new EtcdProcess(folder, clock),
+  etcd: (folder, clock, jobs) => new EtcdProcess(folder, clock, jobs),
 };
 
 async function listenForGossip({ address, port }: SocketAddress): Promise<Server> {

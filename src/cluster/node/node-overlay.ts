@@ -19,31 +19,34 @@ import {
 } from "../../drivers/index.ts";
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
-import { FolderStore, type Store } from "../../store/index.ts";
+import { FolderStore, type Store, Table } from "../../store/index.ts";
 import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
 import { isManagerAway } from "./managers.ts";
+import { HeldAddresses, NodeIpam, type NodeIpamParts, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { notInCluster } from "./node-records.ts";
-import { poolIdOf, Reserve, type ReserveParts, type ReserveRecord } from "./reserve.ts";
+
+/** This node's addresses, by the ids of their pools. */
+const heldTable = new Table("held-addresses", HeldAddresses);
 
 /** The input of {@link NodeOverlay}. */
-export interface NodeOverlayInit extends Pick<ReserveParts, "ask"> {
+export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   /** The controller's store. */
   readonly store: Store;
   readonly records: NodeRecords;
   readonly clock: Clock;
   readonly random: Random;
   /** Called when the host cannot get spare addresses, although a manager answers. */
-  readonly onReserveError: (error: unknown) => void;
+  readonly onIpamError: (error: unknown) => void;
   /** Return undefined while this host takes no part in a cluster. */
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
   readonly etcdPeers: () => EtcdPeers | undefined;
   /** Returns the error by which a manager refused this host because it was removed from the cluster. */
-  readonly removal: () => WeftError | undefined;
+  readonly removal: () => unknown;
   /** Called when this host has begun to hear of a network. */
   readonly onJoin: (network: Id) => void;
   /** Called when this host may have left its last encrypted network, or has a new epoch. */
@@ -57,37 +60,33 @@ export interface NodeOverlayInit extends Pick<ReserveParts, "ask"> {
 export class NodeOverlay implements OverlayFacts {
   readonly #init: NodeOverlayInit;
   /** The IPAM driver of overlay networks. */
-  readonly reserve: Reserve;
+  readonly ipam: NodeIpam;
   readonly peers: IpsecPeers;
   readonly #told = new Map<Id, Announcement>();
   /** The networks that this host hears of, each by the endpoint or the call of {@link whileHearing} that needs it. */
   readonly #heard = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
-    const { store, clock, random, ask, onReserveError } = init;
+    const { store, clock, random, ask, onIpamError } = init;
     this.#init = init;
     this.peers = new IpsecPeers(new FolderStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
-    const reserves = new FolderStore(store, "reserves/");
-    const records = Array.from(
-      reserves.range(""),
-      ({ key, value }) => [key, value as ReserveRecord] as const,
-    ); // `save` wrote them
-    this.reserve = new Reserve(
+    const records = [...heldTable.entries(store)];
+    this.ipam = new NodeIpam(
       {
         ask,
         save: (pool, record) =>
-          reserves.transact((transaction) => {
-            if (record === undefined) transaction.delete(pool);
-            else transaction.put(pool, record);
+          store.transact((transaction) => {
+            if (record === undefined) heldTable.delete(transaction, pool);
+            else heldTable.put(transaction, pool, record);
           }),
         onError: (error) => {
-          if (!isManagerAway(error)) onReserveError(error);
+          if (!isManagerAway(error)) onIpamError(error);
         },
       },
       records,
     );
     for (const [pool] of records)
-      for (const { address } of leasesOf(store, this.reserve.name, pool)) this.reserve.restore(pool, address);
+      for (const { address } of leasesOf(store, this.ipam.name, pool)) this.ipam.restore(pool, address);
   }
 
   /** The endpoints that the other nodes have to hear of. */
@@ -138,7 +137,7 @@ export class NodeOverlay implements OverlayFacts {
     const { own, fabric } = this.#init.records;
     if (own === undefined || fabric === undefined) return undefined;
     const { epoch, all: peers } = this.peers;
-    return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keys.members, peers };
+    return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keyring.keys, peers };
   }
 
   /** Whether this host takes part in an overlay network. */
@@ -166,7 +165,7 @@ export class NodeOverlay implements OverlayFacts {
       );
     this.#heard.set(endpoint, id);
     const [addresses] = await Promise.all([
-      Promise.all(pools.map(({ pool }) => this.reserve.hostAddress(poolIdOf(id, pool)))),
+      Promise.all(pools.map(({ pool }) => this.ipam.hostAddress(poolIdOf(id, pool)))),
       this.#hear(id),
     ]);
     return addresses;
@@ -193,7 +192,7 @@ export class NodeOverlay implements OverlayFacts {
       own !== undefined && addresses.holds(own.id, id)
         ? subnets.map(({ subnet }) => poolIdOf(id, subnet))
         : [];
-    return this.reserve.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
+    return this.ipam.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
   }
 
   /** Hears of a network's endpoints on other nodes until `work` has returned. */

@@ -1,71 +1,41 @@
-import type { VirtualService } from "../../balancer/index.ts";
-import { Events, type Id, type IpAddress, KeyedLock, WeftError } from "../../core/index.ts";
+import { Events, type Id, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { isEncrypted } from "../../drivers/index.ts";
-import { FolderStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
-import { assignedFolder } from "../manager/addresses.ts";
-import { type FabricRecord, fabricKey } from "../manager/cluster-records.ts";
-import { goodbyeOf } from "../manager/node-status.ts";
+import {
+  FolderStore,
+  readRecord,
+  replaceEntries,
+  type Store,
+  type StoreKey,
+  Table,
+} from "../../store/index.ts";
+import type { AnyTable, ClusterTable } from "../cluster-table.ts";
+import { type AssignedAddresses, assignedTable } from "../manager/addresses.ts";
+import { type FabricRecord, fabricTable, settingsKey } from "../manager/cluster-records.ts";
+import { goodbyeTable } from "../manager/node-status.ts";
 import {
   type NodeRecord,
-  nodesIn,
+  nodeTable,
   type OverlayRecord,
-  overlaysIn,
-  removedManagerKey,
-  retiredIn,
+  overlayTable,
+  removedManagerTable,
 } from "../manager/records.ts";
-import {
-  backendKey,
-  type LogRequest,
-  logRequestFolder,
-  type TaskCounts,
-  type TaskRecord,
-  tasksIn,
-  virtualsIn,
-} from "../manager/services/service-records.ts";
-import type { Goodbye, NodeFacts, RecordChanges } from "../protocol.ts";
+import type { Goodbye, RecordChanges } from "../protocol.ts";
 import { AddressHolders } from "./address-holders.ts";
-import type { ManagerAddress, Membership } from "./manager-client.ts";
+import { MemberRecord } from "./member-record.ts";
 
-/** What a node has to know to take part in its cluster after a restart. */
-export interface MemberRecord extends Membership {
-  /** Where a manager answers. */
-  readonly manager: ManagerAddress;
-  /** The address or interface that the user chose with `--advertise-addr`. */
-  readonly advertise?: string | undefined;
-  /** The address or interface that the user chose with `--data-path-addr`. */
-  readonly dataPath?: string | undefined;
-  /**
-   * The addresses that this host has chosen, the oldest first. Its record is no source for them, because a thief of its certificate can
-   * change that.
-   */
-  readonly chosen?: readonly ChosenAddresses[] | undefined;
-  /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
-  readonly renewal?: { readonly key: string; readonly request: string } | undefined;
-  /** Set on a manager: where it answers the nodes. */
-  readonly listen?: ManagerAddress | undefined;
-  /** Set on a manager whose records are in etcd. */
-  readonly etcd?: EtcdRecord | undefined;
-}
+const memberTable = new Table("member", MemberRecord);
+const memberKey = "own";
 
-/** Where the other nodes reach a host, and where its tunnels end. */
-export type ChosenAddresses = Pick<NodeFacts, "Address" | "DataAddress">;
+/** The managers' values by their tables and keys. The maps never change, so that each is read only once. */
+type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
+/** Changed values by the keys in the managers' store. null deletes a value. */
+type Changes = readonly (readonly [StoreKey, unknown])[];
 
-/** A manager's member of the etcd cluster. */
-export interface EtcdRecord {
-  /** etcd's id of the member. */
-  readonly member: string;
-  /** The address in the certificate. */
-  readonly address: IpAddress;
-  /** Both are PEM texts. */
-  readonly certificate: string;
-  readonly key: string;
-}
-
-const memberKey = "member";
+const noCopies: ReadonlyMap<string, unknown> = new Map();
 
 /**
- * What a node keeps in its own store: its membership, and a copy of the managers' records that all nodes get. With them
- * the node goes on while no manager can be reached.
+ * What a node keeps in its own store: its membership, and a copy of the managers' records that it gets. With them the node goes on
+ * while no manager can be reached.
  */
 export class NodeRecords {
   /** Tells of each change of the copies. */
@@ -73,21 +43,34 @@ export class NodeRecords {
   readonly addresses = new AddressHolders();
   readonly #store: Store;
   readonly #saved: Store;
+  readonly #tables: readonly AnyTable[];
   /** Every heartbeat reads it several times, and it has some kilobytes of certificates. */
   #member: MemberRecord | undefined;
   /** The copies are in memory too, so the node follows the managers even while its disk is full. */
-  #copies: ReadonlyMap<string, unknown>;
+  #copies: Copies;
   /** Whether the store lacks changes of the copies. */
   #isUnsaved = false;
   readonly #lock = new KeyedLock();
-  /** What was read of the copies since they changed. Every check of the host needs all of it. */
-  #read: ReturnType<typeof readAll> | undefined;
+  /** Each check of an endpoint needs it. */
+  #encrypted: ReadonlySet<Id> | undefined;
 
-  constructor(store: Store) {
+  /** `tables` are those of tablesWith(). Throws STORE. */
+  constructor(store: Store, tables: readonly AnyTable[]) {
     this.#store = store;
-    this.#member = store.get(memberKey) as MemberRecord | undefined; // only putMember() writes it
+    this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
+    this.#member = memberTable.get(store, memberKey);
     this.#saved = new FolderStore(store, "copies/");
-    this.#copies = new Map(Array.from(this.#saved.range(""), ({ key, value }) => [key, value]));
+    const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
+    this.#copies = this.#changed(new Map(), saved);
+  }
+
+  /** Returns the records of a table that this node gets, by their keys and in key order. */
+  all<R, Index extends string>(table: ClusterTable<R, Index>): ReadonlyMap<string, R> {
+    return table.readCopies(this.#copies.get(table) ?? noCopies);
+  }
+
+  get<R, Index extends string>(table: ClusterTable<R, Index>, key: string): R | undefined {
+    return this.all(table).get(key);
   }
 
   /** Undefined if this host is in no cluster. */
@@ -104,49 +87,20 @@ export class NodeRecords {
 
   /** Undefined until the first records have arrived. */
   get fabric(): FabricRecord | undefined {
-    return this.#copies.get(fabricKey) as FabricRecord | undefined; // a manager wrote it
+    return this.get(fabricTable, settingsKey);
   }
 
   get nodes(): readonly NodeRecord[] {
-    return [...this.#all.nodes.values()];
+    return [...this.all(nodeTable).values()];
   }
 
   get overlays(): readonly OverlayRecord[] {
-    return this.#all.overlays;
-  }
-
-  /** This host's tasks of services, by their ids. */
-  get tasks(): ReadonlyMap<string, TaskRecord> {
-    return this.#all.tasks;
-  }
-
-  /** All services of the cluster, on each of their networks. */
-  get services(): readonly VirtualService[] {
-    return this.#all.services;
-  }
-
-  get logRequests(): readonly LogRequest[] {
-    return this.#all.logRequests;
+    return [...this.all(overlayTable).values()];
   }
 
   /** The last words of the nodes whose daemons have ended in order, and have not returned yet. */
-  get goodbyes(): ReadonlyMap<Id, Goodbye> {
-    return this.#all.goodbyes;
-  }
-
-  /** The networks that were removed although a node that did not answer may have used them. */
-  get retired(): ReadonlySet<Id> {
-    return this.#all.retired;
-  }
-
-  /** Returns how many tasks of a service a node has, or undefined if it has none. */
-  taskCounts(service: Id, node: Id): TaskCounts | undefined {
-    return this.#copies.get(backendKey(service, node)) as TaskCounts | undefined; // a manager wrote it
-  }
-
-  get #all() {
-    this.#read ??= readAll(this.#copies);
-    return this.#read;
+  get goodbyes(): ReadonlyMap<string, Goodbye> {
+    return this.all(goodbyeTable);
   }
 
   /** This host's own record. Undefined until it has arrived. */
@@ -156,41 +110,48 @@ export class NodeRecords {
 
   /** Returns the record of a node, or undefined if the node is unknown or was removed. */
   node(id: Id): NodeRecord | undefined {
-    return this.#all.nodes.get(id);
+    return this.get(nodeTable, id);
   }
 
   /** The networks whose packets the hosts encrypt. */
   get encrypted(): ReadonlySet<Id> {
-    return this.#all.encrypted;
+    this.#encrypted ??= new Set(this.overlays.filter(isEncrypted).map(({ id }) => id));
+    return this.#encrypted;
   }
 
   /** Whether a manager with a valid certificate was demoted or removed. Never throws, also after the store has closed. */
   isRemoved(id: Id): boolean {
-    return this.#copies.get(removedManagerKey(id)) !== undefined;
+    return this.all(removedManagerTable).has(id);
   }
 
   async putMember(member: MemberRecord): Promise<void> {
-    await this.#store.transact((transaction) => transaction.put(memberKey, member));
+    await this.#store.transact((transaction) => memberTable.put(transaction, memberKey, member));
     this.#member = member;
   }
 
-  /** Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether more than addresses changed. */
+  /**
+   * Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether more than addresses
+   * changed. Throws BAD_ANSWER if a record does not fit its schema; then nothing has changed.
+   */
   take({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
-      const changes = Object.entries(Records).filter(([key]) => !key.startsWith(assignedFolder));
+      const all = Object.entries(Records);
+      const changes = all.filter(([key]) => this.#tableOf(key) !== undefined); // a newer manager may have more tables
+      const copies = checked(() => this.#changed(Complete ? new Map() : this.#copies, changes));
+      const assigned = checked(() => assignedIn(all));
       if (Complete) this.addresses.clear();
-      for (const [key, value] of Object.entries(Records))
-        if (key.startsWith(assignedFolder)) this.addresses.take(key, value);
+      for (const [key, record] of assigned) this.addresses.take(key, record);
       if (!Complete && changes.length === 0) return false;
-      const copies = new Map(Complete ? [] : this.#copies);
-      for (const [key, value] of changes)
-        if (value === null) copies.delete(key);
-        else copies.set(key, value);
       // The store comes first: after a crash, a task's container without its record would be removed.
       await this.#write(copies, Complete || this.#isUnsaved ? undefined : changes).catch(() => {}); // save() reports the error
       this.#use(copies);
       return true;
     });
+  }
+
+  /** Takes a change that this host's own manager has just made, before the stream of records brings it. */
+  async takeOverlay(id: Id, overlay: OverlayRecord | undefined): Promise<void> {
+    await this.take({ Complete: false, Records: { [overlayTable.folder + id]: overlay ?? null } });
   }
 
   /** Writes the copies if the store lacks changes. Throws the store's errors. */
@@ -209,16 +170,33 @@ export class NodeRecords {
     });
   }
 
+  #tableOf(key: StoreKey): AnyTable | undefined {
+    return this.#tables.find(({ folder }) => key.startsWith(folder));
+  }
+
+  /** Returns the copies after `changes`. Throws STORE if a value does not fit its schema. */
+  #changed(before: Copies, changes: Changes): Copies {
+    const copies = new Map(before);
+    for (const table of this.#tables) {
+      const own = changes.filter(([key]) => key.startsWith(table.folder));
+      if (own.length === 0) continue;
+      const values = new Map(before.get(table));
+      for (const [key, value] of own)
+        if (value === null) values.delete(key.slice(table.folder.length));
+        else values.set(key.slice(table.folder.length), value);
+      const sorted = new Map([...values].sort(([a], [b]) => (a < b ? -1 : 1)));
+      table.readCopies(sorted);
+      copies.set(table, sorted);
+    }
+    return copies;
+  }
+
   /** Writes `changes`, or without them all copies. */
-  async #write(
-    copies: ReadonlyMap<string, unknown>,
-    changes?: readonly (readonly [string, unknown])[],
-  ): Promise<void> {
+  async #write(copies: Copies, changes?: Changes): Promise<void> {
     try {
       await this.#saved.transact((transaction) => {
-        if (changes === undefined)
-          for (const { key } of [...transaction.range("")]) if (!copies.has(key)) transaction.delete(key);
-        for (const [key, value] of changes ?? copies)
+        if (changes === undefined) for (const { key } of [...transaction.range("")]) transaction.delete(key);
+        for (const [key, value] of changes ?? asChanges(copies))
           if (value === null) transaction.delete(key);
           else transaction.put(key, value);
       });
@@ -229,36 +207,37 @@ export class NodeRecords {
     }
   }
 
-  #use(copies: ReadonlyMap<string, unknown>): void {
+  #use(copies: Copies): void {
     this.#copies = copies;
-    this.#read = undefined;
+    this.#encrypted = undefined;
     this.changes.emit();
   }
 }
 
-function readAll(copies: ReadonlyMap<string, unknown>) {
-  const entries = [...copies.keys()].sort().map((key) => ({ key, value: copies.get(key) }));
-  const reader: StoreReader = {
-    get: (key) => copies.get(key),
-    range: (prefix) => entries.filter(({ key }) => key.startsWith(prefix)),
-  };
-  const overlays = overlaysIn(reader);
-  const nodes = nodesIn(reader);
-  const goodbyes = new Map<Id, Goodbye>();
-  for (const { id } of nodes) {
-    const goodbye = goodbyeOf(reader, id);
-    if (goodbye !== undefined) goodbyes.set(id, goodbye);
+function asChanges(copies: Copies): Changes {
+  return [...copies].flatMap(([{ folder }, values]) =>
+    Array.from(values, ([key, value]) => [folder + key, value] as const),
+  );
+}
+
+function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAddresses | undefined])[] {
+  return changes
+    .filter(([key]) => key.startsWith(assignedTable.folder))
+    .map(([key, value]) => [key, value === null ? undefined : readRecord(assignedTable.schema, key, value)]);
+}
+
+/** The advice of a store, to restore a backup, would be wrong for a record that has just come. */
+function checked<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (cause) {
+    const [what] = messageOf(cause).split(": ");
+    throw new WeftError(
+      "BAD_ANSWER",
+      `this node ${what}: see whether the manager has the same version of weft`,
+      { cause },
+    );
   }
-  return {
-    nodes: new Map(nodes.map((node) => [node.id, node])),
-    goodbyes,
-    overlays,
-    retired: new Set(retiredIn(reader).map(({ id }) => id)),
-    tasks: new Map(tasksIn(reader).map((task) => [task.id, task])),
-    services: virtualsIn(reader),
-    logRequests: Array.from(reader.range(logRequestFolder), ({ value }) => value as LogRequest), // a manager wrote it
-    encrypted: new Set(overlays.filter(isEncrypted).map(({ id }) => id)),
-  };
 }
 
 /** The error for a host that is no node. */

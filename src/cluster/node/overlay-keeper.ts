@@ -1,72 +1,57 @@
-import type { NetworkOptions } from "../../cnm/index.ts";
-import { deepEqual, type Id, isId, messageOf } from "../../core/index.ts";
+import type { Network, NetworkOptions } from "../../cnm/index.ts";
+import { type Id, type Job, type Jobs, namingPart } from "../../core/index.ts";
 import { checkOverlayMtu, overlayOption } from "../../drivers/index.ts";
-import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
-import { namingPart } from "../manager/services/put-stack.ts";
-import { type ClosedPort, longestMessage, mostReleased, mostReports } from "../protocol.ts";
-import type { Managers } from "./managers.ts";
-import type { Problems } from "./problems.ts";
+import { mtuBetween, type OverlayRecord, overlayTable, retiredTable } from "../manager/records.ts";
+import { mostReleased } from "../protocol.ts";
+import { clusterIpam, networkOption } from "./node-ipam.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
-import { clusterIpam, networkOption } from "./reserve.ts";
 
 /** The parts of a node that {@link OverlayKeeper} uses. */
 export interface OverlayKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
-  readonly managers: Managers;
-  readonly problems: Problems;
+  readonly jobs: Jobs;
 }
 
-/** Gives this host's controller the networks and services of the cluster. */
+/** Gives this host's controller the networks of the cluster. */
 export class OverlayKeeper {
   readonly #init: OverlayKeeperInit;
   /** How often the managers have called back the spare addresses of each network, as far as this node has followed. */
   readonly #recalls = new Map<Id, number>();
-  /** What this node has last told the managers. */
-  #closedPorts: readonly ClosedPort[] | undefined;
+  readonly #networkJobs = new Map<Id, Job>();
+  readonly #recallJob: Job;
+  readonly #mtuJob: Job;
 
   constructor(init: OverlayKeeperInit) {
     this.#init = init;
+    this.#recallJob = init.jobs.add("spare addresses");
+    this.#mtuJob = init.jobs.add("packet sizes");
     // After a restart, the node keeps its spare addresses: a node that still lacks addresses calls them back again.
     for (const { id, recalls } of init.records.overlays) this.#recalls.set(id, recalls);
   }
 
-  /** Gives the host the cluster's services, and tells the managers which of their ports stay closed here. */
-  async keepServices(): Promise<void> {
-    const { records, controller, problems } = this.#init;
-    const closed = await controller.setServices(records.services);
-    const ClosedPorts = closed.slice(0, mostReports).map(({ service, error }) => ({
-      Service: service.id,
-      Message: messageOf(problems.get(service.network) ?? error).slice(0, longestMessage),
-    }));
-    if (records.services.length === 0 || deepEqual(ClosedPorts, this.#closedPorts)) return;
-    await this.#init.managers.ask((manager) => manager.reportTasks({ Tasks: [], ClosedPorts }));
-    this.#closedPorts = ClosedPorts;
+  /** Returns why this host lacks a network of the cluster, or still has a removed one. Undefined if all is well. */
+  failureOf(network: Id): unknown {
+    return this.#networkJobs.get(network)?.failure;
   }
 
-  /** Creates the networks of the cluster on this host, and deletes those that were removed. */
+  /** Creates the networks of the cluster on this host, and deletes those that were removed. Never rejects. */
   async keepNetworks(): Promise<void> {
-    const { records, controller, problems } = this.#init;
-    const own = records.own;
-    if (records.fabric === undefined || own === undefined) return;
-    const wanted = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
-    const known = new Set<string>([...wanted.keys(), ...controller.networks().map(({ id }) => id)]);
-    for (const what of problems.keys()) if (isId(what) && !known.has(what)) problems.delete(what);
-    for (const network of controller.networks()) {
-      if (network.driver !== "overlay" || wanted.delete(network.id)) continue;
-      await problems.attempt(network.id, async () => {
-        // The operator has removed the network by force, and another network may wait for its name.
-        for (const endpoint of records.retired.has(network.id) ? network.endpoints() : [])
-          await endpoint.delete({ force: true });
-        await network.delete();
-      });
-    }
-    await problems.attempt("spare addresses", () => this.#followRecalls());
-    for (const overlay of records.overlays)
-      await problems.attempt(overlay.id, async () => {
-        if (wanted.has(overlay.id))
+    const { records, controller } = this.#init;
+    const { own, fabric, overlays } = records;
+    if (fabric === undefined || own === undefined) return;
+    const desired = new Set(overlays.map(({ id }) => id));
+    const present = controller.networks().filter(({ driver }) => driver === "overlay");
+    const presentIds = new Set(present.map(({ id }) => id));
+    this.#forgetJobs((id) => !desired.has(id) && !presentIds.has(id));
+    for (const network of present.filter(({ id }) => !desired.has(id)))
+      await this.#jobOf(network).attempt(() => this.#delete(network));
+    await this.#recallJob.attempt(() => this.#followRecalls());
+    for (const overlay of overlays)
+      await this.#jobOf(overlay).attempt(async () => {
+        if (!presentIds.has(overlay.id) && records.all(overlayTable).has(overlay.id))
           await controller.createNetwork("overlay", overlay.name, networkOptions(overlay));
       });
     // A network on too narrow a path still works for small packets, and wherever the path is wide. So it is created anyway.
-    await problems.attempt("packet sizes", async () => {
+    await this.#mtuJob.attempt(() => {
       const underlay = { vtep: own.vtep, mtu: mtuBetween(records.nodes) };
       for (const overlay of records.overlays)
         namingPart("network", overlay.name, () => checkOverlayMtu(networkOptions(overlay), underlay));
@@ -76,10 +61,32 @@ export class OverlayKeeper {
   /** Returns networks that were removed by force, and of which this node has nothing left although the managers do not know it. */
   released(): Id[] {
     const { records, controller } = this.#init;
-    const { own, retired, addresses } = records;
-    if (own === undefined || retired.size === 0) return [];
+    const { own, addresses } = records;
+    const retired = Array.from(records.all(retiredTable).values(), ({ id }) => id);
+    if (own === undefined || retired.length === 0) return [];
     const here = new Set(controller.networks().map(({ id }) => id));
-    return [...retired].filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, mostReleased);
+    return retired.filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, mostReleased);
+  }
+
+  async #delete(network: Network): Promise<void> {
+    // The operator has removed the network by force, and another network may wait for its name.
+    if (this.#init.records.all(retiredTable).has(network.id))
+      for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
+    await network.delete();
+  }
+
+  #jobOf({ id, name }: Pick<OverlayRecord, "id" | "name">): Job {
+    const job = this.#networkJobs.get(id) ?? this.#init.jobs.add(`network ${name}`);
+    this.#networkJobs.set(id, job);
+    return job;
+  }
+
+  #forgetJobs(isGone: (network: Id) => boolean): void {
+    for (const [id, job] of this.#networkJobs) {
+      if (!isGone(id)) continue;
+      job.succeed();
+      this.#networkJobs.delete(id);
+    }
   }
 
   /** Gives back the spare addresses that the managers have called back. After an error, the next call tries again. */

@@ -1,5 +1,5 @@
-import { type Clock, type Id, messageOf, WeftError } from "../../core/index.ts";
-import type { Standing } from "../etcd/election.ts";
+import { type Clock, type Id, type Jobs, messageOf, WeftError, waitUntil } from "../../core/index.ts";
+import type { Leadership } from "../etcd/election.ts";
 import type { Role } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
 import { answers } from "../manager/node-status.ts";
@@ -16,7 +16,7 @@ export interface Quorum {
   readonly silent: readonly string[];
   readonly joining: readonly string[];
   /** Undefined on a worker. */
-  readonly standing: Standing | undefined;
+  readonly leadership: Leadership | undefined;
 }
 
 /** The parts of a node that this file uses. */
@@ -24,11 +24,12 @@ export interface QuorumParts {
   readonly session: Session;
   readonly records: NodeRecords;
   readonly clock: Clock;
+  readonly jobs: Jobs;
 }
 
 /** How long a new role may take, and how often it is looked at, in ms. */
 const roleTimeoutMs = 60_000;
-const lookEveryMs = 200;
+const checkRoleEveryMs = 200;
 /** How long a node that has just returned may take to be heard, in ms. */
 const returnMs = 5000;
 
@@ -45,13 +46,13 @@ export async function quorumOf({ session, records }: QuorumParts): Promise<Quoru
     joining: records.nodes
       .filter((node) => node.role === "manager" && !voters.includes(node))
       .map(({ hostname }) => hostname),
-    standing: records.own?.role === "manager" ? session.role.standing : undefined,
+    leadership: records.own?.role === "manager" ? session.role.leadership : undefined,
   };
 }
 
 /**
  * Promotes or demotes a node, and waits until the node has its role. Throws NODE_IN_USE if the cluster would lose its quorum, and the
- * errors of Manager.updateNode() and {@link untilSeated}. A promotion that fails is undone.
+ * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone.
  */
 export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, role: Role): Promise<void> {
   const { session } = parts;
@@ -69,42 +70,37 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
   await manager.updateNode(id, { role });
   try {
-    await untilSeated(parts, id, role);
+    await untilRoleTaken(parts, id, role);
   } catch (error) {
     if (role === "manager") await manager.updateNode(id, { role: "worker" });
     throw error;
   }
 }
 
-async function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<boolean> {
-  for (
-    const end = clock.monotonic() + returnMs;
-    !answers(manager.statusOf(id));
-    await clock.sleep(lookEveryMs)
-  )
-    if (clock.monotonic() > end) return false;
-  return true;
+function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<boolean> {
+  return waitUntil(clock, { withinMs: returnMs, everyMs: checkRoleEveryMs }, () =>
+    answers(manager.statusOf(id)),
+  );
 }
 
-/** Waits until a new manager votes and answers, or until a former manager has no seat any more. Throws NO_QUORUM after a minute. */
-export async function untilSeated(
-  { session, records, clock }: QuorumParts,
+/** Waits until a new manager votes and answers, or until a former manager is no member of etcd any more. Throws NO_QUORUM after a minute. */
+export async function untilRoleTaken(
+  { session, records, clock, jobs }: QuorumParts,
   id: Id,
   role: Role,
 ): Promise<void> {
   const isDone = async () => {
     const node = records.node(id);
     if (node?.role !== role) return false;
-    if (role === "worker") return node.seat === undefined;
-    return node.seat?.votes === true && (await session.managers.survey()).includes(id);
+    if (role === "worker") return node.membership === undefined;
+    return node.membership?.state === "voter" && (await session.managers.survey()).includes(id);
   };
-  for (const end = clock.monotonic() + roleTimeoutMs; !(await isDone()); await clock.sleep(lookEveryMs)) {
-    if (clock.monotonic() < end) continue;
-    const { port } = records.joined.manager;
-    const reasons = Array.from(session.problems.values(), (error) => `: ${messageOf(error)}`).join("");
-    throw new WeftError(
-      "NO_QUORUM",
-      `the node has not become a ${role} within a minute${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
-    );
-  }
+  if (await waitUntil(clock, { withinMs: roleTimeoutMs, everyMs: checkRoleEveryMs }, isDone)) return;
+  const { port } = records.joined.manager;
+  const failing = jobs.failing().filter(({ component }) => component === "cluster");
+  const reasons = failing.map(({ error }) => `: ${messageOf(error)}`).join("");
+  throw new WeftError(
+    "NO_QUORUM",
+    `the node has not become a ${role} within a minute${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
+  );
 }

@@ -1,16 +1,26 @@
 import { createHash } from "node:crypto";
 import type { Controller, RemoteNews, RemoteRecord } from "../../cnm/index.ts";
-import { type Clock, deepEqual, type Id, isIpv4, macFromIpv4 } from "../../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  type IpAddress,
+  isId,
+  isIpv4,
+  type Job,
+  type Jobs,
+  macFromIpv4,
+} from "../../core/index.ts";
+import type { Claims, ClusterFeature } from "../feature.ts";
 import type { HostProbes } from "../host-probes.ts";
 import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
 import type { EntryText } from "../protocol.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
-import { believed, type Claimant } from "./endpoint-claims.ts";
+import { believed } from "./endpoint-claims.ts";
 import { readEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { NodeOverlay } from "./node-overlay.ts";
 import type { NodeRecords } from "./node-records.ts";
-import type { Problems } from "./problems.ts";
 import { SilentHosts } from "./silent-hosts.ts";
 
 /** The parts of a node that {@link RemoteEndpoints} uses. */
@@ -21,7 +31,8 @@ export interface RemoteEndpointsInit {
   readonly overlay: NodeOverlay;
   readonly probes: HostProbes;
   readonly dropped: DroppedEntries;
-  readonly problems: Pick<Problems, "attempt">;
+  readonly jobs: Jobs;
+  readonly features: readonly ClusterFeature[];
   readonly gossip: () => EndpointGossip | undefined;
 }
 
@@ -51,6 +62,7 @@ interface Due {
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
   readonly #hosts: SilentHosts;
+  readonly #job: Job;
   /** The networks that have to be compared, the oldest first. */
   readonly #due = new Map<Id, Due>();
   #isComparisonPlanned = false;
@@ -68,6 +80,7 @@ export class RemoteEndpoints {
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
     this.#hosts = new SilentHosts(init);
+    this.#job = init.jobs.add("news of other nodes");
   }
 
   /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
@@ -149,7 +162,7 @@ export class RemoteEndpoints {
     return records.nodes.flatMap((node) => {
       const entries =
         heard.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#leftBehind(network, node.id));
-      return believed(entries, this.#claimant(node, overlay), () => {});
+      return this.#believed(overlay, { node, endpoints: entries, previous: [], refuse: () => {} });
     });
   }
 
@@ -184,13 +197,11 @@ export class RemoteEndpoints {
   #compareSoon(applied?: Promise<void>): void {
     if (this.#isComparisonPlanned) return;
     this.#isComparisonPlanned = true;
-    const { clock, problems } = this.#init;
+    const { clock } = this.#init;
     const compare = () => {
       this.#isComparisonPlanned = false;
       const began = clock.monotonic();
-      void problems.attempt("news of other nodes", async () =>
-        this.#compareDue([...this.#due.keys()], slice),
-      ); // it runs at once
+      void this.#job.attempt(() => this.#compareDue([...this.#due.keys()], slice)); // it runs at once
       const now = clock.monotonic();
       this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
     };
@@ -230,7 +241,8 @@ export class RemoteEndpoints {
       const heard = byNode(gossip.endpoints(network));
       const { nodes } = due;
       if (due.isWhole)
-        for (const id of [...known.keys(), ...heard.keys(), ...records.goodbyes.keys()]) nodes.add(id);
+        for (const id of [...known.keys(), ...heard.keys(), ...[...records.goodbyes.keys()].filter(isId)])
+          nodes.add(id);
       try {
         for (const id of nodes) {
           nodes.delete(id);
@@ -238,8 +250,10 @@ export class RemoteEndpoints {
           const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
           const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(network);
           const remembered = former.filter((one) => !due.ended.has(one.id));
-          const wanted = isHeard ? this.#wanted(gossip, overlay, node, heard.get(id) ?? [], remembered) : [];
-          yield this.#newsOf(former, wanted);
+          const desired = isHeard
+            ? this.#desired(gossip, overlay, node, heard.get(id) ?? [], remembered)
+            : [];
+          yield this.#newsOf(former, desired);
         }
       } finally {
         if (nodes.size > 0) this.#due.set(network, { ...due, isWhole: false }); // after the other networks
@@ -248,11 +262,11 @@ export class RemoteEndpoints {
     }
   }
 
-  /** Returns what turns a node's former endpoints into the wanted ones. */
-  #newsOf(before: readonly RemoteRecord[], wanted: readonly RemoteRecord[]): readonly RemoteNews[] {
+  /** Returns what turns a node's former endpoints into the desired ones. */
+  #newsOf(before: readonly RemoteRecord[], desired: readonly RemoteRecord[]): readonly RemoteNews[] {
     const former = new Map(before.map((one) => [one.id, one]));
-    const news = wanted.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
-    for (const endpoint of wanted) former.delete(endpoint.id);
+    const news = desired.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
+    for (const endpoint of desired) former.delete(endpoint.id);
     for (const gone of former.keys()) this.#missing.delete(gone);
     return [
       ...Array.from(former.keys(), (gone) => ({ news: "end", id: gone }) as const),
@@ -261,7 +275,7 @@ export class RemoteEndpoints {
   }
 
   /** Returns the endpoints of one node that the controller should have. */
-  #wanted(
+  #desired(
     gossip: EndpointGossip,
     overlay: OverlayRecord,
     node: NodeRecord,
@@ -274,12 +288,13 @@ export class RemoteEndpoints {
     // After a restart, gossip first has to hear of all endpoints again.
     const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(overlay.id);
     const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
-    const claimant = this.#claimant(node, overlay, remembered);
-    const counted = believed([...told.values(), ...kept], claimant, (endpoint, why) => {
+    const refuse = (endpoint: RemoteRecord, why: string) => {
       if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
       this.#init.dropped.addContradicted(node.id, why, endpoint);
       this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
-    });
+    };
+    const endpoints = [...told.values(), ...kept];
+    const counted = this.#believed(overlay, { node, endpoints, previous: remembered, refuse });
     if (heard.length === 0 && this.#hosts.isDead(node.id)) {
       // A host that has shut down may come up without its guard. Without endpoints, it is no peer of the tunnels.
       const hasShutDown = this.#init.records.goodbyes.get(node.id)?.Reason === "shutdown";
@@ -310,17 +325,14 @@ export class RemoteEndpoints {
       .filter((read) => typeof read !== "string");
   }
 
-  #claimant(node: NodeRecord, overlay: OverlayRecord, former: readonly RemoteRecord[] = []): Claimant {
-    const { records } = this.#init;
-    return {
-      node,
-      overlay,
-      former,
-      holderOf: (address) => records.addresses.holderOf(overlay.id, address),
-      tasksOf: (service) =>
-        service.endsWith(overlay.id.slice(0, 32)) ? records.taskCounts(service, node.id) : undefined, // see virtualIdOf()
-      isShuttingDown: records.goodbyes.get(node.id)?.Reason === "shutdown",
-    };
+  /** Returns what counts of a node's endpoints: first by the cluster's records, then by those of each feature. */
+  #believed(overlay: OverlayRecord, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
+    const { records, features } = this.#init;
+    const holderOf = (address: IpAddress) => records.addresses.holderOf(overlay.id, address);
+    let endpoints = believed(claims.endpoints, { node: claims.node, overlay, holderOf }, claims.refuse);
+    for (const feature of features)
+      endpoints = feature.checkClaims?.({ ...claims, records, network: overlay.id, endpoints }) ?? endpoints;
+    return endpoints;
   }
 
   #withLocalId(entry: RemoteRecord): RemoteRecord {

@@ -1,8 +1,7 @@
 import type { Controller } from "../../cnm/index.ts";
-import { deepEqual } from "../../core/index.ts";
+import { deepEqual, type Job, type Jobs } from "../../core/index.ts";
 import type { OverlayFacts, TunnelEnds } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import type { Problems } from "./problems.ts";
 import { refuseTakenPorts } from "./tunnel-ports.ts";
 
 /** The parts of a node that {@link TunnelKeeper} uses. */
@@ -10,25 +9,29 @@ export interface TunnelKeeperInit {
   readonly controller: Pick<Controller, "planHost">;
   readonly overlay: Pick<OverlayFacts, "tunnelEnds">;
   readonly facts: Pick<HostFacts, "udpPortUsers">;
-  readonly problems: Problems;
+  readonly jobs: Jobs;
 }
 
 /** Keeps what every node needs for the cluster's tunnels, also without a network: their guard and their ports. */
 export class TunnelKeeper {
   readonly #init: TunnelKeeperInit;
+  readonly #guardJob: Job;
+  readonly #portsJob: Job;
   /** What the guard was last made from. */
   #guarded: TunnelEnds | undefined;
   /** The address and port for which this host holds the ports. Undefined while another program may have one. */
-  #held: string | undefined;
+  #held: Pick<TunnelEnds, "own" | "port"> | undefined;
 
   constructor(init: TunnelKeeperInit) {
     this.#init = init;
+    this.#guardJob = init.jobs.add("guard of the tunnels");
+    this.#portsJob = init.jobs.add("ports of the tunnels");
   }
 
   /** Makes the guard match the nodes' records. Never rejects. */
-  keepGuard(): Promise<void> {
-    const { controller, overlay, problems } = this.#init;
-    return problems.attempt("guard of the tunnels", async () => {
+  async keepGuard(): Promise<void> {
+    const { controller, overlay } = this.#init;
+    await this.#guardJob.attempt(async () => {
       const ends = overlay.tunnelEnds();
       if (deepEqual(ends, this.#guarded)) return;
       this.#guarded = undefined;
@@ -38,16 +41,17 @@ export class TunnelKeeper {
   }
 
   /** Takes the ports. Looks for other programs with a port until there is none, or once more with `again`. Never rejects. */
-  keepPorts({ again = false } = {}): Promise<void> {
-    const { controller, overlay, facts, problems } = this.#init;
-    return problems.attempt("ports of the tunnels", async () => {
+  async keepPorts({ again = false } = {}): Promise<void> {
+    const { controller, overlay, facts } = this.#init;
+    await this.#portsJob.attempt(async () => {
       const ends = overlay.tunnelEnds();
-      const wanted = `${ends?.own} ${ends?.port}`;
-      if (ends === undefined || (wanted === this.#held && !again)) return;
+      if (ends === undefined) return;
+      const desired = { own: ends.own, port: ends.port };
+      if (deepEqual(desired, this.#held) && !again) return;
       this.#held = undefined;
       refuseTakenPorts(facts, ends.port);
       await controller.planHost("ports");
-      this.#held = wanted;
+      this.#held = desired;
     });
   }
 }

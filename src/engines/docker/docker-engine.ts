@@ -1,7 +1,14 @@
-import { setMaxListeners } from "node:events";
 import type { Controller, OwnRecords } from "../../cnm/index.ts";
 import type { DaemonLog } from "../../core/index.ts";
-import { type Clock, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  type Job,
+  type Jobs,
+  KeyedLock,
+  WeftError,
+} from "../../core/index.ts";
 import type { HostNetworks } from "../../networks/index.ts";
 import type { Attachments } from "../attachments.ts";
 import { EngineApi, type EngineEvent } from "../engine-api.ts";
@@ -20,6 +27,7 @@ export interface DockerEngineInit {
   readonly attachments: Attachments;
   readonly records: OwnRecords;
   readonly clock: Clock;
+  readonly jobs: Jobs;
   readonly log: DaemonLog;
   /** Where Docker looks for weft's plugin. Default: its usual place (docs.docker.com/engine/extend/plugin_api). */
   readonly pluginSocket?: string;
@@ -42,9 +50,10 @@ export class DockerEngine {
   readonly #endpoints: DockerEndpoints;
   readonly #lock = new KeyedLock();
   readonly #stop = new AbortController();
+  readonly #jobs: Jobs;
   #closePlugin = async () => {};
   /** The ids of weft's networks at the last sync. */
-  #synced: string | undefined;
+  #synced: readonly Id[] | undefined;
   /** Why networks were missing after the last sync, by their names. */
   #missing: ReadonlyMap<string, string> = new Map();
 
@@ -52,7 +61,7 @@ export class DockerEngine {
     this.#init = init;
     this.api = new EngineApi(socketPath);
     this.#networks = new DockerNetworks(init);
-    setMaxListeners(0, this.#stop.signal); // each container that starts waits for it
+    this.#jobs = init.jobs.group(this.#stop.signal, "docker");
     const shared = { ...init, networks: this.#networks, signal: this.#stop.signal };
     const onError = (error: unknown) => this.#report(error);
     this.#ipam = new DockerIpam({ ...shared, onError });
@@ -67,8 +76,13 @@ export class DockerEngine {
       pluginMethods(this.#networks, this.#ipam, this.#endpoints),
     );
     this.#endpoints.resume();
-    void this.#followEngine();
-    void this.#followNetworks();
+    const events = this.#jobs.add("events");
+    void events.repeat({ pauseMs: reconnectMs, longestPauseMs: 2 * reconnectMs }, () =>
+      this.#followEvents(events),
+    );
+    void this.#jobs
+      .add("networks", { cause: events })
+      .repeat({ pauseMs: networksLookMs }, () => this.#followNetworks());
   }
 
   /** Says which networks Docker or weft lacked after the last sync, and why. */
@@ -106,30 +120,20 @@ export class DockerEngine {
   }
 
   /** Follows the Engine's events. After each start of the Engine, finds out what has changed meanwhile. */
-  async #followEngine(): Promise<void> {
+  async #followEvents(job: Job): Promise<void> {
     const { signal } = this.#stop;
-    let reported = "";
-    while (!signal.aborted) {
-      const turn = new AbortController();
-      const endTurn = () => turn.abort();
-      signal.addEventListener("abort", endTurn);
-      try {
-        // The stream begins before the lists are read, so that nothing is missed.
-        const events = await this.api.events(
-          ["start", "rename", "connect", "create", "destroy"],
-          turn.signal,
-        );
-        await this.#catchUp();
-        reported = "";
-        for await (const event of events) this.#heed(event).catch((error: unknown) => this.#report(error));
-      } catch (error) {
-        if (messageOf(error) !== reported) this.#report(error);
-        reported = messageOf(error);
-      } finally {
-        signal.removeEventListener("abort", endTurn);
-        endTurn(); // otherwise each failure would leave a stream open
-      }
-      await this.#init.clock.sleep(reconnectMs, signal).catch(() => {}); // close() ends the wait
+    const turn = new AbortController();
+    const endTurn = () => turn.abort();
+    signal.addEventListener("abort", endTurn);
+    try {
+      // The stream begins before the lists are read, so that nothing is missed.
+      const events = await this.api.events(["start", "rename", "connect", "create", "destroy"], turn.signal);
+      await this.#catchUp();
+      job.succeed();
+      for await (const event of events) this.#handle(event).catch((error: unknown) => this.#report(error));
+    } finally {
+      signal.removeEventListener("abort", endTurn);
+      endTurn(); // otherwise each failure would leave a stream open
     }
   }
 
@@ -145,7 +149,7 @@ export class DockerEngine {
       await this.#describe(container).catch((error: unknown) => this.#report(error));
   }
 
-  async #heed({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
+  async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
     const isWefts = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
     if (Type === "network" && Action === "connect" && isWefts)
@@ -161,19 +165,11 @@ export class DockerEngine {
 
   /** Tells the Engine of new networks of weft, and of removed ones. */
   async #followNetworks(): Promise<void> {
-    const { signal } = this.#stop;
-    while (!signal.aborted) {
-      await this.#init.clock.sleep(networksLookMs, signal).catch(() => {}); // close() ends the wait
-      if (signal.aborted || this.#networkIds() === this.#synced) continue;
-      await this.sync().catch(() => {}); // #followEngine() reports an Engine that does not answer
-    }
+    if (this.#synced !== undefined && !deepEqual(this.#networkIds(), this.#synced)) await this.sync(); // #catchUp() makes the first sync
   }
 
-  #networkIds(): string {
-    return this.#init.controller
-      .networks()
-      .map(({ id }) => id)
-      .join(" ");
+  #networkIds(): readonly Id[] {
+    return this.#init.controller.networks().map(({ id }) => id);
   }
 
   #report(error: unknown): void {

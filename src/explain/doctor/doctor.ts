@@ -1,7 +1,7 @@
 import type { Engine, Finding, NodeState } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import type { Controller, HostDrift } from "../../cnm/index.ts";
-import { isWeftError, messageOf } from "../../core/index.ts";
+import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { engineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../facts/index.ts";
 import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.ts";
@@ -24,6 +24,7 @@ export interface DaemonState {
   /** Undefined if the host is in no cluster. */
   readonly cluster: NodeHealth | undefined;
   readonly engines: readonly Engine[];
+  readonly jobs: readonly FailingJob[];
 }
 
 /** Checks the host, and the networks if a daemon runs. Returns what is there and what is missing, with advice. */
@@ -45,12 +46,13 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 async function daemonFindings(
   facts: HostFacts,
-  { controller, root, cluster, engines }: DaemonState,
+  { controller, root, cluster, engines, jobs }: DaemonState,
 ): Promise<readonly Finding[]> {
   return [
     ...diskFindings(root),
     ...(cluster === undefined ? [] : clusterFindings(cluster)),
     ...engines.flatMap(engineFindings),
+    ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
@@ -58,11 +60,15 @@ async function daemonFindings(
   ];
 }
 
+function jobFinding({ component, name, error }: FailingJob): Finding {
+  const Advice = "weft tries again by itself; the message says what is missing";
+  return { Check: `${component}: ${name}`, Level: "problem", Found: messageOf(error), Advice };
+}
+
 function clusterFindings({
   nodes,
   silent,
   paths,
-  problems,
   quorum,
   unready,
   awaitedByCa,
@@ -82,10 +88,6 @@ function clusterFindings({
     ...caFindings(awaitedByCa),
     ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
     ...pathFindings(paths),
-    ...problems.map(({ what, message }): Finding => {
-      const Advice = "weft tries again by itself; the message says what is missing";
-      return { Check: `${Check}: ${what}`, Level: "problem", Found: message, Advice };
-    }),
   ];
   if (silent.length === 0)
     return [{ Check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];

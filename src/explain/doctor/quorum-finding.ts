@@ -2,7 +2,7 @@ import type { Finding } from "../../api/index.ts";
 import type { Quorum } from "../../cluster/index.ts";
 
 /** Says how many managers the cluster may lose, and what to do if that is too few. */
-export function quorumFinding({ voters, needed, silent, joining, standing }: Quorum): Finding {
+export function quorumFinding({ voters, needed, silent, joining, leadership }: Quorum): Finding {
   const answering = voters - silent.length;
   const count = `${answering} of ${voters} managers ${answering === 1 ? "answers" : "answer"}`;
   const finding = (
@@ -17,7 +17,7 @@ export function quorumFinding({ voters, needed, silent, joining, standing }: Quo
   });
   const names = silent.join(", ");
   // A worker cannot tell a lost quorum from its own lost connection, and a restore beside living managers splits the cluster.
-  if (answering < needed && standing === undefined)
+  if (answering < needed && leadership === undefined)
     return finding(
       "problem",
       `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp`,
@@ -29,7 +29,7 @@ export function quorumFinding({ voters, needed, silent, joining, standing }: Quo
       `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/guides/managers.md)`,
       "the quorum is lost, and the cluster takes no changes",
     );
-  if (standing === "no quorum")
+  if (leadership === "no quorum")
     return finding(
       "problem",
       "see whether the managers reach each other at etcd's port, by default 2378/tcp",

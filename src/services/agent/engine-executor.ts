@@ -1,11 +1,11 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
 import type { HealthCheck } from "../../api/index.ts";
-import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, publishOption } from "../../engines/index.ts";
+import { type TaskRecord, taskLabel } from "../records.ts";
 import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 

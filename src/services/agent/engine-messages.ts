@@ -1,7 +1,8 @@
 // The messages about containers in the API of a Docker Engine (docs.docker.com/reference/api/engine). Podman serves the same API.
+
 import { z } from "zod";
 import { HealthCheck, type TaskImage } from "../../api/index.ts";
-import type { TaskRecord } from "../../cluster/index.ts";
+import type { TaskRecord } from "../records.ts";
 import type { OutputLine } from "./executor.ts";
 
 /** Returns the body of POST /containers/create. The container gets only its first network: Docker 24 and older take no more. */

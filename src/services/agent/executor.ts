@@ -1,6 +1,7 @@
 import type { HealthCheck } from "../../api/index.ts";
-import type { LogBatch, LogRequest, TaskRecord } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
+import type { LogBatch } from "../protocol.ts";
+import type { LogRequest, TaskRecord } from "../records.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
 export interface Executor {

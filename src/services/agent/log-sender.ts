@@ -1,13 +1,16 @@
 import { setMaxListeners } from "node:events";
 import { Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { type ClusterNode, type LogRequest, longestLine, type TaskRecord } from "../../cluster/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
 import { type Clock, messageOf } from "../../core/index.ts";
+import { longestLine } from "../protocol.ts";
+import { type LogRequest, logRequestTable, type TaskRecord, taskTable } from "../records.ts";
+import { sendLogs } from "../routes.ts";
 import { type Executors, executorFor, type OutputLine } from "./executor.ts";
 
 /** The parts of a daemon that {@link LogSender} uses. */
 export interface LogSenderInit {
-  readonly node: ClusterNode;
+  readonly node: Pick<ClusterNode, "records" | "managers">;
   readonly executors: Executors;
   readonly clock: Clock;
 }
@@ -31,13 +34,14 @@ export class LogSender {
 
   /** Begins to serve new requests and new tasks, and stops serving withdrawn requests. */
   update(): void {
-    const { logRequests, tasks } = this.#init.node.records;
+    const { records } = this.#init.node;
+    const logRequests = [...records.all(logRequestTable).values()];
     this.#keepOnly(logRequests);
     for (const request of logRequests) {
       const served = this.#served.get(request.id) ?? { stop: new AbortController(), tasks: new Set() };
       this.#served.set(request.id, served);
       setMaxListeners(0, served.stop.signal);
-      for (const task of tasks.values()) {
+      for (const task of records.all(taskTable).values()) {
         const isEarly = request.follow && (task.state === "assigned" || task.state === "preparing");
         if (task.service !== request.service || served.tasks.has(task.id) || isEarly) continue;
         served.tasks.add(task.id);
@@ -59,7 +63,7 @@ export class LogSender {
     const { node, clock } = this.#init;
     const post = async (Lines: OutputLine[], Last = false) => {
       const batch = { Request: request.id, Task: task.id, Lines, Last };
-      while (!(await node.managers.at(request.manager).sendLogs(batch)).Taken)
+      while (!(await node.managers.at(request.manager).call(sendLogs, batch)).Taken)
         await clock.sleep(pauseMs, signal);
     };
     const postAll = async (lines: readonly OutputLine[]) => {

@@ -1,9 +1,9 @@
 import { type HostOperations, logLinesOf, SandboxCreate } from "../../api/index.ts";
-import { type TaskRecord, taskLabel } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type ContainerRecord, requireProcess } from "../../containers/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
+import { type TaskRecord, taskLabel } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */

@@ -1,36 +1,41 @@
-import { setMaxListeners } from "node:events";
+import { type ClusterNode, isManagerAway, longestMessage } from "../../cluster/index.ts";
 import {
-  type ClusterNode,
-  hasEnded,
-  isManagerAway,
-  longestMessage,
-  mayReturn,
-  mostReports,
-  type TaskReport,
-} from "../../cluster/index.ts";
-import type { DaemonLog } from "../../core/index.ts";
-import { type Clock, ConcurrencyLimit, isId, KeyedLock, messageOf } from "../../core/index.ts";
+  type Clock,
+  ConcurrencyLimit,
+  isId,
+  type Job,
+  type Jobs,
+  KeyedLock,
+  messageOf,
+} from "../../core/index.ts";
+import { mostReports, type TaskReport } from "../protocol.ts";
+import { hasEnded, mayReturn, taskTable } from "../records.ts";
+import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { LogSender } from "./log-sender.ts";
-import { liveTask } from "./task-life.ts";
+import { liveTask, ownTask } from "./task-life.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
-  readonly node: ClusterNode;
+  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp">;
   readonly executors: Executors;
   readonly clock: Clock;
-  readonly log: DaemonLog;
+  readonly jobs: Jobs;
 }
 
-/** How long to wait before something that failed is tried again, in ms. */
-const retryMs = 1000;
-/** After so many errors in quick succession, as when its engine is dead, a task has failed. Its container is removed later. */
-const mostFailures = 20;
+/** The pauses before something that failed is tried again. Users wait for it, so they stay short. */
+const pace = { pauseMs: 500, longestPauseMs: 2000 };
+/** After errors for so long, in ms, as when its engine is dead, a task has failed. Its container is removed later. */
+const failsAfterMs = 20_000;
+/** An attempt that went on for so long, in ms, has nothing to do with the errors before it. */
+const longAttemptMs = 60_000;
 
 /** Runs this host's tasks of services; task-life.ts has the steps. It works without a manager too, and reports later. */
 export class TaskAgent {
   readonly #init: TaskAgentInit;
   readonly #closing = new AbortController();
+  readonly #jobs: Jobs;
+  readonly #reportJob: Job;
   readonly #starts = new ConcurrencyLimit(8);
   readonly #lock = new KeyedLock();
   /** The tasks whose life this agent follows, each with its last report. */
@@ -40,7 +45,8 @@ export class TaskAgent {
 
   constructor(init: TaskAgentInit) {
     this.#init = init;
-    setMaxListeners(0, this.#closing.signal); // each task listens
+    this.#jobs = init.jobs.group(this.#closing.signal, "services");
+    this.#reportJob = this.#jobs.add("reports of tasks");
   }
 
   /** Follows the managers' records until {@link close}. */
@@ -49,15 +55,16 @@ export class TaskAgent {
     const { signal } = this.#closing;
     const logs = new LogSender(this.#init, signal);
     const update = () => {
-      for (const task of node.records.tasks.values()) this.#follow(task.id, executorFor(executors, task));
+      for (const task of node.records.all(taskTable).values())
+        this.#follow(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager has older states
       logs.update();
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
     update();
     // Records may have gone just before the last daemon ended. A host without a cluster leaves the engines alone.
-    for (const executor of node.member === undefined ? [executors.runtime] : Object.values(executors))
-      void this.#persist("containers of former tasks", async () => {
+    for (const executor of node.records.member === undefined ? [executors.runtime] : Object.values(executors))
+      void this.#jobs.add("containers of former tasks").retry(pace, async () => {
         for (const id of await executor.tasks()) this.#follow(id, executor);
       });
   }
@@ -70,7 +77,7 @@ export class TaskAgent {
   /** Removes the containers of all tasks at once. Throws the errors of the executors. */
   async removeAll(): Promise<void> {
     const { node, executors } = this.#init;
-    for (const task of node.records.tasks.values())
+    for (const task of node.records.all(taskTable).values())
       await (await executorFor(executors, task).find(task.id))?.remove();
   }
 
@@ -84,21 +91,37 @@ export class TaskAgent {
         this.#report({ Task, State, Message: Message.slice(0, longestMessage) });
     };
     const context = { ...this.#init, executor, report, starts: this.#starts, signal: this.#closing.signal };
-    let failures = 0;
+    const { clock, node } = this.#init;
+    let failingSince: number | undefined;
+    const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
     const live = async () => {
-      const start = context.clock.monotonic();
-      await liveTask(context, Task).catch((error: unknown) => {
-        failures = isManagerAway(error) || context.clock.monotonic() - start > 60_000 ? 0 : failures + 1;
-        if (failures >= mostFailures) report({ State: "failed", Message: messageOf(error) });
+      const began = clock.monotonic();
+      const ended = new AbortController();
+      // A task's life takes long, so its job has recovered when an attempt goes on for a while.
+      if (job.failure !== undefined)
+        clock.sleep(failsAfterMs, ended.signal).then(
+          () => job.succeed(),
+          () => {},
+        ); // it has ended before
+      try {
+        await liveTask(context, Task);
+      } catch (error) {
+        const now = clock.monotonic();
+        failingSince =
+          isManagerAway(error) || now - began > longAttemptMs ? undefined : (failingSince ?? now);
+        if (now - (failingSince ?? now) >= failsAfterMs)
+          report({ State: "failed", Message: messageOf(error) });
         throw error;
-      });
+      } finally {
+        ended.abort();
+      }
     };
-    void this.#persist(`task ${Task}`, live).then(() => this.#tasks.delete(Task));
+    void job.retry(pace, live).then(() => this.#tasks.delete(Task));
   }
 
   /** Tells the managers how a task is, unless they know. Reports that come during a request share the next request. */
   #report(report: TaskReport): void {
-    const known = this.#init.node.records.tasks.get(report.Task);
+    const known = ownTask(this.#init.node.records, report.Task);
     if (known === undefined) return;
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
@@ -106,31 +129,15 @@ export class TaskAgent {
       : hasEnded(known) || known.state === report.State;
     if (isKnown || this.#unsent.get(report.Task) === report) return;
     this.#unsent.set(report.Task, report);
-    void this.#lock.run("reports", () => this.#persist("reports of tasks", () => this.#sendReports()));
+    void this.#lock.run("reports", () => this.#reportJob.retry(pace, () => this.#sendReports()));
   }
 
   async #sendReports(): Promise<void> {
     const { node } = this.#init;
     const Tasks = [...this.#unsent.values()].slice(0, mostReports);
-    if (Tasks.length > 0 && node.member !== undefined)
-      await node.managers.ask((manager) => manager.reportTasks({ Tasks }));
+    if (Tasks.length > 0 && node.records.member !== undefined)
+      await node.managers.call(reportTasks, { Tasks });
     for (const report of Tasks)
       if (this.#unsent.get(report.Task) === report) this.#unsent.delete(report.Task);
-  }
-
-  /** Repeats `work` until it succeeds or the daemon ends. Logs each new reason once. */
-  async #persist(what: string, work: () => Promise<void>): Promise<void> {
-    const { clock, log } = this.#init;
-    const { signal } = this.#closing;
-    for (let reason = ""; !signal.aborted; ) {
-      try {
-        return await work();
-      } catch (error) {
-        if (!signal.aborted && messageOf(error) !== reason)
-          log.warn({ component: "services", what, err: error }, "failed: trying again");
-        reason = messageOf(error);
-      }
-      await clock.sleep(retryMs, signal).catch(() => {}); // the daemon ends
-    }
   }
 }

@@ -1,16 +1,17 @@
 import type { VirtualService } from "../../balancer/index.ts";
+import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
+import { type Clock, type ConcurrencyLimit, isWeftError, messageOf, waitUntil } from "../../core/index.ts";
+import { ttlSeconds } from "../../dns/index.ts";
+import type { TaskReport } from "../protocol.ts";
 import {
-  type ClusterNode,
   hasEnded,
-  isManagerAway,
   mayReturn,
   type TaskRecord,
-  type TaskReport,
+  taskKey,
+  taskTable,
   virtualIdOf,
-  weightOf,
-} from "../../cluster/index.ts";
-import { type Clock, type ConcurrencyLimit, isWeftError, messageOf } from "../../core/index.ts";
-import { ttlSeconds } from "../../dns/index.ts";
+  virtualTable,
+} from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { Health, isListening } from "./health.ts";
 
@@ -33,8 +34,13 @@ export interface TaskContext {
 /** How long a task goes on after it has left its service, in ms. The other hosts hear of it meanwhile, and short requests end. */
 const drainMs = 2000;
 /** How often a starting task is looked at, and how long weft waits for its networks and ports, in ms. */
-const lookEveryMs = 100;
-const patienceMs = 30_000;
+const checkStartEveryMs = 100;
+const readyWithinMs = 30_000;
+
+/** Returns the record of one of this host's tasks. */
+export function ownTask(records: NodeRecords, id: string): TaskRecord | undefined {
+  return records.get(taskTable, taskKey({ id, node: records.member?.node }));
+}
 
 /**
  * Takes a task from its start to the removal of its container. Each step first looks at what exists, so the caller can call this
@@ -42,19 +48,20 @@ const patienceMs = 30_000;
  */
 export async function liveTask(context: TaskContext, id: string): Promise<void> {
   const { node, executor, signal } = context;
-  const record = () => node.records.tasks.get(id);
-  const isWanted = (task = record()) => task?.wanted === "running" && (!hasEnded(task) || mayReturn(task));
+  const record = () => ownTask(node.records, id);
+  const shouldRun = (task = record()) =>
+    task?.desiredState === "running" && (!hasEnded(task) || mayReturn(task));
 
   const task = record();
-  const unwanted = new AbortController();
+  const shutdown = new AbortController();
   let end: Status = { State: "shutdown", Message: "" };
-  if (task !== undefined && isWanted()) {
-    const stop = () => unwanted.abort();
-    until(context, () => !isWanted(), AbortSignal.any([signal, unwanted.signal])).then(stop, stop);
+  if (task !== undefined && shouldRun()) {
+    const stop = () => shutdown.abort();
+    until(context, () => !shouldRun(), AbortSignal.any([signal, shutdown.signal])).then(stop, stop);
     try {
-      end = await serve(context, task, unwanted.signal);
+      end = await serve(context, task, shutdown.signal);
     } catch (error) {
-      if (isWanted() || signal.aborted) throw error;
+      if (shouldRun() || signal.aborted) throw error;
     } finally {
       stop();
     }
@@ -122,11 +129,13 @@ async function whileHealthy(
     const isConnected = () =>
       container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
       task.sandbox.Networks.length;
-    if (!(await soon(context, isConnected, signal)))
+    const times = { withinMs: readyWithinMs, everyMs: checkStartEveryMs, signal };
+    if (!(await waitUntil(context.clock, times, isConnected)))
       return "its engine has not connected it to weft's networks";
     // Without a health check, an open port is the best sign that a server is ready. A task that never opens the port still runs.
     const ports = publishedTcpPorts(context, task);
-    if (health === undefined) await soon(context, () => isListening(container.pid ?? 0, ports), signal);
+    if (health === undefined)
+      await waitUntil(context.clock, times, () => isListening(container.pid ?? 0, ports));
     const failure = await health?.untilHealthy(signal);
     if (failure !== undefined) return failure;
   }
@@ -166,7 +175,7 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
     const backend = endpoint.record().join?.backend;
     if (backend === undefined) continue;
     await endpoint.setBackend({ ...backend, weight: 0 });
-    services.push(...node.records.services.filter(({ id }) => id === backend.service));
+    services.push(...[...node.records.all(virtualTable).values()].filter(({ id }) => id === backend.service));
   }
   // Without a VIP, clients may use the task's own address for as long as a DNS answer is valid.
   const cachedMs = services.some(({ vips }) => vips.length === 0) ? ttlSeconds * 1000 : 0;
@@ -174,28 +183,13 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
 }
 
 function publishedTcpPorts({ node }: TaskContext, { service, ports }: TaskRecord): readonly number[] {
-  const mesh = node.records.services
+  const mesh = [...node.records.all(virtualTable).values()]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
     .flatMap((one) => one.ports);
   return [
     ...mesh.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port),
     ...ports.filter(({ Protocol }) => Protocol === "tcp").map(({ Target }) => Target),
   ];
-}
-
-/** Waits for a condition that no event announces. Returns false after {@link patienceMs}. */
-async function soon(
-  { clock }: TaskContext,
-  condition: () => boolean | Promise<boolean>,
-  signal: AbortSignal,
-): Promise<boolean> {
-  for (
-    const end = clock.monotonic() + patienceMs;
-    !(await condition());
-    await clock.sleep(lookEveryMs, signal)
-  )
-    if (clock.monotonic() > end) return false;
-  return true;
 }
 
 /** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */

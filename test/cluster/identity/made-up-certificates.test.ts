@@ -1,10 +1,12 @@
 // Each of these certificates and keys has crashed or stalled a process.
+
 import assert from "node:assert/strict";
 import { KeyObject, webcrypto } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import "reflect-metadata";
 import { Extension, X509CertificateGenerator } from "@peculiar/x509";
 import {
@@ -63,19 +65,19 @@ test("a manager reads no field of a stranger's certificate", () =>
       { ...credentials, ...(await withLongOid()) },
       isRemoved,
     );
-    await assert.rejects(stranger.status(), /not of this cluster/);
-    assert.equal((await client.status()).HasQuorum, true);
+    await assert.rejects(stranger.call(managerRoutes.status), /not of this cluster/);
+    assert.equal((await client.call(managerRoutes.status)).HasQuorum, true);
   }));
 
 test("a node reads no field of a certificate that a server adds to its own", async (t) => {
   const added = await withLongOid();
   const { client, host, port } = await serving(t, worker.key, worker.certificate, added.certificate);
-  await assert.rejects(client.status(), { code: "NOT_A_MANAGER" });
-  await assert.rejects(client.heard(), { code: "NOT_A_MANAGER" });
+  await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
+  await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
   const token = createJoinToken(ca.certificate, 4789, systemRandom);
   await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REFUSED" });
   const alone = await serving(t, added.key, added.certificate);
-  await assert.rejects(alone.client.status(), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(alone.client.call(managerRoutes.status), { code: "CERTIFICATE_REFUSED" });
   await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REFUSED" });
 });
 
@@ -85,7 +87,10 @@ test("OpenSSL gets no certificate with another kind of key, at either end", (t) 
     const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
     const odd = (await X509CertificateGenerator.createSelfSigned({ name: "CN=odd", keys })).toString("pem");
     const { client } = await serving(t, manager.key, manager.certificate, odd);
-    await assert.rejects(client.status(), { code: "CERTIFICATE_REFUSED", message: /not of the curve P-256/ });
+    await assert.rejects(client.call(managerRoutes.status), {
+      code: "CERTIFICATE_REFUSED",
+      message: /not of the curve P-256/,
+    });
 
     const { credentials } = await join(server, 1);
     const withChain = (added: string) =>
@@ -94,16 +99,16 @@ test("OpenSSL gets no certificate with another kind of key, at either end", (t) 
         { ...credentials, certificate: `${credentials.certificate}\n${added}` },
         isRemoved,
       );
-    assert.equal((await withChain(ca.certificate).status()).HasQuorum, true);
-    await assert.rejects(withChain(odd).status(), { code: "ANSWER_LOST" });
+    assert.equal((await withChain(ca.certificate).call(managerRoutes.status)).HasQuorum, true);
+    await assert.rejects(withChain(odd).call(managerRoutes.status), { code: "ANSWER_LOST" });
   }));
 
 test("a node takes a manager's chain with two CAs, but no long one", async (t) => {
   const withCas = (count: number) =>
     serving(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
-  assert.equal((await (await withCas(2)).client.status()).HasQuorum, true);
+  assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
   const { client } = await withCas(9);
-  for (const request of [() => client.status(), () => client.heard()])
+  for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.heard)])
     await assert.rejects(request(), { code: "CERTIFICATE_REFUSED", message: /more than 5000 bytes/ });
 });
 

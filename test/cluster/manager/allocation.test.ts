@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { nodeTable } from "../../../src/cluster/index.ts";
 import { type AssignedAddresses, assignAddresses, freeAll } from "../../../src/cluster/manager/addresses.ts";
-import { type NodeRecord, nodeKey, type OverlayRecord } from "../../../src/cluster/manager/records.ts";
+import type { NodeRecord, OverlayRecord } from "../../../src/cluster/manager/records.ts";
 import { createOverlay, type OverlayRequest } from "../../../src/cluster/manager/subnets.ts";
 import { type Id, isWeftError, parseAddress, parsePrefix, systemClock } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
 import { MemoryStore, type Store } from "../../../src/store/index.ts";
+import { nodeRecord } from "./node-fixture.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const source = { cluster: id(15), pools: [] };
@@ -78,18 +80,18 @@ test("a network that no node could create is refused at once, in the words of th
 test("no overlay network has a subnet that a node is connected to", async () => {
   const store = new MemoryStore();
   const node: Partial<NodeRecord> = { hostname: "one", subnets: [parsePrefix("10.0.0.0/23")] };
-  await store.transact((transaction) => transaction.put(nodeKey(id(1)), node));
+  await store.transact((transaction) => nodeTable.put(transaction, id(1), nodeRecord(id(1), node)));
   assert.equal((await create(store, 1)).subnets[0]?.subnet, "10.0.2.0/24");
   await assert.rejects(
     create(store, 2, { subnets: [{ subnet: "10.0.1.0/24" }] }),
     /which node one is connected to/,
   );
-  const greedy = {
+  const greedy: Partial<NodeRecord> = {
     hostname: "two",
     role: "manager",
     subnets: [parsePrefix("10.9.0.0/24"), parsePrefix("10.0.0.0/8")],
   };
-  await store.transact((transaction) => transaction.put(nodeKey(id(2)), { ...node, ...greedy }));
+  await store.transact((transaction) => nodeTable.put(transaction, id(2), nodeRecord(id(2), greedy)));
   await assert.rejects(
     create(store, 2),
     /no free subnet, also because node two is connected to 10\.0\.0\.0\/8/,
@@ -100,7 +102,11 @@ test("a worker prevents no network by what it says about its subnets or its MTU"
   const store = new MemoryStore();
   const put = (number: number, subnets: readonly string[]) =>
     store.transact((transaction) =>
-      transaction.put(nodeKey(id(number)), { role: "worker", mtu: 1280, subnets: subnets.map(parsePrefix) }),
+      nodeTable.put(
+        transaction,
+        id(number),
+        nodeRecord(id(number), { mtu: 1280, subnets: subnets.map(parsePrefix) }),
+      ),
     );
   await put(1, ["10.0.0.0/23"]);
   const lies = [["0.0.0.0/0", "::/0"], Array.from({ length: 256 }, (_, i) => `10.${i}.0.0/16`)];

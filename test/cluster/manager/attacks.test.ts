@@ -14,10 +14,12 @@ import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
 import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { parseConstraint } from "../../../src/cluster/manager/services/constraints.ts";
+import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
-import { LogBatch } from "../../../src/cluster/protocol.ts";
 import { parseAddress, systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
+import { LogBatch, serviceFeature } from "../../../src/services/index.ts";
+import { parseConstraint } from "../../../src/services/manager/constraints.ts";
+import { reportTasks, sendLogs } from "../../../src/services/routes.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
@@ -136,9 +138,9 @@ test("a worker's hostile requests are refused, and change nothing", () =>
 
 test("every route refuses a stranger before the body has come, and closes the connection", () =>
   withManager(async ({ address, manager }) => {
-    for (const { method, path } of managerRoutes) {
-      const socket = connectTls({ ...address, ...clientTls({ ca: manager.cluster.ca }, isRemoved) });
-      const token = manager.joinToken("worker").replace(/.{25}$/, "0".repeat(25));
+    for (const { method, path } of serverRoutes([serviceFeature])) {
+      const socket = connectTls({ ...address, ...clientTls({ ca: manager.authority.ca }, isRemoved) });
+      const token = manager.authority.joinToken("worker").replace(/.{25}$/, "0".repeat(25));
       const headers = `Authorization: Bearer ${token}\r\nContent-Type: application/json\r\nContent-Length: ${method === "POST" ? 1000 : 0}`;
       socket.write(`${method} ${path} HTTP/1.1\r\n${headers}\r\n\r\n`);
       assert.match(await text(socket), /^HTTP\/1.1 403 .*connection: close/is, path);
@@ -158,7 +160,7 @@ test("the length of a list is checked before its items, and no item after the fi
 test("no value in any field of a request makes its check throw anything but a refusal", () => {
   const nested = JSON.parse("[".repeat(20_000) + "]".repeat(20_000));
   const values = [{ length: { toString: 0 } }, { toString: 0 }, nested].flatMap((one) => [one, [one]]);
-  for (const { body } of managerRoutes)
+  for (const { body } of serverRoutes([serviceFeature]))
     for (const field of body instanceof z.ZodObject ? Object.keys(body.shape) : [])
       for (const value of values)
         assert.throws(() => check(body ?? z.never(), { [field]: value }, "body"), {
@@ -169,9 +171,9 @@ test("no value in any field of a request makes its check throw anything but a re
 test("a worker's words cannot control a terminal, and it learns nothing of other nodes' heartbeats", () =>
   withManager(async (server) => {
     const { node, client } = await join(server, 1);
-    await client.heartbeat({ ...heartbeat, Hindrance: "full\u001b[2J\nnode2 ready" });
+    await client.call(managerRoutes.heartbeat, { ...heartbeat, Hindrance: "full\u001b[2J\nnode2 ready" });
     assert.equal(server.manager.statusOf(node).reason, "full [2J node2 ready");
-    await assert.rejects(client.heard(), { code: "NOT_A_MANAGER" });
+    await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
   }));
 
 test("a worker that asks without end is refused, but its heartbeats and the other workers are not", () =>
@@ -188,19 +190,21 @@ test("a worker that asks without end is refused, but its heartbeats and the othe
         );
         return count;
       };
-      assert.equal(await untilRefused(() => one.client.update(facts(1))), 30);
+      assert.equal(await untilRefused(() => one.client.call(managerRoutes.update, facts(1))), 30);
       assert.equal(
-        await untilRefused(() => one.client.goodbye({ Run: one.node, Reason: "restart", Endpoints: [] })),
+        await untilRefused(() =>
+          one.client.call(managerRoutes.goodbye, { Run: one.node, Reason: "restart", Endpoints: [] }),
+        ),
         30,
       );
       const Lines = new Array(15).fill({ ...line, Text: "x".repeat(8000) });
       assert.ok(
         (await untilRefused(() =>
-          one.client.sendLogs({ Request: one.node, Task: one.node, Lines, Last: true }),
+          one.client.call(sendLogs, { Request: one.node, Task: one.node, Lines, Last: true }),
         )) < 100,
       );
-      assert.equal(await untilRefused(() => one.client.heartbeat(heartbeat)), 50);
-      await two.client.update(facts(2));
+      assert.equal(await untilRefused(() => one.client.call(managerRoutes.heartbeat, heartbeat)), 50);
+      await two.client.call(managerRoutes.update, facts(2));
     },
     { clock: { ...systemClock, monotonic: () => 0, sleep: async () => {} } },
   ));
@@ -211,26 +215,26 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     const { node, credentials, client: thief } = await join(server, 1);
     const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
     await stream.next();
-    await thief.heartbeat(heartbeat); // this connection stays open
+    await thief.call(managerRoutes.heartbeat, heartbeat); // this connection stays open
     await manager.rotation.turnCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
-    await manager.renew({ id: node }, (await createSigningRequest()).request, "127.0.0.1"); // as the real node does
+    await manager.authority.renew({ id: node }, (await createSigningRequest()).request, "127.0.0.1"); // as the real node does
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     await manager.rotation.turnKeys(() => true);
-    assert.equal(manager.rotation.keys().ring.members.length, 2, "the thief knows the keys too");
+    assert.equal(manager.rotation.keys().keyring.keys.length, 2, "the thief knows the keys too");
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
-      assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().ring.members[1] ?? ""));
-    await assert.rejects(thief.heartbeat(heartbeat), {
+      assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().keyring.keys[1] ?? ""));
+    await assert.rejects(thief.call(managerRoutes.heartbeat, heartbeat), {
       code: "CERTIFICATE_REFUSED",
       message: /CA was replaced/,
     });
     // A locked-out node and its manager have different CAs. This server keeps the old one, so the client takes the new one.
     const lockedOut = new ManagerClient(
       server.address,
-      { ...credentials, ca: manager.cluster.ca },
+      { ...credentials, ca: manager.authority.ca },
       isRemoved,
     );
-    await assert.rejects(lockedOut.status(), {
+    await assert.rejects(lockedOut.call(managerRoutes.status), {
       code: "CERTIFICATE_REFUSED",
       message: /replaced its CA without this host.*let it join again$/,
     });
@@ -242,16 +246,18 @@ test("the CA's key is not enough to act as a node", () =>
     const { key, request } = await createSigningRequest();
     const certificate = await signRequest(server.ca, request, { id: node, role: "manager" }, systemClock);
     const forger = new ManagerClient(server.address, { ...credentials, key, certificate }, isRemoved);
-    await assert.rejects(forger.status(), { code: "CERTIFICATE_REPLACED" });
-    await assert.rejects(forger.renew(request), { code: "CERTIFICATE_REPLACED" });
-    await client.status();
+    await assert.rejects(forger.call(managerRoutes.status), { code: "CERTIFICATE_REPLACED" });
+    await assert.rejects(forger.call(managerRoutes.renew, { SigningRequest: request }), {
+      code: "CERTIFICATE_REPLACED",
+    });
+    await client.call(managerRoutes.status);
   }));
 
 test("an address of no node gets only some handshakes, and a node's address gets more", () =>
   withManager(
     async (server) => {
-      await (await join(server, 1)).client.status();
-      const tls = clientTls({ ca: server.manager.cluster.ca }, isRemoved);
+      await (await join(server, 1)).client.call(managerRoutes.status);
+      const tls = clientTls({ ca: server.manager.authority.ca }, isRemoved);
       const shaken = async (localAddress: string) => {
         let count = 0;
         for (let i = 0; i < 55; i++) {
@@ -273,7 +279,7 @@ test("of two nodes with one name, a constraint means the older one, and only a u
   withManager(async (server) => {
     const { manager, address } = server;
     const first = await join(server, 1);
-    const second = await joinCluster(address, manager.joinToken("worker"), {
+    const second = await joinCluster(address, manager.authority.joinToken("worker"), {
       ...facts(2),
       Hostname: "host1",
     });
@@ -284,11 +290,11 @@ test("of two nodes with one name, a constraint means the older one, and only a u
         .filter((node) => (read(node, isEqual) === value) === isEqual)
         .map(({ id }) => id);
     };
-    await first.client.update({ ...facts(1), Hostname: "other" });
+    await first.client.call(managerRoutes.update, { ...facts(1), Hostname: "other" });
     assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
     await manager.updateNode(first.node, { hostname: "other" });
     assert.deepEqual(fitting("node.hostname==host1"), [], "it may be an impostor that has waited for this");
-    await joinCluster(address, manager.joinToken("worker"), { ...facts(3), Hostname: "host1" });
+    await joinCluster(address, manager.authority.joinToken("worker"), { ...facts(3), Hostname: "host1" });
     assert.deepEqual(fitting("node.hostname==host1"), [], "nor does a later node get the name by itself");
     await manager.updateNode(second.node, { hostname: "host1" });
     assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
@@ -341,24 +347,24 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     await assert.rejects(updateFrom("192.0.2.66"), /changes its addresses or its MTU too often/);
     await updateFrom("127.0.0.1");
 
-    const later = new Manager(store, clock, systemRandom);
+    const later = new Manager(store, clock, systemRandom, [serviceFeature]);
     await later.rotation.turnCa(true);
     await later.heartbeat(node, { ...heartbeat, CasRevision: 1 });
-    await later.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
+    await later.authority.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
     await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
-    assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
+    assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await from("127.0.0.1").admitNode(head, { anyKey: true });
     now += 86_400_000;
     await from("127.0.0.1").admitNode(head, { anyKey: true }); // a node that was off has its quota too
     await later.rotation.turnCa();
-    assert.ok(later.cluster.ca.includes(credentials.ca.trim()));
+    assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await assert.rejects(
       later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.67") }),
       /did not go to/,
     );
     await later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.66") });
     await later.rotation.turnCa();
-    assert.ok(!later.cluster.ca.includes(credentials.ca.trim()));
+    assert.ok(!later.authority.ca.includes(credentials.ca.trim()));
   }));
 
 test("after a renewal, the former key neither changes the node's addresses nor lets the old CA go", () =>
@@ -366,21 +372,21 @@ test("after a renewal, the former key neither changes the node's addresses nor l
     const { manager, address } = server;
     const { node, client: thief } = await join(server, 1);
     await manager.rotation.turnCa(true);
-    await thief.heartbeat({ ...heartbeat, CasRevision: 1 });
+    await thief.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 1 });
     const { key, request } = await createSigningRequest();
-    const { Certificate: certificate } = await thief.renew(request);
-    await assert.rejects(thief.update({ ...facts(1), DataAddress: "192.0.2.66" }), {
+    const { Certificate: certificate } = await thief.call(managerRoutes.renew, { SigningRequest: request });
+    await assert.rejects(thief.call(managerRoutes.update, { ...facts(1), DataAddress: "192.0.2.66" }), {
       code: "CERTIFICATE_REPLACED",
     });
-    await thief.heartbeat({ ...heartbeat, CasRevision: 2 });
+    await thief.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 2 });
     assert.deepEqual(
       manager.rotation.awaitedNodes()?.map((one) => one.node.id),
       [node],
     );
 
-    const owner = new ManagerClient(address, { ca: manager.cluster.ca, certificate, key }, isRemoved);
-    await owner.update(facts(1));
-    await owner.heartbeat({ ...heartbeat, CasRevision: 2 });
+    const owner = new ManagerClient(address, { ca: manager.authority.ca, certificate, key }, isRemoved);
+    await owner.call(managerRoutes.update, facts(1));
+    await owner.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 2 });
     assert.equal(manager.rotation.awaitedNodes(), undefined);
   }));
 
@@ -388,31 +394,40 @@ test("a node reports its closed ports only seldom, and its tasks all the same", 
   withManager(
     async (server) => {
       const { client } = await join(server, 1);
-      const report = () => client.reportTasks({ Tasks: [], ClosedPorts: [] });
+      const report = () => client.call(reportTasks, { Tasks: [], ClosedPorts: [] });
       for (let i = 0; i < 30; i++) await report();
       await assert.rejects(report(), /reports closed ports too often/);
-      await client.reportTasks({ Tasks: [] });
+      await client.call(reportTasks, { Tasks: [] });
     },
     { clock: { ...systemClock, monotonic: () => 0 } },
   ));
 
 test("a manager's stolen certificate gets no certificate of the new CA, for a node or for etcd", () =>
   withManager(async ({ manager, address }) => {
-    const { node, credentials } = await joinCluster(address, manager.joinToken("manager"), facts(1));
+    const { node, credentials } = await joinCluster(
+      address,
+      manager.authority.joinToken("manager"),
+      facts(1),
+    );
     const thief = new ManagerClient(address, credentials, isRemoved);
     const { request } = await createSigningRequest();
-    await thief.certifyEtcd(request); // the control
+    await thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }); // the control
     await manager.rotation.turnCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
-    await assert.rejects(thief.certifyEtcd(request), { code: "CERTIFICATE_REFUSED" });
-    await assert.rejects(thief.renew(request), /a manager signs its own/);
+    await assert.rejects(thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }), {
+      code: "CERTIFICATE_REFUSED",
+    });
+    await assert.rejects(
+      thief.call(managerRoutes.renew, { SigningRequest: request }),
+      /a manager signs its own/,
+    );
   }));
 
 test("a manager without a quorum hears a heartbeat, but sends the node to another manager", () =>
   withManager(
     async (server) => {
       const { node, client } = await join(server, 1);
-      await assert.rejects(client.heartbeat(heartbeat), { code: "NO_QUORUM" });
+      await assert.rejects(client.call(managerRoutes.heartbeat, heartbeat), { code: "NO_QUORUM" });
       assert.deepEqual([server.manager.watch.heard()[0]?.Node, server.log], [node, []]);
     },
     { quorum: () => AbortSignal.abort() },
@@ -437,7 +452,11 @@ test("a node's keys share one quota, and addresses cost tokens before they are w
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
     const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
     const former = { id: node, key: keyOf(credentials.certificate) };
-    const { Certificate } = await manager.renew(former, (await createSigningRequest()).request, "127.0.0.1");
+    const { Certificate } = await manager.authority.renew(
+      former,
+      (await createSigningRequest()).request,
+      "127.0.0.1",
+    );
     const sessionOf = (key: string) =>
       new NodeSession(parts, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
     const head = { token: "", bodyBytes: 0 };
@@ -453,8 +472,8 @@ test("a node's keys share one quota, and addresses cost tokens before they are w
     await ask(1, 128, 1); // 2 for the list, and 64 for new and former addresses
     await ask(1, 0, 0); // 2 for the answer
     await assert.rejects(ask(2, 128, 3), { code: "QUOTA_EXCEEDED" }); // 2 for the list
-    assert.equal(holdersOf(manager.records, id).get(node), 128);
-    assert.equal(manager.records.get(`taken/${id}/10.0.2.1`), undefined);
+    assert.equal(holdersOf(manager.store, id).get(node), 128);
+    assert.equal(manager.store.get(`taken/${id}/10.0.2.1`), undefined);
     await sessionOf(former.key).admitNode(head, { anyKey: true });
     await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
   }));
@@ -527,7 +546,7 @@ test("a join token adds only so many nodes from one address, and refused joins u
     const { request: SigningRequest } = await createSigningRequest();
     const admitted = async (source: string) => {
       const session = new NodeSession(parts, { source, peer: () => assert.fail() });
-      await session.admitJoiner({ token: manager.joinToken("worker"), bodyBytes: 80 * 4096 });
+      await session.admitJoiner({ token: manager.authority.joinToken("worker"), bodyBytes: 80 * 4096 });
       return session;
     };
     const joinFrom = async (source: string, number: number) =>

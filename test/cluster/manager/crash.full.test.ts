@@ -1,13 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import {
-  joinCluster,
-  type ManagerAddress,
-  ManagerClient,
-  type Membership,
-} from "../../../src/cluster/node/manager-client.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import type { Admission, ManagerAddress } from "../../../src/cluster/node/member-record.ts";
 import { isWeftError, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { LmdbStore } from "../../../src/store/index.ts";
 import { Program } from "../../store/child-process.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
@@ -25,7 +23,7 @@ test("a manager that is killed three times among 100 allocations gives no addres
   const inStore = async <T>(read: (manager: Manager, store: LmdbStore) => T): Promise<T> => {
     const store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
     try {
-      return read(new Manager(store, systemClock, systemRandom), store);
+      return read(new Manager(store, systemClock, systemRandom, [serviceFeature]), store);
     } finally {
       await store.close();
     }
@@ -45,11 +43,15 @@ test("a manager that is killed three times among 100 allocations gives no addres
   await address;
   const { token, network, subnet } = await inStore((manager) => {
     const [overlay = assert.fail()] = manager.overlays();
-    return { token: manager.joinToken("worker"), network: overlay.id, subnet: overlay.subnets[0]?.subnet };
+    return {
+      token: manager.authority.joinToken("worker"),
+      network: overlay.id,
+      subnet: overlay.subnets[0]?.subnet,
+    };
   });
 
   let answers = 0;
-  const allocate = async ({ credentials }: Membership): Promise<readonly string[]> => {
+  const allocate = async ({ credentials }: Admission): Promise<readonly string[]> => {
     let held: readonly string[] = [];
     let revision = 0;
     while (held.length < addressesOfNode) {
@@ -58,7 +60,11 @@ test("a manager that is killed three times among 100 allocations gives no addres
       const needed = { Chosen: [], Count: 1, Recall: false };
       const request = { Subnet: String(subnet), Kept: [...held], ...needed, Revision: revision };
       try {
-        const { Addresses: given, Revision } = await client.assignAddresses(network, request);
+        const { Addresses: given, Revision } = await client.call(
+          managerRoutes.assignAddresses,
+          request,
+          network,
+        );
         assert.ok(held.every((one) => given.includes(one)));
         held = given;
         revision = Revision;

@@ -5,16 +5,21 @@ import { createSigningRequest, type Role } from "../../../src/cluster/identity/i
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { AddressesRequest } from "../../../src/cluster/protocol.ts";
 import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, front } from "./manager-fixture.ts";
 
 const { request: SigningRequest } = await createSigningRequest();
 
 async function network() {
-  const manager = new Manager(new MemoryStore(), { ...systemClock, sleep: async () => {} }, systemRandom);
+  const manager = new Manager(new MemoryStore(), { ...systemClock, sleep: async () => {} }, systemRandom, [
+    serviceFeature,
+  ]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const join = async (number: number, role: Role) =>
-    (await manager.join(manager.joinToken(role), { SigningRequest, Node: facts(number) })).Node;
+    (await manager.authority.join(manager.authority.joinToken(role), { SigningRequest, Node: facts(number) }))
+      .Node;
   const [boss, worker] = [await join(1, "manager"), await join(2, "worker")];
   const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "fd00::/64" }];
   const { id } = await manager.createOverlay({ ...front, ipv6: true, subnets });
@@ -46,10 +51,10 @@ test("a worker gets half of a subnet however it asks, and one more address for e
       message: /has 128 addresses .* larger subnet/,
     });
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  await manager.services.create(
+  await Services.of(manager).create(
     ServiceSpec.parse({ Name: "web", Replicas: 4, Sandbox, EndpointMode: "dnsrr" }),
   );
-  await manager.services.decide();
+  await Services.of(manager).decide();
   assert.equal(await ask(worker, { Kept: whole }), 130);
   assert.equal(await ask(boss, { Kept: whole }), 124, "a manager may have the rest");
   await assert.rejects(
@@ -57,8 +62,10 @@ test("a worker gets half of a subnet however it asks, and one more address for e
     /no free address: node host2 has the most, 130$/,
   );
   await ask(boss, { Revision: 1 });
-  const own = manager.services.tasks().filter(({ node }) => node === worker);
-  await manager.services.report(worker, {
+  const own = Services.of(manager)
+    .tasks()
+    .filter(({ node }) => node === worker);
+  await Services.of(manager).report(worker, {
     Tasks: own.map(({ id }) => ({ Task: id, State: "shutdown", Message: "" })),
   });
   assert.equal(await ask(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);

@@ -1,10 +1,12 @@
 import type { TlsServer } from "../../../src/api/index.ts";
 import type { CertificateAuthority } from "../../../src/cluster/identity/index.ts";
+import { clusterIn } from "../../../src/cluster/manager/cluster-records.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import type { Ring } from "../../../src/cluster/manager/rings.ts";
-import { type ManagerServerOptions, serveManager } from "../../../src/cluster/manager/routes.ts";
-import { joinCluster, type ManagerAddress, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import { type ManagerServerOptions, serveManager } from "../../../src/cluster/manager/serve-manager.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import type { ManagerAddress } from "../../../src/cluster/node/member-record.ts";
 import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import type { TestNetns } from "../../netns-fixture.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
@@ -42,12 +44,16 @@ export async function withManager(
   netns?: Pick<TestNetns, "run">,
 ): Promise<void> {
   const store = new MemoryStore();
-  await new Manager(store, systemClock, systemRandom).create({ pools: [], dataPort: 4789, gossipPort: 7946 });
-  const { cas } = store.get("cluster") as { readonly cas: Ring<CertificateAuthority> }; // create() wrote it
-  const [ca] = cas.members;
+  await new Manager(store, systemClock, systemRandom, [serviceFeature]).create({
+    pools: [],
+    dataPort: 4789,
+    gossipPort: 7946,
+  });
+  const { cas } = clusterIn(store);
+  const [ca] = cas.keys;
   const servers: TlsServer[] = [];
   const start = async (): Promise<TestManager> => {
-    const manager = new Manager(store, systemClock, systemRandom);
+    const manager = new Manager(store, systemClock, systemRandom, [serviceFeature]);
     const log: string[] = [];
     const write = (_fields: object, message: string) => void log.push(message);
     const all: ManagerServerOptions = {
@@ -80,7 +86,7 @@ export async function withManager(
 
 /** Lets the number-th node join, and returns its client. */
 export async function join({ manager, address }: TestManager, number: number) {
-  const membership = await joinCluster(address, manager.joinToken("worker"), facts(number));
+  const membership = await joinCluster(address, manager.authority.joinToken("worker"), facts(number));
   return { ...membership, client: new ManagerClient(address, membership.credentials, isRemoved) };
 }
 

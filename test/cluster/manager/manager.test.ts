@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest, serverTls } from "../../../src/cluster/identity/index.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
 import type { NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
 import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
@@ -30,7 +31,7 @@ test("nodes join by a token, follow the records, and get addresses that no other
     // Neither the CA's key nor the tokens leave the managers.
     assert.deepEqual(
       Object.keys(all.Records).sort(),
-      ["fabric", `nodes/${one.node}`, `nodes/${two.node}`].sort(),
+      ["fabric/settings", `nodes/${one.node}`, `nodes/${two.node}`].sort(),
     );
 
     const { id, subnets } = await manager.createOverlay(front);
@@ -43,22 +44,30 @@ test("nodes join by a token, follow the records, and get addresses that no other
       Recall: false,
       Revision: 0,
     };
-    const given = await Promise.all([one, two].map(({ client }) => client.assignAddresses(id, request)));
+    const given = await Promise.all(
+      [one, two].map(({ client }) => client.call(managerRoutes.assignAddresses, request, id)),
+    );
     assert.equal(new Set(given.flatMap(({ Addresses }) => Addresses)).size, 4);
 
     const assigned = new Set<string>();
     while (assigned.size < 2) for (const key of Object.keys((await next()).Records)) assigned.add(key);
     assert.ok([...assigned].every((key) => key.startsWith(`assigned/${id}/`)));
 
-    await two.client.update(facts(2)); // nothing new, so nobody is told
-    await two.client.heartbeat({ ...heartbeat, KeysRevision: 1 }); // only the managers need to know
-    await two.client.update({ ...facts(2), Address: "192.0.2.22" });
+    await two.client.call(managerRoutes.update, facts(2)); // nothing new, so nobody is told
+    await two.client.call(managerRoutes.heartbeat, { ...heartbeat, KeysRevision: 1 }); // only the managers need to know
+    await two.client.call(managerRoutes.update, { ...facts(2), Address: "192.0.2.22" });
     assert.deepEqual(Object.keys((await next()).Records), [`nodes/${two.node}`]);
     for (const [i, { client }] of [one, two].entries())
-      await client.assignAddresses(id, { ...request, Count: 0, Revision: given[i]?.Revision ?? 0 });
+      await client.call(
+        managerRoutes.assignAddresses,
+        { ...request, Count: 0, Revision: given[i]?.Revision ?? 0 },
+        id,
+      );
     await manager.removeOverlay(id);
     while ((await next()).Records[`overlays/${id}`] !== null);
-    await assert.rejects(one.client.assignAddresses(id, request), { code: "NETWORK_NOT_FOUND" });
+    await assert.rejects(one.client.call(managerRoutes.assignAddresses, request, id), {
+      code: "NETWORK_NOT_FOUND",
+    });
     stop.abort();
   }));
 
@@ -68,28 +77,30 @@ test("a removed node is cut off and refused, also by a new manager, and its addr
     const { node, credentials, client } = await join(server, 1);
     const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.1.0.0/30" }] });
     const request = { Subnet: "10.1.0.0/30", Kept: [], Chosen: [], Count: 2, Recall: false, Revision: 0 };
-    await client.assignAddresses(id, request);
+    await client.call(managerRoutes.assignAddresses, request, id);
     const next = follow(client);
     await next();
     await manager.removeNode(node);
     assert.equal(await next(), undefined); // the stream has ended
-    await assert.rejects(client.update(facts(1)), { code: "NODE_REMOVED" });
+    await assert.rejects(client.call(managerRoutes.update, facts(1)), { code: "NODE_REMOVED" });
     const { request: signingRequest } = await createSigningRequest();
-    await assert.rejects(client.renew(signingRequest), { code: "NODE_REMOVED" });
+    await assert.rejects(client.call(managerRoutes.renew, { SigningRequest: signingRequest }), {
+      code: "NODE_REMOVED",
+    });
 
     const restarted = await server.restart();
     const returned = new ManagerClient(restarted.address, credentials, isRemoved);
-    await assert.rejects(returned.update(facts(1)), { code: "NODE_REMOVED" });
+    await assert.rejects(returned.call(managerRoutes.update, facts(1)), { code: "NODE_REMOVED" });
     await assert.rejects(follow(returned)(), { code: "NODE_REMOVED" });
     assert.match(restarted.log[0] ?? "", /^a machine was refused: node .* was removed from the cluster: /);
-    const given = await (await join(restarted, 2)).client.assignAddresses(id, request);
+    const given = await (await join(restarted, 2)).client.call(managerRoutes.assignAddresses, request, id);
     assert.equal(given.Addresses.length, 2);
   }));
 
 test("all nodes learn which managers were removed, and so can refuse them", () =>
   withManager(async (server) => {
     const { address, manager } = server;
-    const former = await joinCluster(address, manager.joinToken("manager"), facts(1));
+    const former = await joinCluster(address, manager.authority.joinToken("manager"), facts(1));
     const { client } = await join(server, 2);
     const next = follow(client);
     await next();
@@ -102,16 +113,16 @@ test("all nodes learn which managers were removed, and so can refuse them", () =
 test("a replaced token is refused, and so is every request of a machine that has not joined", () =>
   withManager(async (server) => {
     const { address, manager } = server;
-    const token = manager.joinToken("worker");
+    const token = manager.authority.joinToken("worker");
     const { request } = await createSigningRequest();
-    const early = manager.join(token, { SigningRequest: request, Node: facts(1) }); // is not ready in time
-    await manager.rotateToken("worker");
+    const early = manager.authority.join(token, { SigningRequest: request, Node: facts(1) }); // is not ready in time
+    await manager.authority.rotateToken("worker");
     await assert.rejects(early, { code: "JOIN_TOKEN_REFUSED" });
     await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REFUSED" });
     const { credentials } = await join(server, 1);
     const { ca } = credentials;
     const stranger = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // it has no certificate
-    await assert.rejects(stranger.update(facts(1)), { code: "CERTIFICATE_REFUSED" });
+    await assert.rejects(stranger.call(managerRoutes.update, facts(1)), { code: "CERTIFICATE_REFUSED" });
     await assert.rejects(follow(stranger)(), { code: "CERTIFICATE_REFUSED" });
   }));
 
@@ -132,7 +143,7 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
     const renewed = await newNode(ca, "manager");
     server.server.setTls(serverTls(renewed));
     const refusing = new ManagerClient(address, renewed, (id) => id === renewed.id);
-    await assert.rejects(refusing.update(facts(1)), { code: "NOT_A_MANAGER" });
+    await assert.rejects(refusing.call(managerRoutes.update, facts(1)), { code: "NOT_A_MANAGER" });
     await manager.createOverlay(front);
     assert.equal((await next()).Complete, false);
   }));
@@ -140,9 +151,12 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
 test("a worker gets no certificate for etcd, and the refusal is logged", () =>
   withManager(async (server) => {
     const { client } = await join(server, 1);
-    await assert.rejects(client.certifyEtcd((await createSigningRequest()).request), {
-      code: "NOT_A_MANAGER",
-    });
+    await assert.rejects(
+      client.call(managerRoutes.certifyEtcd, { SigningRequest: (await createSigningRequest()).request }),
+      {
+        code: "NOT_A_MANAGER",
+      },
+    );
     assert.equal(server.log.length, 1);
   }));
 
@@ -156,7 +170,9 @@ test("settings change what comes later: the subnets of new networks and the life
     await manager.update({ certificateExpiry: hour });
     assert.deepEqual(manager.info(), { ...before, pools, certificateExpiry: hour });
     assert.equal((await manager.createOverlay(front)).subnets[0]?.subnet, "10.50.0.0/26");
-    const renewed = await client.renew((await createSigningRequest()).request);
+    const renewed = await client.call(managerRoutes.renew, {
+      SigningRequest: (await createSigningRequest()).request,
+    });
     for (const certificate of [renewed.Certificate, (await join(server, 2)).credentials.certificate]) {
       const left = Date.parse(new X509Certificate(certificate).validTo) - Date.now();
       assert.ok(left <= hour && left > hour / 2, `${left} ms`);
@@ -176,9 +192,9 @@ test("what a node says and what users set about it do not replace each other", (
   withManager(async ({ manager, ...server }) => {
     const { node, client } = await join({ manager, ...server }, 1);
     await Promise.all([
-      client.update({ ...facts(1), Version: "renamed" }),
+      client.call(managerRoutes.update, { ...facts(1), Version: "renamed" }),
       manager.updateNode(node, { availability: "drain", labels: { rack: "1", disk: "ssd" } }),
-      client.update({ ...facts(1), Version: "again" }),
+      client.call(managerRoutes.update, { ...facts(1), Version: "again" }),
       manager.updateNode(node, { labels: { rack: "2" }, removedLabels: ["disk"] }),
     ]);
     const [{ version, availability, labels } = assert.fail()] = manager.nodes();
@@ -198,7 +214,7 @@ test("a manager and a node of neighbouring versions understand each other", () =
     const { Version: _, ...older } = facts(1);
     const newer = { ...facts(2), Version: "9", Colour: "blue", Role: "manager" };
     for (const node of [older as NodeFacts, newer])
-      await joinCluster(address, manager.joinToken("worker"), node);
+      await joinCluster(address, manager.authority.joinToken("worker"), node);
     assert.deepEqual(
       manager
         .nodes()

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { nodeTable } from "../../../src/cluster/index.ts";
 import {
   checkKey,
   confirmAddress,
@@ -11,11 +12,14 @@ import {
   recordUse,
   twoAddressesOf,
 } from "../../../src/cluster/manager/node-keys.ts";
-import { type NodeRecord, nodeKey } from "../../../src/cluster/manager/records.ts";
-import { newId, systemRandom } from "../../../src/core/index.ts";
+import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
+import { newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
+import { nodeRecord } from "./node-fixture.ts";
 
 const id = newId(systemRandom);
+/** The address in the node's record. */
+const recorded = parseAddress("192.0.2.1");
 
 /** Returns a node that has joined from `home` with the key `first`. */
 async function joined() {
@@ -113,16 +117,18 @@ for (const [renewedAt, key, source, expected, role = "worker", now = 10_000] of 
   ["elsewhere", "first", "home", false], // the node takes its identity back
   ["elsewhere", "first", "elsewhere", false], // the node has moved, and the answer was lost
   ["elsewhere", "first", "far away", true], // one of the two is the node, which has moved
-  ["home", "first", "recorded", true], // the thief has planted the key, or has the node's former address
-  ["home", "forgotten", "recorded", true],
+  ["home", "first", recorded, true], // the thief has planted the key, or has the node's former address
+  ["home", "forgotten", recorded, true],
   ["elsewhere", "forgotten", "far away", false],
-  ["elsewhere", "second", "recorded", false],
-  ["elsewhere", "first", "recorded", false, "worker", 9999],
-  ["elsewhere", "first", "recorded", false, "manager"],
+  ["elsewhere", "second", recorded, false],
+  ["elsewhere", "first", recorded, false, "worker", 9999],
+  ["elsewhere", "first", recorded, false, "manager"],
 ] as const)
   test(`after a renewal at ${renewedAt}, a ${role}'s key ${key} at ${source} is ${expected ? "a" : "no"} rival at ${now} ms`, async () => {
     const { store, renew } = await joined();
-    await store.transact((transaction) => transaction.put(nodeKey(id), { role, address: "recorded" }));
+    await store.transact((transaction) =>
+      nodeTable.put(transaction, id, nodeRecord(id, { role, address: recorded })),
+    );
     await renew("first", "second", renewedAt);
     assert.equal(isRival(store, { id, key }, source, now), expected);
   });

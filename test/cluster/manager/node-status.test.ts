@@ -1,14 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { NodeState } from "../../../src/api/index.ts";
+import { statusTables } from "../../../src/cluster/index.ts";
 import {
   answers,
-  goodbyeFolder,
+  goodbyeTable,
   isNews,
   recordHeartbeat,
-  silenceFolder,
-  statusKeys,
+  silenceTable,
   statusOf,
 } from "../../../src/cluster/manager/node-status.ts";
+import { Goodbye } from "../../../src/cluster/protocol.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { heartbeat } from "./manager-fixture.ts";
@@ -20,8 +22,10 @@ async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<
   const store = new MemoryStore();
   await store.transact((transaction) => {
     recordHeartbeat(transaction, node, { ...heartbeat, Hindrance });
-    if (Reason !== "") transaction.put(goodbyeFolder + node, { Run: heartbeat.Run, Reason, Endpoints: [] });
-    if (silence !== "") transaction.put(silenceFolder + node, { state: silence, reason: "silent" });
+    if (Reason !== "")
+      goodbyeTable.put(transaction, node, Goodbye.parse({ Run: heartbeat.Run, Reason, Endpoints: [] }));
+    if (silence !== "")
+      silenceTable.put(transaction, node, { state: NodeState.parse(silence), reason: "silent" });
   });
   return store;
 }
@@ -63,5 +67,8 @@ test("a heartbeat costs a transaction only if it changes a record", async () => 
 
 test("the keys of a node's status are all that is recorded about it", async () => {
   const store = await storeWith("disk full", "restart", "down");
-  assert.deepEqual([...store.range("")].map(({ key }) => key).sort(), statusKeys(node).toSorted());
+  assert.deepEqual(
+    [...store.range("")].map(({ key }) => key).sort(),
+    statusTables.map(({ folder }) => folder + node).sort(),
+  );
 });

@@ -5,6 +5,7 @@ import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
 
@@ -16,10 +17,17 @@ const { request: SigningRequest } = await createSigningRequest();
 /** Returns a manager with two workers, all of which have just sent a heartbeat. */
 async function watched() {
   let now = 0;
-  const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom);
+  const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom, [
+    serviceFeature,
+  ]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const join = async (number: number) =>
-    (await manager.join(manager.joinToken("worker"), { SigningRequest, Node: facts(number) })).Node;
+    (
+      await manager.authority.join(manager.authority.joinToken("worker"), {
+        SigningRequest,
+        Node: facts(number),
+      })
+    ).Node;
   const [own, one, other] = [await join(1), await join(2), await join(3)];
   const results = { accepts: "accepted", refuses: "refused" } as const;
   const probes = new Map<Id, HostProbes>();
@@ -34,7 +42,7 @@ async function watched() {
     return own.probe(id, { address, port: 1 });
   };
   /** Lets seconds pass, and returns the first worker's state. */
-  const pass = async (seconds: number, first: Doing, second: Doing = "beats", standing = {}) => {
+  const pass = async (seconds: number, first: Doing, second: Doing = "beats", leadership = {}) => {
     doing.set(one, first).set(other, second);
     for (const end = now + seconds * 1000; now < end; ) {
       now += 500;
@@ -42,7 +50,7 @@ async function watched() {
         if (what === "beats") manager.watch.hear(Node);
         if (what === "beats elsewhere") manager.watch.hearOf([{ Node, Ago: 1000 }]);
       }
-      await manager.watch.look({ own, hasQuorum: true, leads: true, probe, ...standing });
+      await manager.watch.look({ own, hasQuorum: true, leads: true, probe, ...leadership });
     }
     const { state, isDoubtful } = manager.statusOf(one);
     return isDoubtful ? `${state}?` : state;

@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
 import { clusterIn, fabricIn } from "../../../src/cluster/manager/cluster-records.ts";
+import { dropsNext } from "../../../src/cluster/manager/keyring.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { recordKey } from "../../../src/cluster/manager/node-keys.ts";
 import { recordHeartbeat } from "../../../src/cluster/manager/node-status.ts";
-import { dropsNext } from "../../../src/cluster/manager/rings.ts";
 import { type Id, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
 
@@ -16,20 +17,22 @@ const [second, hour] = [1000, 3_600_000];
 async function newCluster() {
   const time = { now: Date.now() };
   const store = new MemoryStore();
-  const manager = new Manager(store, { ...systemClock, now: () => time.now }, systemRandom);
+  const manager = new Manager(store, { ...systemClock, now: () => time.now }, systemRandom, [serviceFeature]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const join = async (number: number) => {
     const request = { SigningRequest: (await createSigningRequest()).request, Node: facts(number) };
-    return (await manager.join(manager.joinToken("worker"), request, facts(number).Address)).Node;
+    return (
+      await manager.authority.join(manager.authority.joinToken("worker"), request, facts(number).Address)
+    ).Node;
   };
   const [one, two] = [await join(1), await join(2)];
   const renew = async (id: Id, source = "") =>
-    manager.renew({ id }, (await createSigningRequest()).request, source);
+    manager.authority.renew({ id }, (await createSigningRequest()).request, source);
   /** Records that nodes say that they have the latest keys and CAs. */
   const report = (...nodes: readonly Id[]) =>
     store.transact((transaction) => {
-      const { keys, cas } = fabricIn(transaction);
-      const words = { ...heartbeat, KeysRevision: keys.revision, CasRevision: cas.revision };
+      const { keyring, cas } = fabricIn(transaction);
+      const words = { ...heartbeat, KeysRevision: keyring.revision, CasRevision: cas.revision };
       for (const node of nodes) recordHeartbeat(transaction, node, words);
     });
   const follow = async (...nodes: readonly Id[]) => {
@@ -87,12 +90,12 @@ for (const [situation, prepare, waitMs, isAlive] of waits)
       const cluster = await newCluster();
       await prepare(cluster);
       const { time, rotation } = cluster;
-      const { revision } = rotation.keys().ring;
+      const { revision } = rotation.keys().keyring;
       const steps: number[] = [];
       for (const ms of [waitMs - 1, 1]) {
         time.now += direction * ms;
         await rotation.turnKeys(() => isAlive);
-        steps.push(rotation.keys().ring.revision - revision);
+        steps.push(rotation.keys().keyring.revision - revision);
       }
       assert.deepEqual(steps, [0, 1]);
     }
@@ -101,7 +104,7 @@ for (const [situation, prepare, waitMs, isAlive] of waits)
 test("a node that is removed during a replacement of the keys causes exactly one more", async () => {
   const cluster = await newCluster();
   await inTurn(begin, removeOne, ...Array.from({ length: 7 }, () => afterAnHour))(cluster);
-  assert.equal(cluster.rotation.keys().ring.revision, 6);
+  assert.equal(cluster.rotation.keys().keyring.revision, 6);
 });
 
 test("two managers that take the same step take it once, and a second replacement has to wait", async () => {
@@ -117,14 +120,14 @@ test("two managers that take the same step take it once, and a second replacemen
 
 test("each step of the CA waits for all nodes. The tokens change with the signing CA, and the keys after the last step", async () => {
   const { store, manager, rotation, one, two, follow } = await newCluster();
-  const tokens = new Set([manager.joinToken("worker")]);
+  const tokens = new Set([manager.authority.joinToken("worker")]);
   const state = () => {
     const { cas, areKeysKnown } = clusterIn(store);
     assert.deepEqual(
-      fabricIn(store).cas.members,
-      cas.members.map(({ certificate }) => certificate),
+      fabricIn(store).cas.keys,
+      cas.keys.map(({ certificate }) => certificate),
     );
-    tokens.add(manager.joinToken("worker"));
+    tokens.add(manager.authority.joinToken("worker"));
     return [cas.revision, tokens.size, areKeysKnown, rotation.nodesWithOldCa().length];
   };
   await rotation.turnCa();
@@ -199,7 +202,7 @@ test("a renewal at another address keeps the old CA also if it is recorded just 
   store.transact = async (work) => {
     const thiefs = {
       key: "its key",
-      issuer: keyOf(clusterIn(store).cas.members[0].certificate),
+      issuer: keyOf(clusterIn(store).cas.keys[0].certificate),
       source: "198.51.100.1",
       signed: time.now,
       expires: time.now + hour,

@@ -1,24 +1,25 @@
 // A manager that the crash test kills. It keeps its state in the given folder, and prints where it listens.
+
 import { writeSync } from "node:fs";
-import type { CertificateAuthority } from "../../../src/cluster/identity/index.ts";
+import { clusterIn } from "../../../src/cluster/manager/cluster-records.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import type { Ring } from "../../../src/cluster/manager/rings.ts";
-import { serveManager } from "../../../src/cluster/manager/routes.ts";
+import { serveManager } from "../../../src/cluster/manager/serve-manager.ts";
 import { systemClock, systemRandom } from "../../../src/core/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { LmdbStore } from "../../../src/store/index.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
 import { front } from "./manager-fixture.ts";
 
 const store = await LmdbStore.open({ path: process.argv[2] ?? "", schema: { version: 1, migrations: [] } });
-const manager = new Manager(store, systemClock, systemRandom);
+const manager = new Manager(store, systemClock, systemRandom, [serviceFeature]);
 if (store.revision === 0) {
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   await manager.createOverlay(front);
 }
-const { cas } = store.get("cluster") as { readonly cas: Ring<CertificateAuthority> }; // create() wrote it
+const { cas } = clusterIn(store);
 const { port } = await serveManager({
   manager,
-  credentials: await newNode(cas.members[0], "manager"),
+  credentials: await newNode(cas.keys[0], "manager"),
   host: "127.0.0.1",
   port: 0,
   log: { debug: () => {}, warn: () => {}, error: () => {} },

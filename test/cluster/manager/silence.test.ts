@@ -49,10 +49,13 @@ test("a manager closes the connection of a node that has vanished without a word
       async ({ manager, address }) => {
         const { key, request } = await createSigningRequest();
         const joining = { SigningRequest: request, Node: facts(1) };
-        const { Certificate: certificate } = await manager.join(manager.joinToken("worker"), joining);
+        const { Certificate: certificate } = await manager.authority.join(
+          manager.authority.joinToken("worker"),
+          joining,
+        );
         const fd = host.run(() => sys.socket(sys.AF_INET, sys.SOCK_STREAM, 0));
         sys.connect(fd, socketAddress(parseAddress(address.host), address.port), "the manager");
-        const tls = clientTls({ certificate, key, ca: manager.cluster.ca }, isRemoved);
+        const tls = clientTls({ certificate, key, ca: manager.authority.ca }, isRemoved);
         const node = connect({ ...tls, socket: new Socket({ fd }) });
         node.write("GET /v1/records HTTP/1.1\r\n\r\n");
         await once(node, "data");

@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
 import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
+import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import { Turns } from "../../../src/cluster/manager/turns.ts";
 import { systemClock } from "../../../src/core/index.ts";
+import { reportTasks, sendLogs } from "../../../src/services/routes.ts";
 import { facts, front, heartbeat, join, withManager } from "./manager-fixture.ts";
 
 test("a holder has 64 open requests at most, and other holders do not wait for them", async () => {
@@ -34,6 +36,10 @@ test("every request of a node that writes or signs needs the node's turn, except
     for (const holder of [`${node} at home 0`, "joiner at 127.0.0.1"])
       for (let i = 0; i < 64; i++) void parts.turns.run(holder, () => new Promise(() => {}));
     const wanted = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recall: false, Revision: 0 };
+    const ask = async ({ path }: { readonly path: string }, body: unknown) =>
+      serverRoutes(manager.features)
+        .find((route) => route.path === path)
+        ?.run(session, { reference: "", query: undefined, body, signal: AbortSignal.abort() });
     const requests: Readonly<Record<string, () => Promise<unknown>>> = {
       join: () => session.join({ SigningRequest: request, Node: facts(2) }),
       renew: () => session.renew(request),
@@ -41,11 +47,11 @@ test("every request of a node that writes or signs needs the node's turn, except
       update: () => session.update(facts(1)),
       leave: () => session.leave(),
       assignAddresses: () => session.assignAddresses(id, wanted),
-      reportTasks: () => session.reportTasks({ Tasks: [], ClosedPorts: [] }),
-      sendLogs: () => session.sendLogs({ Request: node, Task: node, Lines: [], Last: true }),
+      reportTasks: () => ask(reportTasks, { Tasks: [], ClosedPorts: [] }),
+      sendLogs: () => ask(sendLogs, { Request: node, Task: node, Lines: [], Last: true }),
     };
-    for (const [name, ask] of Object.entries(requests))
-      await assert.rejects(async () => ask(), /64 requests of this node are open/, name);
+    for (const [name, request] of Object.entries(requests))
+      await assert.rejects(async () => request(), /64 requests of this node are open/, name);
     await session.heartbeat(heartbeat);
   }));
 
@@ -59,7 +65,7 @@ test("a machine with a token joins 30 times at once, and then once in five secon
         source,
         peer: () => assert.fail("a joiner has no certificate"),
       });
-      const head = { token: manager.joinToken("worker"), bodyBytes: 0 };
+      const head = { token: manager.authority.joinToken("worker"), bodyBytes: 0 };
       const results = await Promise.allSettled(Array.from({ length: 40 }, () => session.admitJoiner(head)));
       return results.filter(({ status }) => status === "fulfilled").length;
     };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { isSignedBy } from "../../../src/cluster/identity/index.ts";
-import { isSettled } from "../../../src/cluster/manager/rings.ts";
+import { isSettled } from "../../../src/cluster/manager/keyring.ts";
 import { Network } from "../../../src/cnm/networks/network.ts";
 import { type Id, WeftError } from "../../../src/core/index.ts";
 import { MemoryCluster, type MemoryHost, pairOf } from "./memory-cluster.ts";
@@ -143,7 +143,7 @@ test("a host that fails to join has nothing of the cluster, and can try again", 
     const networks = () => three.controller.networks().map(({ name }) => name);
     const join = () => {
       const manager = { host: one.address, port: 2377 };
-      const token = one.node.manager.joinToken("worker");
+      const token = one.node.manager.authority.joinToken("worker");
       return cluster.during(three.node.join({ token, manager, advertise: three.address }));
     };
     await cluster.during(three.node.leave({ force: false }));
@@ -174,15 +174,15 @@ test("the keys are replaced in steps that no node misses, also one that was away
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
     const { manager } = one.node;
-    const before = manager.rotation.keys().ring;
+    const before = manager.rotation.keys().keyring;
     await three.kill();
     await cluster.time.run(20_000); // until the others know that it is down
     const isAlive = (node: Id) => one.node.isAlive(node);
     await cluster.during(manager.rotation.turnKeys(isAlive, true));
     await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), { code: "KEYS_CHANGING" });
     await cluster.time.run(60_000);
-    assert.ok(isSettled(manager.rotation.keys().ring));
-    assert.notDeepEqual(manager.rotation.keys().ring.members, before.members);
+    assert.ok(isSettled(manager.rotation.keys().keyring));
+    assert.notDeepEqual(manager.rotation.keys().keyring.keys, before.keys);
     await cluster.during(three.start());
     await cluster.time.run(30_000);
     for (const host of [one, two, three])
@@ -197,20 +197,20 @@ test("the keys are replaced in steps that no node misses, also one that was away
 test("the CA is replaced when every node has a certificate of the new one, also those that were away", () =>
   withCluster(async (cluster, [one, two, three]) => {
     const { manager } = one.node;
-    const [old, token] = [manager.cluster.ca, manager.joinToken("worker")];
+    const [old, token] = [manager.authority.ca, manager.authority.joinToken("worker")];
     await three.kill();
     await cluster.during(manager.rotation.turnCa(true));
     await settled(cluster, () => manager.rotation.nodesWithOldCa().length === 1);
     await assert.rejects(manager.rotation.turnCa(true), /waits for/);
     await cluster.during(three.start());
-    await settled(cluster, () => !manager.cluster.ca.includes(old));
+    await settled(cluster, () => !manager.authority.ca.includes(old));
     await cluster.time.run(1000);
-    const { ca } = manager.cluster;
+    const { ca } = manager.authority;
     for (const { node } of [one, two, three]) {
       assert.equal(node.member?.credentials.ca, ca);
       assert.ok(isSignedBy(node.member?.credentials.certificate ?? "", ca));
     }
-    assert.notEqual(manager.joinToken("worker"), token);
+    assert.notEqual(manager.authority.joinToken("worker"), token);
   }));
 
 test("all hosts use the smallest MTU that one of them finds, and follow its changes, but no silence and no restart", () =>
@@ -244,10 +244,10 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
     const both = { ...front, name: "both", ipv6: true };
     await cluster.during(one.node.createNetwork(both));
     await cluster.time.run(1000);
-    for (const { node } of hosts) {
-      const health = await cluster.during(node.health());
+    for (const host of hosts) {
+      await cluster.during(host.node.health());
       assert.match(
-        String(health?.problems.map(({ what, message }) => `${what}: ${message}`)),
+        String(host.failingJobs()),
         /^packet sizes: network both: .* at least 1330 between the hosts, not 1300$/,
       );
     }
@@ -282,16 +282,12 @@ test("a host whose disk is full says so once, keeps its containers connected, an
     await assert.rejects(run(cluster, three, "refused"), { code: "DISK_FULL" });
     await cluster.time.run(60_000);
     assert.deepEqual(heard(), ["box1", "young"]);
-    const health = await cluster.during(three.node.health());
-    assert.deepEqual(health?.problems, [
-      { what: "records", message: "the disk is full" },
-      { what: "network next", message: "the disk is full" },
-    ]);
+    assert.deepEqual(three.failingJobs(), ["records: the disk is full", "network next: the disk is full"]);
     assert.equal(cluster.log.filter((line) => line.includes("trying again records")).length, 1);
 
     three.isDiskFull = false;
     await cluster.time.run(15_000);
-    assert.deepEqual((await cluster.during(three.node.health()))?.problems, []);
+    assert.deepEqual(three.failingJobs(), []);
     assert.equal(three.controller.network("next").driver, "overlay");
     await run(cluster, three, "accepted");
     await three.kill();

@@ -6,7 +6,7 @@ import type { RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, parseAddress, parseMac, parsePrefix, rangeOf } from "../../../src/core/index.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
-const [own, other, web] = [id(1), id(2), id(3)];
+const [own, other] = [id(1), id(2)];
 const vtep = parseAddress("192.0.2.1");
 const holders = new Map([
   ["10.0.0.1", own],
@@ -17,14 +17,11 @@ const subnets = ["10.0.0.0/16", "fd00::/64"]
   .map(parsePrefix)
   .map((subnet) => ({ family: rangeOf(subnet).family, subnet, range: subnet, reserved: {} }));
 const overlay: Partial<OverlayRecord> = { subnets };
-const node: Partial<NodeRecord> = { id: own, number: 1, vtep, labels: { "weft.weight": "3" } };
+const node: Partial<NodeRecord> = { id: own, number: 1, vtep };
 const claimant: Claimant = {
   node: node as NodeRecord, // believed() reads no other fields of both
   overlay: overlay as OverlayRecord,
   holderOf: (address) => holders.get(address),
-  tasksOf: (service) => (service === web ? { serving: 2, stopping: 1 } : undefined),
-  isShuttingDown: false,
-  former: [],
 };
 
 function endpoint(number: number, more: Partial<RemoteRecord> = {}): RemoteRecord {
@@ -63,8 +60,8 @@ test("an endpoint counts only with its node's tunnel address, and with addresses
     [at("10.0.0.1", "10.0.0.9"), /two of one family/],
     [at("203.0.113.7"), /outside the network/],
     [at("10.0.0.1", "fd01::1"), /outside the network/],
-    [at("10.0.0.2"), /has its address/],
-    [at("10.0.0.1", "fd00::2"), /has its address/],
+    [at("10.0.0.2"), /given its address to another/],
+    [at("10.0.0.1", "fd00::2"), /given its address to another/],
     [mac("02:42:0a:00:00:02"), /has its MAC address/],
     [mac("02:57:00:00:00:02"), /has its MAC address/],
   ];
@@ -81,59 +78,10 @@ test("a node has at most 1024 endpoints on a network, and each address once", ()
   assert.deepEqual(judge([endpoint(1), endpoint(5, at("10.0.0.1"))]), { kept: [endpoint(1)], reasons: [] });
 });
 
-test("a node has as many backends as tasks, each with the recorded weight", () => {
-  const weights = (service: Id, claimed: readonly number[], by = claimant) =>
-    judge(
-      claimed.map((weight, i) => endpoint(i + 10, { backend: { service, weight } })),
-      by,
-    ).kept.map(({ backend }) => backend?.weight);
-  assert.deepEqual(weights(web, [100, 0, 1, 1]), [3, 0, 3, 0]);
-  assert.deepEqual(weights(other, [1, 0]), [undefined, undefined]);
-  assert.deepEqual(weights(web, [1], { ...claimant, isShuttingDown: true }), [0]);
-});
-
 test("a node has 16,384 names on a network", () => {
   const named = (number: number, count: number) =>
     endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
   const { kept, reasons } = judge([...full, named(64, 1), named(65, 0)]);
   assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
-});
-
-test("however many backends a node announces, each task has at most one that serves and one that does not", () => {
-  for (const [weights, expected] of [
-    ["11111111", "11000---"],
-    ["00000000", "000-----"],
-    ["00001011", "00--1-10"],
-  ] as const) {
-    const announced = [...weights].map((weight, i) =>
-      endpoint(100 + i, { backend: { service: web, weight: Number(weight) } }),
-    );
-    const { kept, reasons } = judge(announced);
-    assert.equal(kept.map(({ backend }) => (backend ? Math.sign(backend.weight) : "-")).join(""), expected);
-    assert.equal(reasons.length, expected.replace(/\d/g, "").length);
-  }
-});
-
-test("backends that have ended give way to one that has served more lately, in any order", () => {
-  const backend = (number: number, weight?: number) =>
-    endpoint(number, weight === undefined ? {} : { backend: { service: web, weight } });
-  // Each pair has the weight that the node announces, and the weight that counted before.
-  const latestFirst = [
-    [1, 3],
-    [0, 3],
-    [0, 0],
-    [0, undefined],
-  ] as const;
-  for (const [rank, late] of latestFirst.entries())
-    for (const early of latestFirst.slice(rank + 1)) {
-      const announced = [backend(10, early[0]), backend(11, late[0])];
-      const former = [backend(10, early[1]), backend(11, late[1])];
-      const { kept } = judge(announced, {
-        ...claimant,
-        former,
-        tasksOf: () => ({ serving: 0, stopping: 1 }),
-      });
-      assert.deepEqual(kept, [backend(10), backend(11, 0)]);
-    }
 });

@@ -1,15 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { Heartbeats, type HeartbeatsInit } from "../../../src/cluster/node/heartbeats.ts";
-import { Problems } from "../../../src/cluster/node/problems.ts";
 import {
   type EntryText,
   Goodbye,
   goodbyeBytes,
-  type Heartbeat,
+  Heartbeat,
   mostEndpoints,
 } from "../../../src/cluster/protocol.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { DaemonLife } from "./daemon-life.ts";
 
@@ -24,29 +25,25 @@ function node() {
     await clock.sleep(state.answerMs);
     if (state.fails) throw new Error("no manager");
   };
-  const manager = {
-    heartbeat: (beat: Heartbeat) => {
-      beats.push({ ...beat, at: time.monotonic() });
-      return answer();
-    },
-    goodbye: (goodbye: Goodbye) => {
-      goodbyes.push(goodbye);
-      return answer();
-    },
+  const call = (route: unknown, body: unknown) => {
+    if (route === managerRoutes.goodbye) goodbyes.push(Goodbye.parse(body));
+    else beats.push({ ...Heartbeat.parse(body), at: time.monotonic() });
+    return answer();
   };
   const end = new AbortController();
-  const quiet = () => {};
-  const log = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+  const jobs = testJobs(clock).group(end.signal);
+  const stream = jobs.add("manager");
   const fake: unknown = {
     records: { fabric: { times: state } },
-    managers: { ask: (request: (to: typeof manager) => Promise<void>) => request(manager) },
-    problems: new Problems({ log, clock }, end.signal),
+    managers: { call },
+    jobs,
+    stream,
     clock,
     random: systemRandom,
     words: () => ({ KeysRevision: 0, CasRevision: 0, Released: [], Hindrance: state.Hindrance }),
   };
   const heartbeats = new Heartbeats(fake as HeartbeatsInit); // Heartbeats uses nothing else of the records and the managers
-  return { time, state, beats, goodbyes, end, heartbeats, times: () => beats.map(({ at }) => at) };
+  return { time, state, beats, goodbyes, end, stream, heartbeats, times: () => beats.map(({ at }) => at) };
 }
 
 test("six heartbeats leave in each timeout however slow the answers are, and a failed one is repeated after a second", async () => {
@@ -56,34 +53,31 @@ test("six heartbeats leave in each timeout however slow the answers are, and a f
     [{ fails: true }, [0, 1000, 2000, 3000, 4000]],
     [{ fails: true, heartbeatTimeout: 4800 }, [0, 800, 1600, 2400, 3200, 4000]],
   ] as const) {
-    const { time, state, end, heartbeats, times } = node();
+    const { time, state, heartbeats, times } = node();
     Object.assign(state, change);
-    void heartbeats.run(end.signal);
+    heartbeats.run();
     await time.run(4100);
     assert.deepEqual(times(), expected, JSON.stringify(change));
   }
 });
 
-test("only news or another timeout hurry the next heartbeat, and the end does not wait for the pause", async () => {
+test("only news or another timeout hurry the next heartbeat, and none follows the end", async () => {
   const { time, state, end, heartbeats, times } = node();
-  let hasEnded = false;
-  void heartbeats.run(end.signal).then(() => {
-    hasEnded = true;
-  });
+  heartbeats.run();
   for (const change of [{}, { Hindrance: "disk full" }, {}, { heartbeatTimeout: 6000 }, {}]) {
     await time.run(100);
     Object.assign(state, change);
     heartbeats.hurry();
   }
   end.abort();
-  await time.run(0);
-  assert.deepEqual([times(), hasEnded], [[0, 200, 400], true]);
+  await time.run(5000);
+  assert.deepEqual(times(), [0, 200, 400]);
 });
 
 test("news that come while a heartbeat is under way follow right after its answer", async () => {
-  const { time, state, end, heartbeats, times } = node();
+  const { time, state, heartbeats, times } = node();
   state.answerMs = 300;
-  void heartbeats.run(end.signal);
+  heartbeats.run();
   await time.run(100);
   state.Hindrance = "disk full";
   heartbeats.hurry();
@@ -96,8 +90,8 @@ test("a goodbye names the run of the heartbeats, and waits 2.5 s for a manager",
     [2400, true],
     [2600, false],
   ] as const) {
-    const { time, state, beats, goodbyes, end, heartbeats } = node();
-    void heartbeats.run(end.signal);
+    const { time, state, beats, goodbyes, heartbeats } = node();
+    heartbeats.run();
     state.answerMs = answerMs;
     const [isConfirmed] = await Promise.all([heartbeats.goodbye("restart", []), time.run(3000)]);
     assert.deepEqual(
@@ -120,4 +114,19 @@ test("a goodbye has as many endpoints as a manager takes", async () => {
     const fitting = Math.floor(goodbyeBytes / JSON.stringify(entry).length);
     assert.equal(Goodbye.parse(goodbyes[0]).Endpoints.length, Math.min(mostEndpoints, fitting));
   }
+});
+
+test("the first heartbeat that is heard again ends the back-off of the stream of records", async () => {
+  const { time, state, stream, heartbeats } = node();
+  const attempts: number[] = [];
+  void stream.repeat({ pauseMs: 60_000 }, () => {
+    attempts.push(time.monotonic());
+    throw new Error("no manager");
+  });
+  state.fails = true;
+  heartbeats.run();
+  await time.run(2500);
+  state.fails = false;
+  await time.run(10_000);
+  assert.deepEqual(attempts, [0, 3000]);
 });

@@ -1,14 +1,18 @@
 // host3 is hostile. It has what root has there: its certificate, and the key of the gossip.
+
 import assert from "node:assert/strict";
 import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { nodeTable } from "../../../src/cluster/index.ts";
 import { assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
-import { fabricIn, fabricKey } from "../../../src/cluster/manager/cluster-records.ts";
+import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/manager/cluster-records.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/host-cluster.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
+import { virtualTable } from "../../../src/services/records.ts";
 import { facts, heartbeat } from "../manager/manager-fixture.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { MemoryHost } from "./memory-cluster.ts";
@@ -22,7 +26,7 @@ async function hostileGossip(scene: ServiceScene, end: "stop" | "kill" = "stop")
   const { cluster } = scene;
   const { node, address, controller } = scene.host(3);
   const network = controller.network("front").id;
-  const [secret = ""] = node.records.fabric?.keys.members ?? [];
+  const [secret = ""] = node.records.fabric?.keyring.keys ?? [];
   const name = node.records.joined.node;
   await scene.host(3)[end]();
   const environment = {
@@ -71,7 +75,7 @@ test("no false entry counts or hinders a container's start, and each reason is l
   await scene.serve("web", { Constraints: ["node.hostname==host2"] });
   await scene.run(1, "client");
   const { write } = await hostileGossip(scene);
-  const [service = assert.fail()] = scene.host(1).node.records.services;
+  const [service = assert.fail()] = scene.host(1).node.records.all(virtualTable).values();
   const task = scene.remotes(1).find(({ backend }) => backend) ?? assert.fail();
   const lies = [
     { vtep: "fd18::3" },
@@ -103,7 +107,7 @@ test("of too many backends that stop, the one that has served last keeps its con
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 1, Constraints: ["node.hostname==host3"] });
   await scene.run(1, "client");
-  const [{ id: service } = assert.fail()] = scene.host(1).node.records.services;
+  const [{ id: service } = assert.fail()] = scene.host(1).node.records.all(virtualTable).values();
   const { write } = await hostileGossip(scene, "kill");
   const tell = async (number: number, weight: number) => {
     const place = { addresses: [`10.0.0.20${number}`], macAddress: `02:00:00:00:00:0${number}` };
@@ -150,7 +154,7 @@ test("a worker gets no task by taking another node's name, and no packets by tak
   };
   const tell = (lie: object) =>
     scene.cluster.during(
-      scene.host(3).node.managers.ask((manager) => manager.update({ ...facts, Hostname: "host3", ...lie })),
+      scene.host(3).node.managers.call(managerRoutes.update, { ...facts, Hostname: "host3", ...lie }),
     );
   await tell({ Hostname: "host2" });
   for (const lie of [{ DataAddress: "192.0.2.2" }, { Address: "192.0.2.1" }])
@@ -188,7 +192,11 @@ function thiefOf(scene: ServiceScene) {
     memoryConnection({ ...caller, address: parseAddress("192.0.2.1"), credentials, isRemoved: () => false });
   const renew = async () => {
     const { key, request } = await createSigningRequest();
-    credentials = { ...credentials, key, certificate: (await connection().renew(request)).Certificate };
+    credentials = {
+      ...credentials,
+      key,
+      certificate: (await connection().call(managerRoutes.renew, { SigningRequest: request })).Certificate,
+    };
   };
   const succeeds = (work: Promise<unknown>) =>
     cluster.during(work).then(
@@ -197,8 +205,9 @@ function thiefOf(scene: ServiceScene) {
     );
   return {
     renews: () => succeeds(renew()),
-    isAdmitted: () => succeeds(connection().status()),
-    confirms: (CasRevision: number) => succeeds(connection().heartbeat({ ...heartbeat, CasRevision })),
+    isAdmitted: () => succeeds(connection().call(managerRoutes.status)),
+    confirms: (CasRevision: number) =>
+      succeeds(connection().call(managerRoutes.heartbeat, { ...heartbeat, CasRevision })),
   };
 }
 
@@ -224,7 +233,7 @@ test("a thief who only uses a node's certificate is out at once, and a user conf
 test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
-  const [stolenKey] = scene.manager.rotation.keys().ring.members;
+  const [stolenKey] = scene.manager.rotation.keys().keyring.keys;
   assert.ok((await thief.renews()) && (await thief.isAdmitted()));
   await scene.cluster.during(scene.manager.rotation.turnCa(true));
   for (let i = 0; i < 30; i++) {
@@ -237,15 +246,15 @@ test("a thief who renews a node's certificate all the time is out after the CA's
     [false, false, "ready"],
   );
   await confirmHost3(scene);
-  assert.ok(!scene.manager.rotation.keys().ring.members.includes(stolenKey));
+  assert.ok(!scene.manager.rotation.keys().keyring.keys.includes(stolenKey));
   assert.deepEqual(scene.manager.rotation.keys().lagging, []);
 });
 
 test("a new CA signs nothing however long a thief keeps a node silent", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
-  const cas = () => fabricIn(scene.manager.records).cas;
-  const [former] = cas().members;
+  const cas = () => fabricIn(scene.manager.store).cas;
+  const [former] = cas().keys;
   await scene.host(3).stop();
   assert.ok((await thief.renews()) && (await thief.renews()));
   await scene.cluster.during(scene.manager.rotation.turnCa(true));
@@ -254,11 +263,11 @@ test("a new CA signs nothing however long a thief keeps a node silent", async ()
     await scene.pass(3);
   }
   assert.equal(scene.manager.rotation.addressesToConfirm(scene.idOf(3))?.other, scene.host(3).address);
-  assert.equal(cas().members[0], former);
+  assert.equal(cas().keys[0], former);
   await scene.cluster.during(scene.host(3).start());
   await scene.pass(60);
   await confirmHost3(scene);
-  assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), cas().members.length], [false, "ready", 1]);
+  assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), cas().keys.length], [false, "ready", 1]);
 });
 
 test("a node takes its identity back from a thief who has renewed its certificate", async () => {
@@ -291,11 +300,11 @@ test("a thief does not inherit a node that has moved since its last certificate"
     isRemoved: () => false,
   });
   await assert.rejects(
-    scene.cluster.during(connection.heartbeat(heartbeat)),
+    scene.cluster.during(connection.call(managerRoutes.heartbeat, heartbeat)),
     /two machines have keys of this node/,
   );
   assert.deepEqual([await thief.isAdmitted(), await thief.renews()], [false, false]);
-  assert.ok(!scene.manager.isRemoved(node));
+  assert.ok(nodeTable.has(scene.manager.store, node));
   const confirmed = scene.manager.updateNode(node, { confirmedAddress: parseAddress("192.0.2.99") });
   await assert.rejects(scene.cluster.during(confirmed), /two machines have keys/);
   assert.match(
@@ -336,11 +345,11 @@ test("a node whose first step a thief has reported trusts the new CA before it a
   await cluster.during(manager.rotation.turnCa(true));
   await cluster.during(manager.heartbeat(scene.idOf(3), { ...heartbeat, CasRevision: 1 }));
   await scene.pass(5);
-  const fabric = fabricIn(manager.records);
+  const fabric = fabricIn(manager.store);
   assert.equal(fabric.cas.revision, 2);
-  await records.take({ Complete: false, Records: { [fabricKey]: fabric } });
+  await records.take({ Complete: false, Records: { [fabricTable.folder + settingsKey]: fabric } });
   await scene.pass(6);
-  assert.equal(records.joined.credentials.ca, manager.cluster.ca);
+  assert.equal(records.joined.credentials.ca, manager.authority.ca);
 });
 
 test("the old CA stays while a thief's addresses stay, and the nodes say why they cannot correct them", async () => {
@@ -376,7 +385,7 @@ test("a node restates its addresses before the old CA goes, also if it knows of 
   const steps: number[] = [];
   const updateFacts = manager.updateFacts.bind(manager);
   t.mock.method(manager, "updateFacts", (...update: Parameters<typeof updateFacts>) => {
-    steps.push(fabricIn(manager.records).cas.revision);
+    steps.push(fabricIn(manager.store).cas.revision);
     return updateFacts(...update);
   });
   await cluster.during(manager.rotation.turnCa(true));
@@ -392,7 +401,7 @@ test("a node gets back the addresses that a thief has released when the old CA g
   const [subnet] = overlay?.subnets ?? [];
   assert.ok(overlay !== undefined && subnet !== undefined);
   const robbed = scene.idOf(3);
-  const held = () => assignedTo(manager.records, overlay.id, robbed, subnet.subnet).addresses.length;
+  const held = () => assignedTo(manager.store, overlay.id, robbed, subnet.subnet).addresses.length;
   await cluster.during(
     scene.host(1).managerStore.transact((transaction) => freeAll(transaction, overlay.id, robbed)),
   );

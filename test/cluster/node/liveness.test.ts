@@ -1,10 +1,13 @@
 // What silence costs in a cluster in memory: a daemon that restarts, crashes or is cut off, and a host that dies.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
-import { goodbyeFolder } from "../../../src/cluster/manager/node-status.ts";
+import { goodbyeTable } from "../../../src/cluster/manager/node-status.ts";
 import { targetsOf } from "../../../src/cnm/balancing/service-plans.ts";
 import { HostCluster } from "../../../src/daemon/host-cluster.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { taskTable } from "../../../src/services/records.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 
 /** Returns a cluster with one task on each host, and the plain container `box` on host2. */
@@ -116,13 +119,17 @@ test("a crashed daemon's tasks move, but it keeps those without a successor, and
   await scene.pass(20);
   assert.equal(scene.statusOf(2), "down: its daemon has ended without a word");
   assert.ok(scene.finds(3, "box"));
-  const [db] = scene.manager.services.status([scene.manager.services.find("db")]);
+  const [db] = Services.of(scene.manager).status([Services.of(scene.manager).find("db")]);
   assert.match(db?.problems.join() ?? "", /node host2 is down: its daemon has ended/);
   await cluster.during(scene.host(2).start());
   await scene.pass(10);
   assert.deepEqual(scene.tasks()[1], bound);
   assert.equal(scene.host(2).containers.history.filter(({ event }) => event === "start").length, 3);
-  assert.ok(scene.manager.services.status(scene.manager.services.all()).every(({ isSettled }) => isSettled));
+  assert.ok(
+    Services.of(scene.manager)
+      .status(Services.of(scene.manager).all())
+      .every(({ isSettled }) => isSettled),
+  );
 });
 
 test("a host that returns without its task gets a new one", async () => {
@@ -230,8 +237,8 @@ test("a task that has started while no manager took reports stays when a manager
   const { cluster } = scene;
   await scene.run(2, "box"); // so host2 has spare addresses
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  await scene.manager.services.create(ServiceSpec.parse({ Name: "web", Sandbox, ...onHost2 }));
-  while (scene.host(2).node.records.tasks.size === 0) await cluster.time.run(0.5);
+  await Services.of(scene.manager).create(ServiceSpec.parse({ Name: "web", Sandbox, ...onHost2 }));
+  while (scene.host(2).node.records.all(taskTable).size === 0) await cluster.time.run(0.5);
   await scene.host(1).kill();
   await scene.pass(35);
   const before = scene.tasks();
@@ -249,7 +256,7 @@ test("a node whose disk was full when its spare addresses were called back has n
   await assert.rejects(cluster.during(scene.manager.removeOverlay(id)), { code: "NETWORK_HAS_ENDPOINTS" });
   scene.host(2).isDiskFull = false;
   await scene.pass(6);
-  assert.deepEqual((await cluster.during(scene.host(2).node.health()))?.problems, []);
+  assert.deepEqual(scene.host(2).failingJobs(), []);
 });
 
 test("a shorter heartbeat timeout costs no task, and no honest entry is ever logged as false", async () => {
@@ -293,5 +300,5 @@ test("the goodbye of a host that is down or removed gives no names to a new list
   const id = scene.idOf(3);
   assert.deepEqual([...scene.host(1).node.records.goodbyes.keys()], [id]);
   await cluster.during(scene.manager.removeNode(id));
-  assert.deepEqual([...scene.manager.records.range(goodbyeFolder)], []);
+  assert.deepEqual(goodbyeTable.list(scene.manager.store), []);
 });

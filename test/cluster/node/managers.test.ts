@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { removedManagerKey } from "../../../src/cluster/manager/records.ts";
+import { removedManagerTable } from "../../../src/cluster/manager/records.ts";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import type { EndpointGossip } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { Managers } from "../../../src/cluster/node/managers.ts";
 import {
@@ -43,7 +44,7 @@ async function callsWith({
   const { records } = scene.host(2).node;
   await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
   if (isDemoted)
-    await records.take({ Complete: false, Records: { [removedManagerKey(scene.idOf(3))]: true } });
+    await records.take({ Complete: false, Records: { [removedManagerTable.folder + scene.idOf(3)]: true } });
   const answering = new Set([at]);
   const calls = new Set<string>();
   const connect = (host: string): Partial<ManagerConnection> => {
@@ -51,8 +52,11 @@ async function callsWith({
       if (!answering.has(host)) throw unreachable(host);
     };
     return {
-      status: () => reach().then(() => ({ HasQuorum: true, Restored: 0 })),
-      leave: () => reach().then(() => void calls.add(`request at ${host}`)),
+      call: async (route) => {
+        await reach();
+        if (route.path === managerRoutes.leave.path) calls.add(`request at ${host}`);
+        return route.answer?.parse({ HasQuorum: true, Restored: 0 }) as never; // the other route has no answer
+      },
       records: async function* (signal) {
         await reach();
         if (host === at) await beforeRecords?.(signal);
@@ -83,7 +87,7 @@ async function callsWith({
     for await (const _ of managers.records(new AbortController().signal));
   });
   void eachSecond(() => managers.check());
-  void eachSecond(() => managers.ask((manager) => manager.leave()));
+  void eachSecond(() => managers.call(managerRoutes.leave));
   await scene.pass(10);
   answering.add(recorded);
   await scene.pass(10);

@@ -1,6 +1,8 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
+import type { ClusterFeature } from "../../../src/cluster/index.ts";
 import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
 import { seededRandom as quickRandom } from "../../gossip/simulation/seeded-random.ts";
@@ -13,7 +15,7 @@ export { MemoryHost };
 export interface Exchange {
   readonly caller: MemoryHost;
   readonly manager: MemoryHost;
-  /** The name of the route. */
+  /** The method and the path of the route, such as `POST /v1/tasks`. */
   readonly operation: string;
   readonly body?: unknown;
   readonly answer: unknown;
@@ -22,6 +24,7 @@ export interface Exchange {
 /** Hosts in memory that form a cluster over a simulated network. Time passes only by `time.run()` and {@link during}. */
 export class MemoryCluster {
   readonly time = new ClusterTime();
+  readonly features: readonly ClusterFeature[];
   readonly random: Random;
   readonly network: MemoryNetwork;
   readonly hosts: MemoryHost[] = [];
@@ -36,7 +39,8 @@ export class MemoryCluster {
   readonly #blocked = new Set<MemoryHost>();
   readonly #brokenConnections = new Set<() => void>();
 
-  constructor(seed: string | number) {
+  constructor(seed: string | number, features: readonly ClusterFeature[] = [serviceFeature]) {
+    this.features = features;
     this.random = typeof seed === "string" ? seededRandom(seed) : quickRandom(seed);
     this.network = new MemoryNetwork(this.time, this.random, { delay: [1, 5] });
     this.network.partition((from, to) => this.#drops(from.address, to.address));
@@ -68,7 +72,7 @@ export class MemoryCluster {
         node.create({ pools: [], dataPort: 4789, gossipPort: 7946, advertise: host.address }),
       );
     else {
-      const token = first.node.manager.joinToken(role);
+      const token = first.node.manager.authority.joinToken(role);
       const manager = { host: first.address, port: 2377 };
       await this.during(node.join({ token, manager, advertise: host.address }));
     }

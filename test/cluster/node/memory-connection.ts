@@ -6,8 +6,9 @@ import {
   type NodeCredentials,
 } from "../../../src/cluster/identity/index.ts";
 import type { NodeSession } from "../../../src/cluster/manager/node-session.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import type { Membership } from "../../../src/cluster/node/manager-client.ts";
+import { managerRoutes, recordsPath } from "../../../src/cluster/manager/routes.ts";
+import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
+import type { Admission } from "../../../src/cluster/node/member-record.ts";
 import type { ManagerConnection } from "../../../src/cluster/node/node-network.ts";
 import type { Joined, NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
 import type { Id } from "../../../src/core/index.ts";
@@ -28,24 +29,19 @@ export interface Call extends Caller {
 export function memoryConnection(call: Call): ManagerConnection {
   return {
     records: (signal) => records(call, signal),
-    assignAddresses: (reference, body) => request(call, { operation: "assignAddresses", reference, body }),
-    status: () => request(call, { operation: "status" }),
-    heartbeat: (body) => request(call, { operation: "heartbeat", body }, quickMs),
-    goodbye: (body) => request(call, { operation: "goodbye", body }, quickMs),
-    heard: () => request(call, { operation: "heard" }, quickMs),
-    certifyEtcd: (SigningRequest) => request(call, { operation: "certifyEtcd", body: { SigningRequest } }),
-    sendLogs: (body) => request(call, { operation: "sendLogs", body }),
-    reportTasks: (body) => request(call, { operation: "reportTasks", body }),
-    update: (body) => request(call, { operation: "update", body }),
-    renew: (SigningRequest) => request(call, { operation: "renew", body: { SigningRequest } }),
-    leave: () => request(call, { operation: "leave" }),
+    call: (route, body, reference = "") =>
+      request(call, { ...route, body, reference }, route.isFrequent ? quickMs : timeoutMs),
   };
 }
 
 /** Lets a node join a cluster in memory, as joinCluster() does. */
-export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Membership> {
+export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Admission> {
   const { key, request: SigningRequest } = await createSigningRequest();
-  const joined = await request<Joined>(call, { operation: "join", token, body: { SigningRequest, Node } });
+  const joined = await request<Joined>(call, {
+    ...managerRoutes.join,
+    token,
+    body: { SigningRequest, Node },
+  });
   const ca = call.cluster.hostAt(call.address)?.server?.ca ?? "";
   return {
     cluster: joined.Cluster,
@@ -54,9 +50,10 @@ export async function joinInMemory(call: Call, token: string, Node: NodeFacts): 
   };
 }
 
-/** A request, by the name of its route. */
+/** A request, with the method and path of its route. */
 interface Request {
-  readonly operation: string;
+  readonly method: string;
+  readonly path: string;
   readonly reference?: string;
   readonly token?: string;
   readonly body?: unknown;
@@ -70,9 +67,11 @@ const never = new AbortController().signal;
 /** Lets the manager's real route admit, check and answer a request. */
 async function answer<T>(
   session: NodeSession,
-  { operation, reference = "", token = "", body, signal = never }: Request,
+  { method, path, reference = "", token = "", body, signal = never }: Request,
 ): Promise<T> {
-  const route = managerRoutes.find((one) => one.operation === operation) ?? assert.fail(operation);
+  const route =
+    serverRoutes(session.manager.features).find((one) => one.method === method && one.path === path) ??
+    assert.fail(path);
   await route.admit?.(session, { token, bodyBytes: JSON.stringify(body)?.length ?? 0 });
   return route.run(session, { reference, query: undefined, body: route.body?.parse(body), signal }) as T; // each caller names its route's answer
 }
@@ -106,7 +105,8 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
   try {
     signal.throwIfAborted();
     const opened = answer<AsyncIterable<RecordChanges>>(shakeHands(call, line.server), {
-      operation: "records",
+      method: "GET",
+      path: recordsPath,
       signal: ended.signal,
     });
     stream = (await line.carry(opened))[Symbol.asyncIterator]();
@@ -114,7 +114,7 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
       const next = await Promise.race([line.carry(stream.next()), aborted]);
       signal.throwIfAborted();
       if (next.done === true) return;
-      yield shown(call, line, { operation: "records" }, next.value);
+      yield shown(call, line, { method: "GET", path: recordsPath }, next.value);
     }
   } finally {
     signal.removeEventListener("abort", end);
@@ -128,10 +128,10 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
 function shown<T>(
   { cluster, host }: Call,
   { target }: MemoryLine,
-  { operation, body }: Request,
+  { method, path, body }: Request,
   answer: T,
 ): T {
-  cluster.exchanges.emit({ caller: host, manager: target, operation, body, answer });
+  cluster.exchanges.emit({ caller: host, manager: target, operation: `${method} ${path}`, body, answer });
   return answer;
 }
 

@@ -1,6 +1,6 @@
-import type { TaskRecord } from "../../../src/cluster/index.ts";
 import { Events, type Id } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
+import type { TaskRecord } from "../../../src/services/records.ts";
 
 /** The container of a task on a host in memory. */
 export interface MemoryContainer {

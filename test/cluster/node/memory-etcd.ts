@@ -1,5 +1,6 @@
 import { type EtcdConfig, EtcdProcess } from "../../../src/cluster/etcd/etcd-process.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import { EtcdHistory } from "./etcd-history.ts";
 import { EtcdMembers } from "./etcd-members.ts";
@@ -61,7 +62,7 @@ export class MemoryEtcd {
     this.findCluster();
   }
 
-  /** Lets an etcd without data ask its peers for its seat. A real one tries this at each of its restarts. */
+  /** Lets an etcd without data ask its peers for its member. A real one tries this at each of its restarts. */
   findCluster(): void {
     if (this.#data !== undefined || this.#config === undefined) return;
     const urls = [...this.#config.peers.values()];
@@ -97,7 +98,7 @@ class MemoryEtcdProcess extends EtcdProcess {
   readonly #life: DaemonLife;
 
   constructor(etcd: MemoryEtcd, life: DaemonLife) {
-    super("/not/there", life.clock);
+    super("/not/there", life.clock, testJobs());
     this.client = new MemoryEtcdClient(etcd, life.clock);
     this.#etcd = etcd;
     this.#life = life;

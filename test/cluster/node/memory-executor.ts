@@ -1,8 +1,8 @@
-import type { TaskRecord } from "../../../src/cluster/index.ts";
 import type { Controller, Sandbox } from "../../../src/cnm/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
 import { sandboxRequest } from "../../../src/services/agent/runtime-executor.ts";
+import type { TaskRecord } from "../../../src/services/records.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
 

@@ -1,11 +1,12 @@
-import { pino } from "pino";
-import type { ManagerServerOptions } from "../../../src/cluster/manager/routes.ts";
+import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import type { NodeNetwork } from "../../../src/cluster/node/node-network.ts";
 import { nativeDriverNames } from "../../../src/cnm/controller-options.ts";
 import { Controller } from "../../../src/cnm/index.ts";
 import {
   type IpAddress,
+  Jobs,
+  messageOf,
   parseAddress,
   parseInterfaceAddress,
   parsePrefix,
@@ -31,6 +32,7 @@ interface Daemon {
   readonly life: DaemonLife;
   readonly node: ClusterNode;
   readonly controller: Controller;
+  readonly jobs: Jobs;
   readonly agent?: TaskAgent;
 }
 
@@ -79,6 +81,11 @@ export class MemoryHost {
     return this.#running.controller;
   }
 
+  /** Returns the daemon's jobs that fail, each as `NAME: REASON`. */
+  failingJobs(): readonly string[] {
+    return this.#running.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`);
+  }
+
   /** Whether the daemon runs. */
   get isUp(): boolean {
     return this.#daemon !== undefined;
@@ -115,19 +122,23 @@ export class MemoryHost {
     this.#store = base.store;
     const store = new DiskStore(base.store, life, () => this.isDiskFull);
     const parts = { ...base, store, kernel: life.fence(base.kernel) };
-    const write = (fields: Readonly<Record<string, unknown>>, message: string) =>
-      this.#log(life, message, fields.what, fields.err);
+    const write = ({ job, err }: { job?: unknown; err?: unknown }, message: string) =>
+      this.#log(life, message, job, err);
+    const log = { debug: () => {}, info: write, warn: write, error: write };
+    const jobs = new Jobs({ clock: life.clock, random, log });
     const node = new ClusterNode({
       root: "/not/there",
       ...parts,
       clock: life.clock,
       random,
-      log: { debug: () => {}, info: write, warn: write, error: write },
+      log,
+      jobs,
+      features: this.#cluster.features,
       network: this.#network(life),
     });
     const controller = await this.#openController(parts, node, life);
     node.start(controller);
-    this.#daemon = { life, node, controller };
+    this.#daemon = { life, node, controller, jobs };
     this.#daemon = { ...this.#daemon, agent: await this.#runTasks(this.#daemon) };
   }
 
@@ -179,7 +190,7 @@ export class MemoryHost {
         held: new HeldLedger().handlers([...parts.held, node.overlay.announcer]),
         drivers: [...nativeDriverNames],
         overlay: node.overlay,
-        ipamDrivers: [node.overlay.reserve],
+        ipamDrivers: [node.overlay.ipam],
         defaultAddressPools: [],
         hostId: this.name,
         selfRepair: true,
@@ -190,22 +201,18 @@ export class MemoryHost {
         onPurge: [],
       },
       (event) => {
-        node.heed(event);
+        node.handleEvent(event);
         this.#log(life, "event", event.event, "error" in event ? event.error : "");
       },
     );
   }
 
-  async #runTasks({ life, node, controller }: Daemon): Promise<TaskAgent> {
+  async #runTasks({ life, node, controller, jobs }: Daemon): Promise<TaskAgent> {
     const onError = (error: unknown) => this.#log(life, "failed", "sandbox of a task", error);
     const executor = new MemoryExecutor({ containers: this.containers, controller, life, onError });
     await executor.restore();
-    const write = (line: string) => {
-      const { msg, what, err } = JSON.parse(line);
-      this.#log(life, msg, what, err?.message);
-    };
     const executors = { runtime: executor, engine: executor };
-    const agent = new TaskAgent({ node, executors, clock: life.clock, log: pino({}, { write }) });
+    const agent = new TaskAgent({ node, executors, clock: life.clock, jobs });
     agent.start();
     return agent;
   }

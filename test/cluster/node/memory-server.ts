@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
 import { peerOf } from "../../../src/cluster/identity/index.ts";
 import { NodeSession, type SessionParts, sessionParts } from "../../../src/cluster/manager/node-session.ts";
-import type { ManagerServerOptions } from "../../../src/cluster/manager/routes.ts";
+import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
 import type { Clock } from "../../../src/core/index.ts";
 import type { StoreReader } from "../../../src/store/index.ts";
 
@@ -30,12 +30,12 @@ export class MemoryServer {
 
   /** The certificates of the cluster's CAs (PEM). */
   get ca(): string {
-    return this.#parts.manager.cluster.ca;
+    return this.#parts.manager.authority.ca;
   }
 
   /** The manager's records. */
   get records(): StoreReader {
-    return this.#parts.manager.records;
+    return this.#parts.manager.store;
   }
 
   /** Returns the session of a new connection. A node that joins has no certificate. */

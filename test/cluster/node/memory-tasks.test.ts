@@ -1,7 +1,9 @@
 // Services in a cluster in memory, with the real agent and containers in memory.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
 /** Returns a cluster of three hosts, each with one task of a service on the network `front`. */
@@ -13,7 +15,7 @@ async function threeReplicas() {
   await cluster.during(node.createNetwork(front));
   const Sandbox = { Command: { Args: ["serve"], Env: ["COLOUR=blue"] }, Networks: [{ Network: "front" }] };
   await cluster.during(
-    node.manager.services.create(ServiceSpec.parse({ Name: "web", Replicas: 3, Sandbox })),
+    Services.of(node.manager).create(ServiceSpec.parse({ Name: "web", Replicas: 3, Sandbox })),
   );
   await cluster.time.run(3000);
   return { cluster, hosts };
@@ -35,7 +37,7 @@ test("a service gets its replicas, the other hosts see its backends, and its rem
     const environments = host.containers.running().map(({ env }) => env);
     assert.deepEqual([environments, backendsSeenBy(host)], [[["COLOUR=blue"]], 2], host.name);
   }
-  await cluster.during(hosts[0].node.manager.services.remove("web"));
+  await cluster.during(Services.of(hosts[0].node.manager).remove("web"));
   await cluster.time.run(10_000);
   for (const { containers, controller } of hosts)
     assert.deepEqual([containers.all(), controller.sandboxes()], [[], []]);
@@ -48,7 +50,9 @@ test("a task that exits is replaced after the restart delay", async () => {
   two.containers.exit(task, 3);
   await cluster.time.run(1000);
   assert.equal(backendsSeenBy(one), 1);
-  const record = one.node.manager.services.tasks().find(({ id }) => id === task);
+  const record = Services.of(one.node.manager)
+    .tasks()
+    .find(({ id }) => id === task);
   assert.equal(record?.message, "its command exited with status 3");
   await cluster.time.run(10_000);
   const [, stop, start] = two.containers.history;

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { removedManagerTable } from "../../../src/cluster/manager/records.ts";
+import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import { NodeRecords } from "../../../src/cluster/node/node-records.ts";
 import { type Id, parseAddress } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
@@ -8,7 +10,7 @@ const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as 
 
 test("a TLS handshake that ends after the store has closed still learns which managers were removed", async () => {
   const store = new MemoryStore();
-  const records = new NodeRecords(store);
+  const records = new NodeRecords(store, tablesWith([]));
   await records.take({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
   await store.close();
   assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
@@ -16,10 +18,20 @@ test("a TLS handshake that ends after the store has closed still learns which ma
 
 test("a node knows who has an address, in whatever order the news of a move comes, and writes nothing for it", async () => {
   const store = new MemoryStore();
-  const records = new NodeRecords(store);
+  const records = new NodeRecords(store, tablesWith([]));
   const address = parseAddress("10.0.0.1");
-  const assign = (node: Id, value: unknown) =>
-    records.take({ Complete: false, Records: { [`assigned/${network}/${node}/10.0.0.0/24`]: value } });
+  const assign = (node: Id, value: object | null) =>
+    records.take({
+      Complete: false,
+      Records: {
+        [`assigned/${network}/${node}/10.0.0.0/24`]: value && {
+          network,
+          holder: node,
+          revision: 1,
+          ...value,
+        },
+      },
+    });
   await assign(one, { addresses: [address] });
   await assign(two, { addresses: [address] });
   await assign(one, { addresses: [] });
@@ -29,4 +41,53 @@ test("a node knows who has an address, in whatever order the news of a move come
   );
   await assign(two, null);
   assert.deepEqual([records.addresses.holderOf(network, address), store.revision], [undefined, 0]);
+});
+
+test("a message with a wrong record changes nothing, and a table of a newer weft is left out", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  await records.take({
+    Complete: true,
+    Records: { [`removed-managers/${one}`]: true, "new-table/x": 1, "cluster/settings": {} },
+  });
+  const assigned = { network, holder: one, revision: 1, addresses: ["10.0.0.1"] };
+  for (const [key, value, message] of [
+    [
+      `nodes/${two}`,
+      { id: two },
+      /^this node cannot read the record nodes\/3+, because its field number is invalid: see whether/,
+    ],
+    [`assigned/${network}/${two}/x`, { ...assigned, addresses: ["x"] }, /its field addresses.0 is invalid/],
+  ] as const) {
+    const Records = {
+      [`assigned/${network}/${one}/x`]: assigned,
+      [`removed-managers/${two}`]: true,
+      [key]: value,
+    };
+    await assert.rejects(records.take({ Complete: true, Records }), { code: "BAD_ANSWER", message });
+  }
+  assert.deepEqual(
+    [records.isRemoved(one), records.isRemoved(two), records.addresses.holds(one, network)],
+    [true, false, false],
+  );
+  assert.deepEqual([...store.range("")], [{ key: `copies/removed-managers/${one}`, value: true }]);
+});
+
+test("the copies are in key order, a complete message replaces them, and a restart finds them", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  const take = (Complete: boolean, id: Id, value: true | null) =>
+    records.take({ Complete, Records: { [`removed-managers/${id}`]: value } });
+  const known = () =>
+    [records, new NodeRecords(store, tablesWith([]))].map((one) => [...one.all(removedManagerTable).keys()]);
+  await take(true, two, true);
+  await take(false, one, true);
+  assert.deepEqual(known(), [
+    [one, two],
+    [one, two],
+  ]);
+  await take(false, two, null);
+  assert.deepEqual(known(), [[one], [one]]);
+  await take(true, network, true);
+  assert.deepEqual(known(), [[network], [network]]);
 });

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Problems } from "../../../src/cluster/node/problems.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "../../../src/cluster/node/remote-endpoints.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { DaemonLife } from "./daemon-life.ts";
 
@@ -24,7 +24,7 @@ test("comparisons that gossip causes take a fifth of the time at most", async ()
       clock: new DaemonLife(time).clock,
       records: { overlays: [{ id: network }] },
       gossip: compare,
-      problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
+      jobs: testJobs(),
     };
     const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a comparison ends when it finds no gossip
     for (let i = 0; i < 5; i++) {
@@ -55,6 +55,8 @@ test("the entries of a goodbye are read once", () => {
       goodbyes: new Map([[node, { Endpoints: [entry] }]]),
     },
     gossip: () => undefined,
+    jobs: testJobs(),
+    features: [],
   };
   const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // all() needs no more for an entry that does not count
   assert.deepEqual([remotes.all(network), remotes.all(network), reads], [[], [], 1]);
@@ -63,13 +65,12 @@ test("the entries of a goodbye are read once", () => {
 test("a comparison that fails is reported, and does not end the daemon", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
-  const log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
-  const problems = new Problems({ log, clock }, new AbortController().signal);
+  const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
-  const fake: unknown = { clock, problems, gossip, records: { overlays: [{ id: network }] } };
+  const fake: unknown = { clock, jobs, gossip, records: { overlays: [{ id: network }] } };
   new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the comparison gets no further
   await time.run(0);
-  assert.match(String(problems.get("news of other nodes")), /a defect/);
+  assert.match(String(jobs.failing()[0]?.error), /a defect/);
 });
 
 test("a comparison ends after 50 ms or 1024 changes, and the next one waits for the controller", async () => {
@@ -101,7 +102,7 @@ test("a comparison ends after 50 ms or 1024 changes, and the next one waits for 
       controller,
       records: { overlays, goodbyes: new Map(), node: () => undefined },
       gossip: () => ({ endpoints: () => [] }),
-      problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
+      jobs: testJobs(),
     };
     new RemoteEndpoints(fake as RemoteEndpointsInit).check(); // it needs no more for endpoints that end
     await time.run(5000);
@@ -125,7 +126,7 @@ test("the nodes of one network take turns, also if all of them change all the ti
     controller,
     records: { overlays: [{ id: network }], goodbyes: new Map(), node: () => undefined },
     gossip: () => ({ endpoints: () => [] }),
-    problems: { attempt: (_what: string, work: () => Promise<void>) => work() },
+    jobs: testJobs(),
   };
   const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // it needs no more for endpoints that end
   remotes.check();

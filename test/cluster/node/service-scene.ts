@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import type { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { Id } from "../../../src/core/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
@@ -53,7 +54,9 @@ export class ServiceScene {
       Command: { Args: ["serve"], Env: [`SECRET=${Name}`] },
       Networks: [{ Network: "front" }],
     };
-    await this.cluster.during(this.manager.services.create(ServiceSpec.parse({ Name, Sandbox, ...fields })));
+    await this.cluster.during(
+      Services.of(this.manager).create(ServiceSpec.parse({ Name, Sandbox, ...fields })),
+    );
     await this.pass(2);
   }
 

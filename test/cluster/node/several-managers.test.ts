@@ -1,6 +1,8 @@
 // Several managers in a cluster in memory, with an etcd in memory.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
 /** Returns a cluster with three managers and a worker. The first manager leads. */
@@ -27,7 +29,7 @@ function networksOf({ controller }: MemoryHost): readonly string[] {
 
 async function standings(cluster: MemoryCluster, hosts: readonly MemoryHost[]) {
   const quorums = await cluster.during(Promise.all(hosts.map(({ node }) => node.quorum())));
-  return quorums.map(({ standing }) => standing).sort();
+  return quorums.map(({ leadership }) => leadership).sort();
 }
 
 test("three managers go on after the leader's death, and refuse changes without a quorum", async () => {
@@ -45,13 +47,16 @@ test("three managers go on after the leader's death, and refuse changes without 
 
   await three.powerOff();
   await assert.rejects(createNetwork(cluster, two, "refused"), { code: "NO_QUORUM" });
-  assert.equal((await cluster.during(worker.node.managers.at(idOf(two)).status())).HasQuorum, false);
+  assert.equal(
+    (await cluster.during(worker.node.managers.at(idOf(two)).call(managerRoutes.status))).HasQuorum,
+    false,
+  );
   assert.deepEqual((await cluster.during(two.node.quorum())).silent.toSorted(), ["host1", "host3"]);
 
   for (const host of [one, three]) await cluster.during(host.start());
   await createNetwork(cluster, two, "back");
   await cluster.time.run(20_000);
-  for (const host of hosts) assert.deepEqual(networksOf(host), ["front", "back"], host.name);
+  for (const host of hosts) assert.deepEqual(networksOf(host).toSorted(), ["back", "front"], host.name);
 });
 
 test("a leader that the others do not hear loses its quorum, and catches up afterwards", async () => {

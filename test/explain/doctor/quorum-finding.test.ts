@@ -4,9 +4,9 @@ import { quorumFinding } from "../../../src/explain/doctor/quorum-finding.ts";
 
 test("only a manager advises a restore: a worker may itself be cut off", () => {
   const lost = { voters: 3, needed: 2, silent: ["node2", "node3"], joining: [] };
-  assert.match(quorumFinding({ ...lost, standing: "no quorum" }).Advice, /weft cluster restore/);
+  assert.match(quorumFinding({ ...lost, leadership: "no quorum" }).Advice, /weft cluster restore/);
   assert.match(
-    quorumFinding({ ...lost, standing: undefined }).Advice,
+    quorumFinding({ ...lost, leadership: undefined }).Advice,
     /^run weft doctor on a manager; .* node2, node3 at the managers' port[^:]*$/,
   );
 });

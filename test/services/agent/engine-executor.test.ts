@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { Attach, SandboxCreate } from "../../../src/api/index.ts";
-import { type TaskRecord, taskLabel } from "../../../src/cluster/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
+import { type TaskRecord, taskLabel } from "../../../src/services/records.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 
 const { signal } = new AbortController();

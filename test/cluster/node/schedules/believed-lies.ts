@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
-import { virtualIdOf } from "../../../../src/cluster/index.ts";
-import { tasksIn } from "../../../../src/cluster/manager/services/service-records.ts";
 import type { Id } from "../../../../src/core/index.ts";
+import { taskTable, virtualIdOf } from "../../../../src/services/records.ts";
 import { overlaysOn } from "./network-steps.ts";
 import type { Scene } from "./scene.ts";
 
@@ -15,9 +14,10 @@ export function noLieBelieved(scene: Scene): () => void {
   const given = new Set<Id>();
   return () => {
     for (const { server } of scene.managers)
-      for (const { service } of server === undefined ? [] : tasksIn(server.records, id)) given.add(service);
+      for (const { service } of server === undefined ? [] : taskTable.list(server.records, id))
+        given.add(service);
     // A manager that shuts down gives tasks away while nobody looks.
-    for (const { service } of liar.isUp ? liar.node.records.tasks.values() : []) given.add(service);
+    for (const { service } of liar.isUp ? liar.node.records.all(taskTable).values() : []) given.add(service);
     for (const host of scene.up)
       for (const network of overlaysOn(host))
         for (const { node, vtep, backend } of host.controller.remotes(network.id)) {

@@ -32,7 +32,7 @@ function laterThanAll({ cluster }: Scene): number {
 function send({ cluster, liar, hosts }: Scene, message: Buffer): void {
   const { fabric } = liar.node.records;
   if (fabric === undefined) return;
-  const secret = Buffer.from(fabric.keys.members[0], "base64");
+  const secret = Buffer.from(fabric.keyring.keys[0], "base64");
   const keyring = new Keyring([new Uint8Array(hkdfSync("sha256", secret, "", "weft gossip", 32))]);
   const packet = keyring.seal(message, labelOf(""), 1, Buffer.alloc(0));
   const port = fabric.gossipPort;

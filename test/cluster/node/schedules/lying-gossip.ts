@@ -1,8 +1,9 @@
 // What the lying worker tells the other nodes, with the key of the gossip.
-import { virtualIdOf } from "../../../../src/cluster/index.ts";
+
 import { writeEntry } from "../../../../src/cluster/node/endpoint-entry.ts";
 import { addressFromBigInt, type Id, parseMac, rangeOf } from "../../../../src/core/index.ts";
 import type { Announcement } from "../../../../src/drivers/index.ts";
+import { virtualIdOf, virtualTable } from "../../../../src/services/records.ts";
 import { forgeDeath, forgeEntry } from "./forger.ts";
 import { lastingNetworks, type Scene, type Step } from "./scene.ts";
 
@@ -32,7 +33,8 @@ function othersEndpoints(scene: Scene, network: Id) {
 function madeUp(scene: Scene): Announcement | undefined {
   const { dice, liar } = scene;
   if (!liar.isUp) return undefined;
-  const { overlays, services } = liar.node.records;
+  const { overlays } = liar.node.records;
+  const services = [...liar.node.records.all(virtualTable).values()];
   const name = dice.pick(lastingNetworks);
   const overlay = overlays.find((one) => one.name === name);
   if (overlay === undefined) return undefined;

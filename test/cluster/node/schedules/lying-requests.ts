@@ -1,16 +1,19 @@
 // What the lying worker tells the managers, with its own certificate.
-import type { ManagerConnection } from "../../../../src/cluster/node/node-network.ts";
+
+import { managerRoutes } from "../../../../src/cluster/manager/routes.ts";
+import type { ManagerCaller } from "../../../../src/cluster/manager-route.ts";
 import type { NodeFacts } from "../../../../src/cluster/protocol.ts";
 import { addressFromBigInt, rangeOf } from "../../../../src/core/index.ts";
+import { reportTasks } from "../../../../src/services/routes.ts";
 import type { Scene, Step } from "./scene.ts";
 
 async function ask(
   scene: Scene,
   what: string,
-  request: (manager: ManagerConnection) => Promise<unknown>,
+  request: (manager: ManagerCaller) => Promise<unknown>,
 ): Promise<void> {
   const { liar } = scene;
-  if (liar.isUp) await scene.attempt(`the liar ${what}`, () => liar.node.managers.ask(request));
+  if (liar.isUp) await scene.attempt(`the liar ${what}`, () => request(liar.node.managers));
 }
 
 function reportOthersTasks(scene: Scene): Promise<void> {
@@ -18,7 +21,9 @@ function reportOthersTasks(scene: Scene): Promise<void> {
   const Tasks = scene.hosts
     .flatMap((host) => (host === scene.liar ? [] : host.containers.running()))
     .map(({ task }) => ({ Task: task, State, Message: "a lie" }));
-  return ask(scene, `reports the others' tasks as ${State}`, (manager) => manager.reportTasks({ Tasks }));
+  return ask(scene, `reports the others' tasks as ${State}`, (manager) =>
+    manager.call(reportTasks, { Tasks }),
+  );
 }
 
 function tellFalseFacts(scene: Scene): Promise<void> {
@@ -34,7 +39,7 @@ function tellFalseFacts(scene: Scene): Promise<void> {
   ]);
   const truth = { Hostname: liar.name, Version: "", Address: liar.address, DataAddress: liar.address };
   const facts = { ...truth, Subnets: [], Mtu: 1500, HasEtcd: true, ...lie };
-  return ask(scene, `says ${JSON.stringify(lie)}`, (manager) => manager.update(facts));
+  return ask(scene, `says ${JSON.stringify(lie)}`, (manager) => manager.call(managerRoutes.update, facts));
 }
 
 async function claimAddresses(scene: Scene): Promise<void> {
@@ -47,7 +52,7 @@ async function claimAddresses(scene: Scene): Promise<void> {
   const greed = dice.pick([{ Kept: addresses }, { Chosen: addresses.slice(0, 8) }, { Count: 64 }]);
   const request = { Subnet: subnet, Kept: [], Chosen: [], Count: 0, Recall: true, Revision: 0, ...greed };
   await ask(scene, `claims addresses of ${subnet}`, (manager) =>
-    manager.assignAddresses(overlay.id, request),
+    manager.call(managerRoutes.assignAddresses, request, overlay.id),
   );
 }
 

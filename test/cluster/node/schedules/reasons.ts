@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { taskTable } from "../../../../src/services/records.ts";
 import { firstMoment } from "../daemon-life.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import type { MemoryContainer } from "../memory-containers.ts";
@@ -24,8 +25,8 @@ export function stoppedForReasons(scene: Scene): () => void {
   return () => {
     silences.look();
     for (const { node } of scene.up)
-      for (const { id, state, wanted } of node.records.tasks.values())
-        if (state === "running" && wanted === "running") healthy.add(id);
+      for (const { id, state, desiredState } of node.records.all(taskTable).values())
+        if (state === "running" && desiredState === "running") healthy.add(id);
     if (needless.length > 0) assert.fail(`weft has stopped ${needless} without a reason`);
   };
 }

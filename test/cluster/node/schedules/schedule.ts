@@ -1,7 +1,8 @@
 // A random schedule: users change a cluster in memory while its hosts fail and one worker lies. One seed decides everything.
+
 import assert from "node:assert/strict";
-import { type TaskRecord, taskFolder } from "../../../../src/cluster/manager/services/service-records.ts";
 import { RecordChanges } from "../../../../src/cluster/protocol.ts";
+import { taskTable } from "../../../../src/services/records.ts";
 import type { MemoryCluster } from "../memory-cluster.ts";
 import { noLieBelieved } from "./believed-lies.ts";
 import { Dice } from "./dice.ts";
@@ -79,13 +80,13 @@ async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
 /** Adds each change of a task that a node hears of to the log. It explains most failures. */
 function logTasks(scene: Scene): void {
   scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (operation !== "records") return;
+    if (operation !== "GET /v1/records") return;
     const { Records } = RecordChanges.parse(answer);
     for (const [key, value] of Object.entries(Records)) {
-      if (value === null || !key.startsWith(taskFolder)) continue;
-      const { name, state, wanted, message } = value as TaskRecord; // only managers write this folder
+      if (value === null || !key.startsWith(taskTable.folder)) continue;
+      const { name, state, desiredState, message } = taskTable.schema.parse(value);
       scene.cluster.log.push(
-        `${scene.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, wanted ${wanted} ${message}`,
+        `${scene.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, desiredState ${desiredState} ${message}`,
       );
     }
   });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import type { TaskRecord } from "../../../../src/cluster/index.ts";
 import { RecordChanges } from "../../../../src/cluster/protocol.ts";
+import type { TaskRecord } from "../../../../src/services/records.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { readSecret, secretPrefix } from "./ordered-service.ts";
 import type { Scene } from "./scene.ts";
@@ -18,7 +18,8 @@ export class Secrets {
   constructor(scene: Scene) {
     this.#scene = scene;
     scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-      const values = operation === "records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+      const values =
+        operation === "GET /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
       for (const value of values) this.#inspect(caller, value, "an answer of a manager");
     });
   }

@@ -1,3 +1,4 @@
+import { Services } from "../../../../src/services/manager/services.ts";
 import { type Order, OrderedService, type ServiceKind } from "./ordered-service.ts";
 import { lastingNetworks, type Scene, type Step } from "./scene.ts";
 
@@ -32,7 +33,8 @@ export async function createService(scene: Scene): Promise<void> {
   const confirm = service.begin(order);
   const { name, mode, constraints } = service.kind;
   const what = `create ${name}, ${mode} ${order.replicas} ${constraints}`;
-  if (await scene.command(what, ({ services }) => services.create(service.specOf(order)))) confirm(scene.now);
+  if (await scene.command(what, (manager) => Services.of(manager).create(service.specOf(order))))
+    confirm(scene.now);
 }
 
 /** Gives any service the order that `next` returns, or removes it if that is undefined. */
@@ -42,11 +44,11 @@ async function change(scene: Scene, next: (last: Order) => Order | undefined): P
   const { name } = service.kind;
   const order = next(service.last);
   const confirm = service.begin(order);
-  const isDone = await scene.command(`make ${name} ${JSON.stringify(order) ?? "go"}`, ({ services }) =>
-    order === undefined
-      ? services.remove(name)
-      : services.update(name, service.specOf(order), services.find(name).version),
-  );
+  const isDone = await scene.command(`make ${name} ${JSON.stringify(order) ?? "go"}`, (manager) => {
+    const services = Services.of(manager);
+    if (order === undefined) return services.remove(name);
+    return services.update(name, service.specOf(order), services.find(name).version);
+  });
   if (isDone) confirm(scene.now);
 }
 

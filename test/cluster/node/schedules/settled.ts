@@ -1,10 +1,12 @@
 // What has to be true some time after all faults and lies have ended.
+
 import assert from "node:assert/strict";
 import { fabricIn } from "../../../../src/cluster/manager/cluster-records.ts";
+import { isSettled } from "../../../../src/cluster/manager/keyring.ts";
 import type { Manager } from "../../../../src/cluster/manager/manager.ts";
-import { retiredIn } from "../../../../src/cluster/manager/records.ts";
-import { isSettled } from "../../../../src/cluster/manager/rings.ts";
+import { retiredTable } from "../../../../src/cluster/manager/records.ts";
 import { deepEqual } from "../../../../src/core/index.ts";
+import { Services } from "../../../../src/services/manager/services.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { addressesIn } from "./given-once.ts";
 import { checkDecryption } from "./ipsec.ts";
@@ -17,10 +19,10 @@ export async function checkSettled(scene: Scene): Promise<void> {
   const { manager } = scene.dice.pick(scene.managers).node;
   for (const host of scene.hosts)
     same(manager.statusOf(scene.idOf(host)).reason, "", `the state of ${host.name}`);
-  const { keys, cas } = fabricIn(manager.records);
-  assert.ok(isSettled(keys) && isSettled(cas), "a rotation does not end");
+  const { keyring, cas } = fabricIn(manager.store);
+  assert.ok(isSettled(keyring) && isSettled(cas), "a rotation does not end");
   same(
-    retiredIn(manager.records).map(({ name }) => name),
+    retiredTable.list(manager.store).map(({ name }) => name),
     [],
     "the networks whose subnets stay taken",
   );
@@ -48,21 +50,24 @@ export async function checkSettled(scene: Scene): Promise<void> {
   }
   for (const host of scene.hosts) checkRemotes(scene, host);
   checkDecryption(scene);
-  for (const { name, node, controller } of scene.hosts) {
+  for (const host of scene.hosts) {
+    const { name, node, controller } = host;
     const health = await scene.cluster.during(node.health());
-    same([health?.problems, health?.silent, health?.unready], [[], [], []], `the problems of ${name}`);
+    same([host.failingJobs(), health?.silent, health?.unready], [[], [], []], `the problems of ${name}`);
     same(await scene.cluster.during(controller.drift()), [], `the drift of ${name}`);
   }
 }
 
-function same(found: unknown, wanted: unknown, what: string): void {
-  if (!deepEqual(found, wanted))
-    assert.fail(`${what}: ${JSON.stringify(found)} should be ${JSON.stringify(wanted)}`);
+function same(found: unknown, desiredState: unknown, what: string): void {
+  if (!deepEqual(found, desiredState))
+    assert.fail(`${what}: ${JSON.stringify(found)} should be ${JSON.stringify(desiredState)}`);
 }
 
 function checkTasks({ hosts }: Scene, manager: Manager, service: OrderedService): void {
   const { name, mode } = service.kind;
-  const spec = manager.services.all().find((one) => one.spec.Name === name)?.spec;
+  const spec = Services.of(manager)
+    .all()
+    .find((one) => one.spec.Name === name)?.spec;
   const matching = service.possible.filter((order) =>
     order === undefined || spec === undefined
       ? order === spec
@@ -113,14 +118,14 @@ function checkRemotes({ hosts }: Scene, host: MemoryHost): void {
             `${one} at ${vtep} as ${names} with weight ${backend?.weight ?? 0}${silent ? ", silent" : ""}`,
         ),
       );
-    const wanted = real.map(({ text }) => text);
+    const desiredState = real.map(({ text }) => text);
     same(
-      heard.filter((one) => !wanted.includes(one)),
+      heard.filter((one) => !desiredState.includes(one)),
       [],
       `the false endpoints of ${name} on ${host.name}`,
     );
     same(
-      wanted.filter((one) => !heard.includes(one)),
+      desiredState.filter((one) => !heard.includes(one)),
       [],
       `the missing endpoints of ${name} on ${host.name}`,
     );

@@ -80,11 +80,11 @@ export class Silences {
 
   #listen({ caller, manager, operation, body }: Exchange): void {
     const signs = this.#of(caller);
-    if (operation === "goodbye") {
+    if (operation === "POST /v1/goodbye") {
       const { Reason, Run } = Goodbye.parse(body);
       signs.awayRun = Reason === "restart" ? Run : undefined;
     }
-    if (operation !== "heartbeat" || !this.#scene.deciding.includes(manager)) return;
+    if (operation !== "POST /v1/heartbeat" || !this.#scene.deciding.includes(manager)) return;
     signs.heard = this.#scene.now;
     if (signs.awayRun !== undefined && Heartbeat.parse(body).Run !== signs.awayRun) signs.awayRun = undefined;
   }

@@ -1,0 +1,54 @@
+import type { z } from "zod";
+import { readRecord, Table } from "../store/index.ts";
+
+/** Who gets the records of a table besides the managers. With `one node`, each key begins with that node's id and a slash. */
+export type Audience = "all nodes" | "one node" | "managers";
+
+/** The description of a {@link ClusterTable}. */
+export interface ClusterTableInit<R, Index extends string> {
+  /** Unique among the tables of all features. */
+  readonly name: string;
+  readonly schema: z.ZodType<R>;
+  readonly audience: Audience;
+  /** Set if each key begins with a node's id, and the node's removal deletes these records. */
+  readonly endsWithNode?: true;
+  /** Only managers can use them. */
+  readonly indexes?: Readonly<Record<Index, (record: R) => string>>;
+}
+
+/** A table of the cluster. Only managers write it. Nodes get copies, which NodeRecords keeps. */
+export class ClusterTable<R, Index extends string = never> extends Table<R, Index> {
+  readonly audience: Audience;
+  readonly endsWithNode: boolean;
+  /** A node reads its copies many times between two changes, and a change keeps most of them. */
+  readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
+  readonly #readValues = new WeakMap<object, R>();
+
+  constructor({ name, schema, audience, endsWithNode, indexes }: ClusterTableInit<R, Index>) {
+    super(name, schema, indexes);
+    this.audience = audience;
+    this.endsWithNode = endsWithNode ?? false;
+  }
+
+  /** Returns a node's copies as records. `copies` must never change. Throws STORE. */
+  readCopies(copies: ReadonlyMap<string, unknown>): ReadonlyMap<string, R> {
+    const records =
+      this.#readCopies.get(copies) ??
+      new Map(Array.from(copies, ([key, value]) => [key, this.#read(key, value)]));
+    this.#readCopies.set(copies, records);
+    return records;
+  }
+
+  #read(key: string, value: unknown): R {
+    if (typeof value !== "object" || value === null) return readRecord(this.schema, this.folder + key, value);
+    const record = this.#readValues.get(value) ?? readRecord(this.schema, this.folder + key, value);
+    this.#readValues.set(value, record);
+    return record;
+  }
+}
+
+/** A table whose records the reader does not know. */
+export type AnyTable = Pick<
+  ClusterTable<unknown>,
+  "folder" | "audience" | "endsWithNode" | "readCopies" | "deleteAll" | "watch"
+>;

@@ -1,0 +1,143 @@
+import { type Clock, type Id, newId, type Random, WeftError } from "../../core/index.ts";
+import type { Store } from "../../store/index.ts";
+import type { ManagerParts } from "../feature.ts";
+import { caLifetime, keyOf, type NodeIdentity, type Role, signRequest } from "../identity/certificates.ts";
+import { roleOfToken } from "../identity/join-token.ts";
+import type { Peer } from "../identity/tls.ts";
+import type { Joined, JoinRequest, Renewed } from "../protocol.ts";
+import { type ClusterRecord, clusterIn, clusterTable, fabricIn, settingsKey } from "./cluster-records.ts";
+import { contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./node-keys.ts";
+import { addNode, nodeOf } from "./nodes.ts";
+import { votersAmong } from "./records.ts";
+import { certificatesOf, newTokens } from "./rotation.ts";
+
+/** A manager as the cluster's certificate authority. It lets nodes join by their tokens, and signs their certificates. */
+export class Authority {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #random: Random;
+
+  constructor({ store, clock, random }: ManagerParts) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#random = random;
+  }
+
+  /** The certificates of the cluster's CAs (PEM), the one that signs first. */
+  get ca(): string {
+    return certificatesOf(this.#cluster.cas).keys.join("\n");
+  }
+
+  /** Returns the token by which nodes join with this role. */
+  joinToken(role: Role): string {
+    return this.#cluster.tokens[role];
+  }
+
+  /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
+  async rotateToken(role: Role): Promise<string> {
+    const token = newTokens(this.#cluster.cas, fabricIn(this.#store).dataPort, this.#random)[role];
+    await this.#store.transact((transaction) => {
+      const cluster = clusterIn(transaction);
+      clusterTable.put(transaction, settingsKey, {
+        ...cluster,
+        tokens: { ...cluster.tokens, [role]: token },
+      });
+    });
+    return token;
+  }
+
+  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
+  roleOfToken(token: string): Role {
+    return roleOfToken(token, this.#cluster.tokens);
+  }
+
+  /** Lets a node join. `source` is the address from which it asks. Throws as {@link roleOfToken}, signRequest() and addNode() do. */
+  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
+    const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
+    const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
+    await this.#store.transact((transaction) => {
+      roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
+      addNode(transaction, identity, Node, source, this.#clock);
+      recordKey(transaction, identity.id, certified);
+    });
+    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
+  }
+
+  /**
+   * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
+   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEYS_CHANGING and the errors of recordKey().
+   */
+  async renew(
+    { id, key }: Pick<Peer, "id"> & Partial<Peer>,
+    signingRequest: string,
+    source = "",
+  ): Promise<Renewed> {
+    const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
+    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
+    await this.#store.transact((transaction) => {
+      if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
+        throw new WeftError(
+          "CERTIFICATE_REFUSED",
+          "a manager signs its own certificate: it has to reach a majority of the managers first",
+        );
+      // The record must not name the former CA if another manager has just answered the same request with the new one.
+      if (certified.issuer !== keyOf(clusterIn(transaction).cas.keys[0].certificate))
+        throw new WeftError("KEYS_CHANGING", "the CA has just been replaced: the node has to ask again");
+      recordKey(transaction, id, certified, key);
+    });
+    return { Certificate };
+  }
+
+  /** Notes that a machine at `source` has proved a key of a node. Writes only if that is news; see isUsedElsewhere() and isRival(). */
+  async noteKey(peer: Peer, source: string): Promise<void> {
+    if (isUsedElsewhere(this.#store, peer, source))
+      await this.#store.transact((transaction) => recordUse(transaction, peer, source));
+    if (isRival(this.#store, peer, source, this.#clock.now()))
+      await this.#store.transact((transaction) => contestKey(transaction, peer, source, this.#clock.now()));
+  }
+
+  async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
+    const { cas, certificateExpiry } = this.#cluster;
+    const Certificate = await signRequest(
+      cas.keys[0],
+      signingRequest,
+      identity,
+      this.#clock,
+      certificateExpiry,
+    );
+    const signed = this.#clock.now();
+    return {
+      Certificate,
+      certified: {
+        key: keyOf(Certificate),
+        issuer: keyOf(cas.keys[0].certificate),
+        source,
+        signed,
+        expires: signed + certificateExpiry,
+      },
+    };
+  }
+
+  /**
+   * Returns a certificate for a manager's etcd. It is valid as long as a CA, because nobody could renew it without etcd, and a
+   * manager has the CA's key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST and NODE_REMOVED.
+   */
+  async certifyEtcd(id: Id, signingRequest: string): Promise<Renewed> {
+    const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
+    if (role !== "manager")
+      throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
+    return {
+      Certificate: await signRequest(
+        this.#cluster.cas.keys[0],
+        signingRequest,
+        { etcdAt: address },
+        this.#clock,
+        caLifetime,
+      ),
+    };
+  }
+
+  get #cluster(): ClusterRecord {
+    return clusterIn(this.#store);
+  }
+}

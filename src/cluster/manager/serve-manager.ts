@@ -1,0 +1,129 @@
+import type { TLSSocket } from "node:tls";
+import { type AnyRoute, Application, type HttpLog, serveTls, type TlsServer } from "../../api/index.ts";
+import { type Clock, compact, isWeftError, parseAddress, systemClock } from "../../core/index.ts";
+import type { ClusterFeature } from "../feature.ts";
+import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
+import type { ManagerRoute } from "../manager-route.ts";
+import { silenceMs as protocolSilenceMs, RecordChanges } from "../protocol.ts";
+import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
+import { listenForNodes } from "./listener.ts";
+import type { Manager } from "./manager.ts";
+import { holderAt, homesOf } from "./node-keys.ts";
+import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
+import type { WarningLog } from "./refusal-log.ts";
+import { managerRoutes, recordsPath } from "./routes.ts";
+
+/** Returns the routes of a manager's server: the cluster's own, and those of its features. */
+export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyRoute<NodeSession>[] {
+  const ofFeatures = features
+    .flatMap(({ routes = [] }) => routes)
+    .map(
+      (route): ManagerRoute<NodeSession> => ({
+        ...route,
+        run: (session, body, reference) =>
+          session.forFeature((request) => route.run(request, body, reference)),
+      }),
+    );
+  const own: readonly ManagerRoute<NodeSession>[] = Object.values(managerRoutes);
+  return [...[...own, ...ofFeatures].map(httpRoute), recordsRoute];
+}
+
+function httpRoute({
+  method,
+  path,
+  body,
+  bodyBytes,
+  answer,
+  admit,
+  run,
+}: ManagerRoute<NodeSession>): AnyRoute<NodeSession> {
+  return {
+    method,
+    path,
+    operation: `${method} ${path}`,
+    summary: "",
+    ...compact({ body, bodyBytes }),
+    answer: answer === undefined ? { kind: "nothing" } : { kind: "json", status: 200, schema: answer },
+    admit: admit ?? ((session, head) => session.admitNode(head)),
+    run: (session, input) => run(session, input.body, input.reference),
+  };
+}
+
+const recordsRoute: AnyRoute<NodeSession> = {
+  method: "GET",
+  path: recordsPath,
+  operation: `GET ${recordsPath}`,
+  summary: "Returns the records that the node needs, and then each change.",
+  admit: (session, head) => session.admitNode(head, { tokens: heavyTokens }),
+  answer: { kind: "lines", item: RecordChanges },
+  run: (session, { signal }) => session.records(signal),
+};
+
+/** Limits for all nodes and strangers together; see ConnectionLimits for those of each. */
+const limits = {
+  bodyBytes: 131_072,
+  connections: 140_000, // each node keeps two open
+};
+
+/** The input of {@link serveManager}. */
+export interface ManagerServerOptions {
+  readonly manager: Manager;
+  /** The manager's own certificate and key. */
+  readonly credentials: NodeCredentials;
+  /** The address to listen on. */
+  readonly host: string;
+  /** The TCP port; 0 for any free port. */
+  readonly port: number;
+  readonly log: HttpLog & WarningLog;
+  readonly clock?: Clock;
+  /** Returns a signal that fires when the manager has no quorum. Default: it never fires. */
+  readonly quorum?: () => AbortSignal;
+  /** Default: the protocol's. */
+  readonly silenceMs?: number;
+}
+
+/**
+ * Answers the nodes of the cluster over mutual TLS. When the manager has renewed its certificate, setTls() takes the new
+ * {@link serverTls}. Throws INVALID_ADDRESS, and the errors of listenForNodes().
+ */
+export function serveManager(options: ManagerServerOptions): Promise<TlsServer> {
+  const {
+    manager,
+    credentials,
+    host,
+    port,
+    log,
+    clock = systemClock,
+    quorum = () => new AbortController().signal,
+  } = options;
+  const silenceMs = options.silenceMs ?? protocolSilenceMs;
+  const parts = sessionParts(manager, clock, log, quorum);
+  const connections = new ConnectionLimits(clock, () =>
+    manager.nodes().flatMap(({ id, address, vtep }) => {
+      const homes = homesOf(manager.store, id);
+      const addresses = [address, vtep, manager.sources.get(id) ?? address, ...homes];
+      return addresses.map((one) => ({ address: one, holder: holderAt(id, one, homes) }));
+    }),
+  );
+  return serveTls({
+    application: new Application(serverRoutes(manager.features)),
+    sessionOf: (connection) =>
+      new NodeSession(parts, {
+        source: sourceOf(connection),
+        peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
+        onAdmitted: (holder) => connections.admit(connection, holder),
+      }),
+    listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
+    accepts: (connection) => connections.accepts(connection),
+    tls: serverTls(credentials),
+    handshake: handshakeLimits,
+    log: {
+      debug: (fields, message) => log.debug(fields, message),
+      // A node that has used up its quota, or a manager without a quorum, would fill the log with the same error.
+      error: (fields, message) => {
+        if (!isWeftError(fields.err) || fields.err.kind !== "Unavailable") log.error(fields, message);
+      },
+    },
+    limits: { ...limits, heartbeatMs: silenceMs / 3 },
+  });
+}

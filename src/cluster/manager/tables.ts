@@ -1,0 +1,23 @@
+import { WeftError } from "../../core/index.ts";
+import type { AnyTable } from "../cluster-table.ts";
+import { addressTables } from "./addresses.ts";
+import { clusterTable, fabricTable } from "./cluster-records.ts";
+import { nodeKeysTable } from "./node-keys.ts";
+import { statusTables } from "./node-status.ts";
+import { nodeTable, overlayTable, removedManagerTable, retiredTable } from "./records.ts";
+
+const ownTables: readonly AnyTable[] = [
+  ...[clusterTable, fabricTable],
+  ...[nodeTable, removedManagerTable, nodeKeysTable, ...statusTables],
+  ...[overlayTable, retiredTable, ...addressTables],
+];
+
+/** Returns the tables of the cluster and of its features. Throws INTERNAL if two have the same name. */
+export function tablesWith(
+  features: readonly { readonly tables: readonly AnyTable[] }[],
+): readonly AnyTable[] {
+  const tables = [...ownTables, ...features.flatMap((feature) => feature.tables)];
+  const twice = tables.find(({ folder }, at) => tables.findIndex((other) => other.folder === folder) !== at);
+  if (twice !== undefined) throw new WeftError("INTERNAL", `two tables have the folder ${twice.folder}`);
+  return tables;
+}

@@ -1,0 +1,109 @@
+import { hkdfSync } from "node:crypto";
+import { deepEqual, type IpAddress, isId, type Random } from "../../core/index.ts";
+import type { NodeRecord } from "../manager/records.ts";
+import { EndpointGossip } from "./endpoint-gossip.ts";
+import type { NodeLog } from "./node-log.ts";
+import type { NodeNetwork } from "./node-network.ts";
+import type { RemoteEndpoints, RemoteEndpointsInit } from "./remote-endpoints.ts";
+
+/** The parts of a node that {@link GossipKeeper} uses. */
+export interface GossipKeeperInit
+  extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay" | "dropped" | "clock"> {
+  readonly remotes: Pick<RemoteEndpoints, "hear" | "keepPeers">;
+  readonly network: NodeNetwork;
+  readonly random: Random;
+  readonly log: NodeLog;
+}
+
+/** How many nodes that do not answer are asked to gossip at a time. */
+const maxContacts = 3;
+
+/** Keeps this node in the gossip, and makes the gossip and IPsec use the cluster's keys. */
+export class GossipKeeper {
+  readonly #init: GossipKeeperInit;
+  /** Undefined until the first records have arrived. */
+  gossip: EndpointGossip | undefined;
+  /** The last revision of the cluster's keyring that this node follows. */
+  keysRevision = 0;
+  /** What the host's encryption was last made from. */
+  #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
+  /** How many nodes that did not answer this node has asked to gossip. */
+  #contacts = 0;
+
+  constructor(init: GossipKeeperInit) {
+    this.#init = init;
+  }
+
+  /** Follows the records. Throws PORT_IN_USE and the kernel's errors. */
+  async keep(): Promise<void> {
+    const { own, fabric } = this.#init.records;
+    if (fabric === undefined || own === undefined) return;
+    const keys = fabric.keyring.keys.map(gossipKeyOf);
+    if (this.gossip?.isAt(own) === false) await this.close();
+    const isNew = this.gossip === undefined;
+    this.gossip?.useKeys(keys);
+    const gossip = this.gossip ?? (await this.#open(own, fabric.gossipPort, keys));
+    await this.#keepEncryption(gossip, fabric.keyring.revision, own.vtep);
+    const contacted = this.#contactSilent(gossip, fabric.gossipPort);
+    if (isNew) await contacted;
+  }
+
+  /** Stops the gossip. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */
+  async close({ leaves = false } = {}): Promise<void> {
+    await (leaves ? this.gossip?.leave() : this.gossip?.close());
+    this.gossip = undefined;
+  }
+
+  async #open(own: NodeRecord, port: number, keys: readonly Uint8Array[]): Promise<EndpointGossip> {
+    const { records, random, log, overlay, network, clock, remotes, dropped } = this.#init;
+    const gossip = new EndpointGossip({
+      node: own.id,
+      vtep: own.vtep,
+      epoch: () => overlay.peers.epoch,
+      transport: await network.openTransport({ address: own.address, port }),
+      environment: { timers: network.timers, random, log: gossipLog(log), wallClock: () => clock.now() },
+      keys,
+      isNode: (name) => isId(name) && records.node(name) !== undefined,
+      nodeAt: (source) => records.nodes.find(({ address }) => address === source)?.id,
+      onChange: (...change) => remotes.hear(...change),
+      onInvalid: (node, why) => dropped.add(node, why),
+    });
+    gossip.start();
+    for (const one of overlay.told.values()) gossip.tell(one);
+    this.gossip = gossip;
+    return gossip;
+  }
+
+  /** Asks some of the nodes that gossip does not hear, and others each time. Never rejects. */
+  async #contactSilent(gossip: EndpointGossip, port: number): Promise<void> {
+    const silent = this.#init.records.nodes.filter(({ id }) => !gossip.isAlive(id));
+    if (silent.length === 0) return;
+    this.#contacts += maxContacts;
+    const first = this.#contacts % silent.length;
+    const asked = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
+    await gossip.join(asked.map(({ address }) => ({ address, port }))).catch(() => {}); // nodes that are away do not answer
+  }
+
+  /** Makes the host encrypt and decrypt with the keys that the cluster has now, and with the epochs of all hosts. */
+  async #keepEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
+    const { controller, overlay, remotes } = this.#init;
+    remotes.keepPeers();
+    for (const one of overlay.told.values()) gossip.tell(one); // for a new epoch, or if another node has overwritten the entry
+    const encryption = { peers: overlay.peers.revision, keyring, vtep };
+    if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
+    this.#encryption = encryption;
+    this.keysRevision = keyring;
+  }
+}
+
+/** Derives the key of the gossip from a secret of the cluster. */
+function gossipKeyOf(secret: string): Uint8Array {
+  return new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32));
+}
+
+function gossipLog(log: NodeLog) {
+  return {
+    warn: (message: string, details: Readonly<Record<string, unknown>>) => log.warn(details, message),
+    info: (message: string, details: Readonly<Record<string, unknown>>) => log.debug(details, message),
+  };
+}

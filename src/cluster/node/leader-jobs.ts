@@ -1,0 +1,57 @@
+import type { Id, Jobs } from "../../core/index.ts";
+import type { EtcdProcess } from "../etcd/etcd-process.ts";
+import { keepMembers } from "../etcd/members.ts";
+import type { LeaderJob } from "../feature.ts";
+import type { Manager } from "../manager/manager.ts";
+import { etcdOf } from "./member-record.ts";
+import type { NodeRecords } from "./node-records.ts";
+
+/** The parts of a node that the cluster's own jobs of a leader use. */
+export interface LeaderParts {
+  readonly records: NodeRecords;
+  readonly etcd: Pick<EtcdProcess, "client">;
+  /** Whether gossip hears a node. */
+  readonly isAlive: (node: Id) => boolean;
+}
+
+/** How often the leader looks at the keys and the CA, and at etcd's members, in ms. */
+const checkKeysEveryMs = 1000;
+const checkMembersEveryMs = 500;
+/** How long new keys wait for a node that is down, in ms. */
+const waitForDownNodeMs = 45_000;
+
+/** Runs the leader's jobs of the cluster and of its features, until `jobs` ends. */
+export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
+  const ofFeatures = manager.features.flatMap((feature) => feature.leaderJobs?.(manager) ?? []);
+  for (const leaderJob of [...ofFeatures, ...ownJobs(manager, parts)]) {
+    const job = jobs.add(leaderJob.name);
+    for (const table of leaderJob.watches ?? [])
+      jobs.signal.addEventListener(
+        "abort",
+        table.watch(manager.store, () => job.wake()),
+      );
+    void job.repeat(leaderJob, () => leaderJob.run(job));
+  }
+}
+
+function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): readonly LeaderJob[] {
+  // If the keys went on without a node that is silent only for a while, its containers would lose packets.
+  const heard = new Map<Id, number>();
+  const turnKeys = () => {
+    const now = manager.clock.monotonic();
+    for (const { id } of records.nodes)
+      if (isAlive(id) || !heard.has(id) || manager.statusOf(id).state !== "down") heard.set(id, now);
+    return manager.rotation.turnKeys((node) => now - (heard.get(node) ?? now) < waitForDownNodeMs);
+  };
+  const followRoles = async () => {
+    const member = records.joined;
+    if (etcdOf(member) !== undefined)
+      await keepMembers(manager.store, etcd.client, member.node, member.manager.port);
+  };
+  return [
+    { name: "keys", pauseMs: checkKeysEveryMs, run: turnKeys },
+    { name: "CA", pauseMs: checkKeysEveryMs, run: () => manager.rotation.turnCa() },
+    // etcd refuses steps for some seconds after each change of its members, and a user waits for them.
+    { name: "members of etcd", pauseMs: checkMembersEveryMs, longestPauseMs: 1000, run: followRoles },
+  ];
+}

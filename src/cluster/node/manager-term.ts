@@ -1,0 +1,182 @@
+import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
+import { EtcdStore, MovableStore, replaceEntries, type Store } from "../../store/index.ts";
+import { campaign, type Leadership } from "../etcd/election.ts";
+import type { EtcdProcess } from "../etcd/etcd-process.ts";
+import type { ClusterFeature } from "../feature.ts";
+import type { HostProbes } from "../host-probes.ts";
+import type { NodeCredentials } from "../identity/certificates.ts";
+import { serverTls } from "../identity/tls.ts";
+import { fabricIn } from "../manager/cluster-records.ts";
+import { Manager } from "../manager/manager.ts";
+import { watchEveryMs } from "../manager/node-watch.ts";
+import { managerRoutes } from "../manager/routes.ts";
+import { type LeaderParts, lead } from "./leader-jobs.ts";
+import type { Managers } from "./managers.ts";
+import { etcdOf } from "./member-record.ts";
+import type { NodeLog } from "./node-log.ts";
+import type { NodeNetwork } from "./node-network.ts";
+
+/** The parts of a node that {@link ManagerTerm} uses. */
+export interface ManagerTermInit extends LeaderParts {
+  /** Has the cluster's records until a second manager comes. */
+  readonly localStore: Store;
+  readonly etcd: EtcdProcess;
+  readonly managers: Managers;
+  readonly network: NodeNetwork;
+  readonly features: readonly ClusterFeature[];
+  readonly jobs: Jobs;
+  readonly probes: HostProbes;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: NodeLog;
+  /** Called when the records have been opened in etcd. */
+  readonly wake: () => void;
+}
+
+/** How often a manager asks the other managers for heartbeats, and how often it asks an etcd that starts, in ms. */
+const askManagersEveryMs = 1000;
+const askEtcdEveryMs = 200;
+/** How long etcd may take to start and to find a quorum before that counts as a failure, in ms. */
+const etcdStartMs = 15_000;
+
+/** The time in which this host has the cluster's records: it answers the nodes, watches them, and may lead. */
+export class ManagerTerm {
+  readonly #init: ManagerTermInit;
+  readonly #end = new AbortController();
+  readonly #jobs: Jobs;
+  #open: { readonly manager: Manager; readonly store: MovableStore } | undefined;
+  #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
+  #campaign: Promise<void> | undefined;
+  /** Ends the leader's jobs. Absent unless this manager leads. */
+  #leading: AbortController | undefined;
+  /** Fires when the quorum is lost. */
+  #quorum = new AbortController();
+
+  /** Opens the records. A sole manager has them at once, and leads. */
+  constructor(init: ManagerTermInit) {
+    this.#init = init;
+    this.#jobs = init.jobs.group(this.#end.signal);
+    if (etcdOf(init.records.joined) === undefined) {
+      this.#use(init.localStore);
+      this.#follow("leader");
+    } else this.#campaign = this.#joinElection();
+  }
+
+  /** Undefined until this host's etcd has found a quorum. */
+  get manager(): Manager | undefined {
+    return this.#open?.manager;
+  }
+
+  get leadership(): Leadership {
+    if (this.#open === undefined || this.#quorum.signal.aborted) return "no quorum";
+    return this.#leading === undefined ? "follower" : "leader";
+  }
+
+  /** Answers the nodes, as soon as the records are open. Throws the errors of serveManager(). */
+  async serve(): Promise<void> {
+    const { records, network, log } = this.#init;
+    const { management, credentials } = records.joined;
+    const { manager } = this;
+    if (manager === undefined || management === undefined) return;
+    const quorum = () => this.#quorum.signal;
+    this.#server ??= await network.serve({ manager, credentials, ...management.listen, log, quorum });
+  }
+
+  /** Lets the server show another certificate, or trust other CAs. */
+  useCredentials(credentials: NodeCredentials): void {
+    this.#server?.setTls(serverTls(credentials));
+  }
+
+  /** Copies the records to a new etcd, calls `record` to make the move durable, and goes on there. After an error, nothing has moved. */
+  async moveToEtcd(record: () => Promise<void>): Promise<void> {
+    const target = await this.#openEtcd();
+    try {
+      await this.#open?.store.moveTo(target, record);
+    } catch (error) {
+      await target.close();
+      throw error;
+    }
+    this.#campaign = this.#joinElection();
+  }
+
+  async close(): Promise<void> {
+    this.#end.abort();
+    this.#follow("no quorum");
+    await this.#server?.close(0);
+    await this.#campaign;
+    await this.#open?.store.close();
+  }
+
+  /** Waits until this host's etcd votes and has a quorum. Throws STORE after {@link etcdStartMs}. */
+  async #openEtcd(): Promise<Store> {
+    const { etcd, clock, random } = this.#init;
+    const end = clock.monotonic() + etcdStartMs;
+    for (;;) {
+      try {
+        return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
+      } catch (cause) {
+        if (clock.monotonic() > end)
+          throw new WeftError("STORE", `etcd does not start: ${etcd.lastWords}`, { cause });
+      }
+      await clock.sleep(askEtcdEveryMs, this.#end.signal);
+    }
+  }
+
+  async #joinElection(): Promise<void> {
+    const { etcd, clock, localStore, wake } = this.#init;
+    const jobs = this.#jobs;
+    await jobs.add("records from before etcd").attempt(() => replaceEntries(localStore, []));
+    if (this.#open === undefined)
+      await jobs
+        .add("records in etcd")
+        .retry({ pauseMs: askEtcdEveryMs, longestPauseMs: askEtcdEveryMs }, async () => {
+          this.#use(await this.#openEtcd());
+          wake();
+        });
+    await campaign(etcd.client, clock, jobs, (leadership) => this.#follow(leadership));
+  }
+
+  #use(backing: Store): void {
+    const { clock, random, features } = this.#init;
+    const store = new MovableStore(backing);
+    this.#open = { store, manager: new Manager(store, clock, random, features) };
+    this.#watchNodes(this.#open.manager);
+  }
+
+  /** Begins or ends the leader's jobs, and ends the nodes' streams when the quorum is lost. */
+  #follow(leadership: Leadership): void {
+    if (leadership === "no quorum") this.#quorum.abort();
+    else if (this.#quorum.signal.aborted) this.#quorum = new AbortController();
+    if (leadership !== "leader") {
+      this.#leading?.abort();
+      this.#leading = undefined;
+    } else if (this.#leading === undefined && this.#open !== undefined) {
+      this.#leading = new AbortController();
+      lead(this.#open.manager, this.#init, this.#jobs.group(this.#leading.signal));
+    }
+  }
+
+  /** Looks at the nodes' heartbeats. A node speaks to one manager, so the managers ask each other. */
+  #watchNodes(manager: Manager): void {
+    const { records, managers, probes, clock } = this.#init;
+    const own = records.joined.node;
+    void this.#jobs.add("nodes").repeat({ pauseMs: watchEveryMs, longestPauseMs: watchEveryMs }, () => {
+      const { gossipPort: port } = fabricIn(manager.store);
+      return manager.watch.look({
+        own,
+        hasQuorum: this.leadership !== "no quorum",
+        leads: this.leadership === "leader",
+        probe: ({ id, address }) => probes.probe(id, { address, port }),
+      });
+    });
+    void this.#jobs.add("heartbeats at other managers").repeat({ pauseMs: askManagersEveryMs }, () => {
+      const asked = clock.monotonic();
+      for (const { id } of records.nodes.filter(({ id, role }) => role === "manager" && id !== own))
+        managers
+          .at(id)
+          .call(managerRoutes.heard)
+          .then((heard) => manager.watch.hearOf(heard, asked))
+          .catch(() => {}); // that manager's nodes turn to another manager
+    });
+  }
+}

@@ -1,0 +1,22 @@
+import { longestMessage, type NodeJob, type NodeParts } from "../../cluster/index.ts";
+import { deepEqual, messageOf } from "../../core/index.ts";
+import { type ClosedPort, mostReports } from "../protocol.ts";
+import { virtualTable } from "../records.ts";
+import { reportTasks } from "../routes.ts";
+
+/** Returns the job that gives a host the cluster's services, and tells the managers which of their ports stay closed there. */
+export function balancingJob({ records, controller, managers, failureOfNetwork }: NodeParts): NodeJob {
+  let reported: readonly ClosedPort[] | undefined;
+  const run = async () => {
+    const services = [...records.all(virtualTable).values()];
+    const closed = await controller.setServices(services);
+    const ClosedPorts = closed.slice(0, mostReports).map(({ service, error }) => ({
+      Service: service.id,
+      Message: messageOf(failureOfNetwork(service.network) ?? error).slice(0, longestMessage),
+    }));
+    if (services.length === 0 || deepEqual(ClosedPorts, reported)) return;
+    await managers.call(reportTasks, { Tasks: [], ClosedPorts });
+    reported = ClosedPorts;
+  };
+  return { name: "services", run };
+}

@@ -1,0 +1,51 @@
+import type { NodeRecord } from "../../cluster/index.ts";
+import { WeftError } from "../../core/index.ts";
+import type { ServiceRecord } from "../records.ts";
+
+/** A condition for the nodes of a service, such as `node.labels.zone==a`. */
+interface Constraint {
+  readonly read: (node: NodeRecord, isEqual: boolean) => string | undefined;
+  readonly isEqual: boolean;
+  readonly value: string;
+}
+
+const fields = new Map<string, Constraint["read"]>([
+  ["node.id", ({ id }) => id],
+  // A host that joins with the name of another node must not get the tasks that are meant for that node.
+  ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
+  ["node.role", ({ role }) => role],
+]);
+const labelPrefix = "node.labels.";
+
+/** Reads a constraint. Throws INVALID_REQUEST. */
+export function parseConstraint(text: string): Constraint {
+  const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
+  const label = key.startsWith(labelPrefix) ? key.slice(labelPrefix.length) : "";
+  const read = label === "" ? fields.get(key) : ({ labels }: NodeRecord) => labels[label];
+  if (operator === undefined || read === undefined)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with node.id, node.hostname, node.role or node.labels.KEY, and == or !=`,
+    );
+  return { read, isEqual: operator === "==", value };
+}
+
+/** Whether a node fulfils a service's constraints, and takes or keeps tasks. */
+export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+  return fulfils(node, spec.Constraints);
+}
+
+/** Whether a node fulfils constraints, and is not drained. */
+export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
+  return (
+    node.availability !== "drain" &&
+    constraints
+      .map(parseConstraint)
+      .every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual)
+  );
+}
+
+/** Whether a node takes new tasks of a service. */
+export function takesTasks(service: ServiceRecord, node: NodeRecord): boolean {
+  return node.availability === "active" && mayRunOn(service, node);
+}

@@ -1,0 +1,254 @@
+import type { ServicePort, ServiceSpec } from "../../api/index.ts";
+import type { VirtualService } from "../../balancer/index.ts";
+import {
+  assignAddresses,
+  freeAll,
+  type OverlayRecord,
+  type OverlayRequest,
+  overlayTable,
+} from "../../cluster/index.ts";
+import { type Clock, deepEqual, type Id, WeftError } from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import { type ServiceRecord, serviceTable, taskTemplate, virtualIdOf, virtualTable } from "../records.ts";
+import { checkSpec } from "./check-spec.ts";
+
+/** What a change of a service needs besides the records. */
+export interface ServiceParts {
+  readonly clock: Clock;
+  readonly newId: () => Id;
+  readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
+}
+
+/** The network of services that name no network. weft creates it for the first such service, unless a user has created it. */
+const ingress: OverlayRequest = {
+  name: "ingress",
+  ipv6: true,
+  internal: false,
+  subnets: [],
+  options: {},
+  labels: {},
+};
+
+/** The ports that weft chooses from, as in Docker's swarm. */
+const chosenPorts = { first: 30_000, last: 32_767 } as const;
+
+/**
+ * Creates a service, or gives the service `previous` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
+ * NETWORK_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec}.
+ */
+export function putService(
+  transaction: Transaction,
+  parts: ServiceParts,
+  desired: ServiceSpec,
+  previous?: ServiceRecord,
+): ServiceRecord {
+  checkSpec(desired, previous?.spec);
+  const isOther = ({ id }: ServiceRecord) => id !== previous?.id;
+  if (serviceTable.find(transaction, "name", desired.Name.toLowerCase()).some(isOther))
+    throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);
+  const networks = networksOf(transaction, parts, desired);
+  const spec: ServiceSpec = {
+    ...desired,
+    Ports: allocatePorts(
+      desired.Ports,
+      previous?.spec.Ports ?? [],
+      serviceTable.list(transaction).filter(isOther),
+    ),
+    Sandbox: { ...desired.Sandbox, Networks: networks.map(({ endpoint }) => endpoint) },
+  };
+  if (previous !== undefined && deepEqual(spec, previous.spec) && previous.update?.state !== "paused")
+    return previous;
+  const now = parts.clock.now();
+  const service =
+    previous === undefined
+      ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
+      : changed(previous, spec, now);
+  putVirtuals(transaction, service, networks);
+  serviceTable.put(transaction, service.id, service);
+  return service;
+}
+
+/**
+ * Gives a service its previous configuration. `message` says why. Tasks that still have this configuration stay. Throws INVALID_REQUEST
+ * if there is no previous configuration, and the errors of {@link putService} if its network or port is no longer available.
+ */
+export function rollBackService(
+  transaction: Transaction,
+  parts: ServiceParts,
+  service: ServiceRecord,
+  message: string,
+): void {
+  if (service.previous === undefined)
+    throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
+  const { spec, taskVersion } = service.previous;
+  const { previous: _, ...restored } = putService(transaction, parts, spec, service);
+  const update = {
+    state: "rolling-back",
+    message,
+    since: restored.version,
+    changed: parts.clock.now(),
+  } as const;
+  serviceTable.put(transaction, service.id, { ...restored, taskVersion, update });
+}
+
+/** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
+export function deleteService(transaction: Transaction, service: ServiceRecord): void {
+  putVirtuals(transaction, service, []);
+  serviceTable.delete(transaction, service.id);
+}
+
+/** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
+export function refuseUsedByServices(reader: StoreReader, { id, name }: OverlayRecord): void {
+  const users = virtualTable.list(reader).filter(({ network }) => network === id);
+  if (users.length > 0)
+    throw new WeftError(
+      "NETWORK_HAS_ENDPOINTS",
+      `network ${name} is in use by service ${users.map((user) => user.name).join(", ")}: remove the service first`,
+    );
+}
+
+function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
+  const version = service.version + 1;
+  const update = { state: "updating", message: "", since: version, changed: now } as const;
+  const next = { ...service, version, updated: now, spec };
+  if (deepEqual(spec, service.spec)) return { ...next, update }; // the same request again continues a paused update
+  // A rollback must not lead to a configuration that has never reached all tasks.
+  const isUnfinished = service.update?.state === "updating" || service.update?.state === "paused";
+  const previous = (isUnfinished && service.previous) || {
+    spec: service.spec,
+    taskVersion: service.taskVersion,
+  };
+  const keepsTasks =
+    spec.ForceUpdate === service.spec.ForceUpdate &&
+    deepEqual(spec.Constraints, service.spec.Constraints) &&
+    deepEqual(taskTemplate(spec), taskTemplate(service.spec));
+  return keepsTasks ? { ...next, previous } : { ...next, previous, taskVersion: version, update };
+}
+
+interface ServiceNetwork {
+  readonly endpoint: ServiceSpec["Sandbox"]["Networks"][number];
+  readonly overlay: OverlayRecord;
+}
+
+/** Finds a service's networks. Adds `ingress` if the service has no network, or none that can take its ports. */
+function networksOf(
+  transaction: Transaction,
+  parts: ServiceParts,
+  { Sandbox, Ports }: ServiceSpec,
+): readonly ServiceNetwork[] {
+  if (Sandbox.NetworkMode !== "") return [];
+  const overlays = overlayTable.list(transaction);
+  const attach = (endpoint: ServiceNetwork["endpoint"]): ServiceNetwork => {
+    const { Network } = endpoint;
+    const found = overlays.find(({ id, name }) => name === Network || id === Network);
+    if (found === undefined && Network !== ingress.name)
+      throw new WeftError(
+        "NETWORK_NOT_FOUND",
+        `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay`,
+      );
+    const overlay = found ?? parts.createOverlay(transaction, ingress);
+    return { overlay, endpoint: { ...endpoint, Network: overlay.name } };
+  };
+  const networks = Sandbox.Networks.map(attach);
+  const isClosed = () => Ports.length > 0 && networks.every(({ overlay }) => overlay.internal);
+  if (networks.length === 0 || isClosed()) networks.push(attach({ Network: ingress.name }));
+  if (isClosed())
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "network ingress is internal and cannot publish ports: add another network to the service",
+    );
+  if (new Set(networks.map(({ overlay }) => overlay.id)).size < networks.length)
+    throw new WeftError("INVALID_REQUEST", "the service names a network twice: name each network once");
+  return networks;
+}
+
+/** Returns the ports with a number for each. A port that weft chose before stays. */
+function allocatePorts(
+  desired: readonly ServicePort[],
+  previous: readonly ServicePort[],
+  others: readonly ServiceRecord[],
+): ServicePort[] {
+  const keyOf = ({ Published, Protocol }: ServicePort) => `${Published}/${Protocol}`;
+  const holders = new Map(
+    others.flatMap(({ spec }) => spec.Ports.map((port) => [keyOf(port), { ...port, name: spec.Name }])),
+  );
+  const own = new Set(desired.map(keyOf));
+  return desired.map((port) => {
+    const holder = holders.get(keyOf(port));
+    // Services can share a port of mode host, because their tasks get different nodes.
+    if (holder !== undefined && (holder.Mode !== "host" || port.Mode !== "host"))
+      throw new WeftError(
+        "PORT_IN_USE",
+        `port ${keyOf(port)} is already in use by service ${holder.name}: choose another port`,
+      );
+    if (port.Published !== 0) return port;
+    const { first, last } = chosenPorts;
+    const free = [
+      ...previous.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
+      ...Array.from({ length: last - first + 1 }, (_, i) => first + i).filter(
+        (number) => !previous.some(({ Published }) => Published === number),
+      ),
+    ]
+      .map((Published) => ({ ...port, Published }))
+      .find((one) => !holders.has(keyOf(one)) && !own.has(keyOf(one)));
+    if (free === undefined)
+      throw new WeftError(
+        "PORTS_EXHAUSTED",
+        `services use all ports from ${first} to ${last}: choose a port yourself`,
+      );
+    own.add(keyOf(free));
+    return free;
+  });
+}
+
+/** Records what the nodes need to know of a service on each of its networks. A VIP stays as long as its network does. */
+function putVirtuals(
+  transaction: Transaction,
+  { id, spec }: ServiceRecord,
+  networks: readonly ServiceNetwork[],
+): void {
+  const hasVips = spec.EndpointMode === "vip";
+  const previous = virtualTable.list(transaction, id);
+  const gateway = gatewayOf(networks);
+  const ports = spec.Ports.filter(({ Mode }) => Mode === "ingress").map(
+    ({ Protocol, Published, Target }) => ({ protocol: Protocol, hostPort: Published, port: Target }),
+  );
+  // The service gets addresses as a node does, so no address can be given twice.
+  const vipsIn = (overlay: OverlayRecord) =>
+    overlay.subnets.flatMap(
+      ({ subnet }) =>
+        assignAddresses(transaction, overlay, id, { subnet, kept: [], chosen: [], count: 1, revision: 0 })
+          .addresses,
+    );
+  const virtuals = networks.map(
+    ({ overlay, endpoint }): VirtualService => ({
+      id: virtualIdOf(id, overlay.id),
+      network: overlay.id,
+      name: spec.Name,
+      aliases: endpoint.Aliases ?? [],
+      vips: hasVips ? vipsIn(overlay) : [],
+      balance: spec.Balance,
+      ports: overlay === gateway ? ports : [],
+    }),
+  );
+  for (const { network } of previous) {
+    const stays = virtuals.some((virtual) => virtual.network === network);
+    if (!stays) virtualTable.delete(transaction, `${id}/${network}`);
+    if (!stays || !hasVips) freeAll(transaction, network, id);
+  }
+  for (const virtual of virtuals)
+    if (!previous.some((one) => deepEqual(one, virtual)))
+      virtualTable.put(transaction, `${id}/${virtual.network}`, virtual);
+}
+
+/** Returns the network of a task's default route, by which it answers the outside. The order is that of inGatewayOrder() in src/cnm. */
+function gatewayOf(networks: readonly ServiceNetwork[]): OverlayRecord | undefined {
+  return networks
+    .filter(({ overlay }) => !overlay.internal)
+    .sort(
+      (a, b) =>
+        (b.endpoint.GwPriority ?? 0) - (a.endpoint.GwPriority ?? 0) ||
+        b.overlay.subnets.length - a.overlay.subnets.length ||
+        (a.overlay.name < b.overlay.name ? -1 : 1),
+    )[0]?.overlay;
+}

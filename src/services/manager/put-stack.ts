@@ -1,0 +1,118 @@
+import type { ServiceSpec, StackChange } from "../../api/index.ts";
+import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
+import { checkName } from "../../cnm/index.ts";
+import { deepEqual, namingPart, stackLabel, WeftError } from "../../core/index.ts";
+import { parseNetworkConfig } from "../../ipam/index.ts";
+import type { Transaction } from "../../store/index.ts";
+import { type ServiceRecord, serviceTable } from "../records.ts";
+import { deleteService, putService, type ServiceParts } from "./put-service.ts";
+
+/** The networks and services that a stack should have. */
+export interface StackRequest {
+  readonly name: string;
+  readonly networks: readonly OverlayRequest[];
+  readonly services: readonly ServiceSpec[];
+  /** Whether the stack's other services are removed. */
+  readonly prune: boolean;
+}
+
+/**
+ * Creates or changes the networks and services of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, and the errors of
+ * createOverlay() and {@link putService}; the transaction then writes nothing.
+ */
+export function putStack(
+  transaction: Transaction,
+  parts: ServiceParts,
+  stack: StackRequest,
+): readonly StackChange[] {
+  checkName("stack", stack.name);
+  const names = stack.services.map(({ Name }) => Name);
+  if (new Set(names).size < names.length)
+    throw new WeftError("INVALID_REQUEST", "the stack names a service twice: name each service once");
+  const deployed = serviceTable
+    .list(transaction)
+    .filter(({ spec }) => spec.Labels[stackLabel] === stack.name);
+  const stays = ({ spec }: ServiceRecord) => names.includes(spec.Name);
+
+  const removed = deployed.filter((service) => stack.prune && !stays(service));
+  for (const service of removed) deleteService(transaction, service);
+
+  // Networks with a chosen subnet come first, so that weft does not give their subnet to another network.
+  const networks = stack.networks
+    .toSorted((a, b) => b.subnets.length - a.subnets.length)
+    .map((network) =>
+      changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
+    );
+
+  // A port can move to a service that comes earlier in the list. So the port's holder is out of the records until its own turn.
+  const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
+  for (const { id } of holders) serviceTable.delete(transaction, id);
+  const services = stack.services.map((spec) =>
+    changeOf("service", spec.Name, () => {
+      const previous = deployed.find((service) => service.spec.Name === spec.Name);
+      const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
+      if (service !== previous) return previous === undefined ? "created" : "updated";
+      if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
+      return "unchanged";
+    }),
+  );
+  return [
+    ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
+    ...networks,
+    ...services,
+  ];
+}
+
+function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]): StackChange {
+  return { Kind, Name, Action: namingPart(Kind, Name, work) };
+}
+
+function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {
+  return {
+    ...spec,
+    Labels: { ...spec.Labels, [stackLabel]: stack },
+    Sandbox: { ...spec.Sandbox, Labels: { ...spec.Sandbox.Labels, [stackLabel]: stack } },
+    // A return to 0 after `weft service update --force` would replace the tasks again.
+    ForceUpdate: spec.ForceUpdate || (previous?.spec.ForceUpdate ?? 0),
+  };
+}
+
+function holdsPortOfOther({ spec }: ServiceRecord, desired: readonly ServiceSpec[]): boolean {
+  const held = new Set(spec.Ports.map(({ Published }) => Published));
+  return desired.some(
+    ({ Name, Ports }) => Name !== spec.Name && Ports.some(({ Published }) => held.has(Published)),
+  );
+}
+
+function putNetwork(
+  transaction: Transaction,
+  parts: ServiceParts,
+  stack: string,
+  network: OverlayRequest,
+): StackChange["Action"] {
+  const request = { ...network, labels: { ...network.labels, [stackLabel]: stack } };
+  const previous = overlayTable.list(transaction).find(({ name }) => name === request.name);
+  if (previous === undefined) {
+    parts.createOverlay(transaction, request);
+    return "created";
+  }
+  if (fulfils(previous, request)) return "unchanged";
+  throw new WeftError(
+    "NETWORK_EXISTS",
+    previous.labels[stackLabel] === stack
+      ? "it exists with other settings, and a network cannot change: give it another name, or remove the stack first"
+      : `it exists, but is no part of stack ${stack}: declare it as external, or give it another name`,
+  );
+}
+
+function fulfils(
+  overlay: OverlayRecord,
+  { ipv6, subnets, internal, options, labels }: OverlayRequest,
+): boolean {
+  const pools = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
+  const desired = pools.map(({ family, subnet: chosen, ipRange, auxAddresses }, at) => {
+    const subnet = chosen ?? overlay.subnets[at]?.subnet;
+    return { family, subnet, range: ipRange ?? subnet, reserved: auxAddresses };
+  });
+  return deepEqual(overlay, { ...overlay, internal, options, labels, subnets: desired });
+}

@@ -1,0 +1,105 @@
+import type { VirtualService } from "../../balancer/index.ts";
+import { nodeTable, statusOf } from "../../cluster/index.ts";
+import type { Id } from "../../core/index.ts";
+import type { StoreReader } from "../../store/index.ts";
+import {
+  closedPortTable,
+  hasEnded,
+  hasFailed,
+  type ServiceRecord,
+  type TaskRecord,
+  taskTable,
+  virtualTable,
+} from "../records.ts";
+import { mayRunOn, takesTasks } from "./constraints.ts";
+import { slotKey } from "./service-tasks.ts";
+
+/** A service with what its tasks and the nodes have reported. */
+export interface ServiceStatus extends ServiceRecord {
+  readonly virtuals: readonly VirtualService[];
+  /** The numbers of tasks that run, and that should run. */
+  readonly running: number;
+  readonly desired: number;
+  /** Whether the last change has reached all tasks. */
+  readonly isSettled: boolean;
+  /** Why tasks are missing. */
+  readonly problems: readonly string[];
+  /** Why ports of the routing mesh are closed on some nodes. */
+  readonly closedPorts: readonly string[];
+}
+
+/** Says for each slot why its newest task does not run, unless this task is simply on its way. `tasks` has the oldest task first. */
+function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly string[] {
+  const ended = new Map(tasks.filter(hasEnded).map((task) => [slotKey(task), task]));
+  const newest = new Map(
+    tasks
+      .filter(({ desiredState, state }) => desiredState === "running" && state !== "orphaned")
+      .map((task) => [slotKey(task), task]),
+  );
+  const culpritOf = (task: TaskRecord) => {
+    if (task.state === "pending" && task.message !== "") return task;
+    if (isUpdating) return undefined; // the update decides what follows a failure
+    if (hasFailed(task)) return task;
+    return task.state === "pending" && task.notBefore > 0 ? ended.get(slotKey(task)) : undefined;
+  };
+  return [...newest.values()]
+    .flatMap((task) => culpritOf(task) ?? [])
+    .map(({ name, message }) => `task ${name} does not run: ${message}`);
+}
+
+/** Returns how services are. */
+export function statusOfServices(
+  reader: StoreReader,
+  services: readonly ServiceRecord[],
+): readonly ServiceStatus[] {
+  const states = new Map(nodeTable.list(reader).map(({ id }) => [id, statusOf(reader, id).state]));
+  const isReady = (node: Id | undefined) => node !== undefined && states.get(node) === "ready";
+  const nodes = nodeTable.list(reader).filter(({ id }) => states.get(id) !== "down");
+  const closed = nodes.flatMap(({ id, hostname }) => {
+    const ports = closedPortTable.get(reader, id) ?? [];
+    return ports.map(({ Service, Message }) => ({
+      virtual: Service,
+      text: `a port is not fully open on node ${hostname}: ${Message}`,
+    }));
+  });
+  return services.map((service) => {
+    const { id, spec, update } = service;
+    const virtuals = virtualTable.list(reader, id);
+    const tasks = taskTable.find(reader, "service", id).toSorted((a, b) => a.created - b.created);
+    const running = tasks.filter(
+      ({ state, desiredState }) => state === "running" && desiredState === "running",
+    );
+    const served = new Set(
+      [
+        ...running,
+        ...tasks.filter(({ state, desiredState }) => state === "complete" && desiredState === "running"),
+      ].map(slotKey),
+    );
+    const desired =
+      spec.Mode === "global"
+        ? nodes.filter((node) => (isReady(node.id) && takesTasks(service, node)) || served.has(node.id))
+            .length
+        : spec.Replicas;
+    const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
+    // Nobody waits for a node that cannot stop its tasks now.
+    const isAwaited = (task: TaskRecord) => task.node === undefined || isReady(task.node);
+    const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task) && isAwaited(task));
+    const ports = closed
+      .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
+      .map(({ text }) => text);
+    const fitsNowhere =
+      spec.Mode === "global" && !nodeTable.list(reader).some((node) => mayRunOn(service, node));
+    return {
+      ...service,
+      virtuals,
+      running: running.length,
+      desired,
+      isSettled: !isUpdating && !isMoving && served.size === desired,
+      problems:
+        fitsNowhere && !isMoving && !isUpdating
+          ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
+          : problemsOf(tasks, isUpdating),
+      closedPorts: ports,
+    };
+  });
+}

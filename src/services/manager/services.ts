@@ -1,0 +1,218 @@
+import { type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
+import {
+  addOverlay,
+  type LeaderJob,
+  type ManagerParts,
+  nodeTable,
+  statusTables,
+} from "../../cluster/index.ts";
+import {
+  deepEqual,
+  findByPrefix,
+  type Id,
+  newId,
+  refuseShortId,
+  WeftError,
+  waitUntil,
+} from "../../core/index.ts";
+import type { Store, StoreReader } from "../../store/index.ts";
+import type { TaskReport, TaskReports } from "../protocol.ts";
+import {
+  closedPortTable,
+  hasEnded,
+  mayReturn,
+  type ServiceRecord,
+  serviceTable,
+  type TaskRecord,
+  taskKey,
+  taskTable,
+} from "../records.ts";
+import { orchestrate } from "./orchestrate.ts";
+import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
+import { putStack, type StackRequest } from "./put-stack.ts";
+import { ServiceLogs } from "./service-logs.ts";
+import { type ServiceStatus, statusOfServices } from "./service-status.ts";
+import type { TaskBoard } from "./task-board.ts";
+
+/** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
+const checkClockEveryMs = 5000;
+/** How long a leader whose host shuts down waits for the successors of its tasks, and how often it looks, in ms. */
+const successorsMs = 5000;
+const checkSuccessorsEveryMs = 200;
+
+/** The services of each manager. Readers of logs wait in them, so all callers have to share one. */
+const ofManagers = new WeakMap<ManagerParts, Services>();
+
+/** The services of the cluster and their tasks, as users and nodes change them. */
+export class Services {
+  readonly #store: Store;
+  readonly #parts: ServiceParts;
+  readonly logs: ServiceLogs;
+  /** When this manager last became the leader, in ms since 1970. */
+  #leadsSince = 0;
+
+  constructor(store: Store, parts: ServiceParts) {
+    this.#store = store;
+    this.#parts = parts;
+    this.logs = new ServiceLogs(store, parts);
+  }
+
+  /** Returns the services of a manager. */
+  static of(manager: ManagerParts): Services {
+    const services =
+      ofManagers.get(manager) ??
+      new Services(manager.store, {
+        clock: manager.clock,
+        newId: () => newId(manager.random),
+        createOverlay: (transaction, request) => addOverlay(transaction, manager, request),
+      });
+    ofManagers.set(manager, services);
+    return services;
+  }
+
+  /** Returns all services. */
+  all(): readonly ServiceRecord[] {
+    return serviceTable.list(this.#store);
+  }
+
+  /** Returns all tasks, also ended ones. */
+  tasks(): readonly TaskRecord[] {
+    return taskTable.list(this.#store);
+  }
+
+  /** Finds a service by its name, its id, or the beginning of its id. Throws SERVICE_NOT_FOUND and AMBIGUOUS_ID. */
+  find(reference: string): ServiceRecord {
+    return findIn(this.#store, reference);
+  }
+
+  /** Returns the status of each service, as listings show it. */
+  status(services: readonly ServiceRecord[]): readonly ServiceStatus[] {
+    return statusOfServices(this.#store, services);
+  }
+
+  /** Creates a service. Its tasks start soon after. Throws the errors of {@link putService}. */
+  create(spec: ServiceSpec): Promise<ServiceRecord> {
+    return this.#store.transact((transaction) => putService(transaction, this.#parts, spec));
+  }
+
+  /**
+   * Changes a service. If the change concerns its tasks, they are replaced as `spec.Update` says. Throws SERVICE_NOT_FOUND,
+   * SERVICE_CHANGED if its version is no longer `version`, and the errors of {@link putService}.
+   */
+  update(reference: string, spec: ServiceSpec, version: number): Promise<void> {
+    return this.#store.transact((transaction) => {
+      const service = findIn(transaction, reference);
+      if (service.version !== version)
+        throw new WeftError(
+          "SERVICE_CHANGED",
+          `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
+        );
+      putService(transaction, this.#parts, spec, service);
+    });
+  }
+
+  /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollBackService}. */
+  rollBack(reference: string): Promise<void> {
+    return this.#store.transact((transaction) =>
+      rollBackService(transaction, this.#parts, findIn(transaction, reference), ""),
+    );
+  }
+
+  /** Removes a service. Its tasks end soon after. Throws SERVICE_NOT_FOUND. */
+  remove(reference: string): Promise<void> {
+    return this.#store.transact((transaction) => {
+      const service = findIn(transaction, reference);
+      refuseShortId("service", reference, service.spec.Name);
+      deleteService(transaction, service);
+    });
+  }
+
+  /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
+  deploy(stack: StackRequest): Promise<readonly StackChange[]> {
+    return this.#store.transact((transaction) => putStack(transaction, this.#parts, stack));
+  }
+
+  /** Records what a node says about its tasks and ports. An ended task stays ended. */
+  report(node: Id, { Tasks, ClosedPorts }: TaskReports): Promise<void> {
+    return this.#store.transact((transaction) => {
+      if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
+        closedPortTable.put(transaction, node, ClosedPorts);
+      for (const report of Tasks) {
+        const task = taskTable.get(transaction, taskKey({ id: report.Task, node }));
+        const changed = task && afterReport(task, report, this.#parts.clock.now());
+        if (changed !== undefined) taskTable.put(transaction, taskKey(changed), changed);
+      }
+    });
+  }
+
+  /** Returns the job of a new leader that makes the tasks match the services and the nodes. */
+  orchestratorJob(): LeaderJob {
+    const { clock } = this.#parts;
+    this.#leadsSince = clock.now();
+    let last = { revision: -1, due: 0 };
+    const run: LeaderJob["run"] = async (job) => {
+      const { revision } = this.#store;
+      if (revision !== last.revision || last.due <= clock.now()) {
+        const board = this.#decide(this.#store);
+        if (board.hasChanges) await this.decide();
+        last = { revision, due: board.due };
+      }
+      job.runAgainIn(last.due - clock.now());
+    };
+    return {
+      name: "tasks",
+      pauseMs: checkClockEveryMs,
+      watches: [serviceTable, taskTable, nodeTable, ...statusTables],
+      run,
+    };
+  }
+
+  /** Moves the tasks of a leader that has said goodbye. Their successors may need addresses from this manager. */
+  async handOver(reason: "restart" | "shutdown"): Promise<void> {
+    await this.decide();
+    const isPreparing = ({ state, desiredState }: TaskRecord) =>
+      desiredState === "running" && (state === "assigned" || state === "preparing");
+    const times = { withinMs: successorsMs, everyMs: checkSuccessorsEveryMs };
+    if (reason === "shutdown")
+      await waitUntil(this.#parts.clock, times, () => !this.tasks().some(isPreparing));
+  }
+
+  /** Makes the tasks match the services and the nodes once. Throws the store's errors. */
+  decide(): Promise<void> {
+    return this.#store.transact((transaction) => this.#decide(transaction).write(transaction, this.#parts));
+  }
+
+  #decide(reader: StoreReader): TaskBoard {
+    return orchestrate(reader, {
+      now: this.#parts.clock.now(),
+      newId: this.#parts.newId,
+      leadsSince: this.#leadsSince,
+    });
+  }
+}
+
+/** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */
+function afterReport(task: TaskRecord, { State, Message }: TaskReport, now: number): TaskRecord | undefined {
+  if (State === "orphaned") return undefined;
+  const reported = { ...task, state: State, message: Message, changed: now };
+  if (mayReturn(task)) {
+    if (hasEnded(reported)) return { ...reported, desiredState: "shutdown" }; // it has a successor already
+    return State === "running" && !task.stillRuns ? { ...task, stillRuns: true } : undefined;
+  }
+  // A report that was under way for long must not take a task back to an earlier state.
+  const isLater = TaskState.options.indexOf(State) > TaskState.options.indexOf(task.state);
+  return isLater && !hasEnded(task) ? reported : undefined;
+}
+
+function findIn(reader: StoreReader, reference: string): ServiceRecord {
+  const services = serviceTable.list(reader);
+  const named = services.find(({ spec }) => spec.Name === reference);
+  if (named !== undefined) return named;
+  const id = findByPrefix(
+    services.map((service) => service.id),
+    reference,
+  );
+  const found = services.find((service) => service.id === id);
+  if (found === undefined) throw new WeftError("SERVICE_NOT_FOUND", `service ${reference} not found`);
+  return found;
+}

@@ -1,0 +1,187 @@
+import { z } from "zod";
+import { HealthCheck, ServicePort, ServiceSpec, TaskImage, TaskSandbox, TaskState } from "../api/index.ts";
+import { VirtualService } from "../balancer/index.ts";
+import { ClusterTable } from "../cluster/index.ts";
+import type { Id } from "../core/index.ts";
+import { arrayOf, IdText, recordOf } from "../store/index.ts";
+import { ClosedPort } from "./protocol.ts";
+
+/** How far the replacement of a service's tasks is. */
+const UpdateProgress = recordOf({
+  state: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
+  message: z.string(),
+  /** The service's version with which the update began. Times could not tell the update's tasks, because managers have different clocks. */
+  since: z.number(),
+  /** Time at which this state began, in ms since 1970. */
+  changed: z.number(),
+});
+export type UpdateProgress = z.infer<typeof UpdateProgress>;
+
+/** A service of the cluster. */
+const ServiceRecord = recordOf({
+  id: IdText,
+  /** Times of the creation and of the last change, in ms since 1970. */
+  created: z.number(),
+  updated: z.number(),
+  /** Counts the changes. */
+  version: z.number(),
+  /** The version with which the last change of the tasks came. Tasks of another version are replaced. */
+  taskVersion: z.number(),
+  spec: ServiceSpec,
+  /** The configuration before the last change, for a rollback. */
+  previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
+  /** Absent until the first change of the tasks. */
+  update: UpdateProgress.optional(),
+});
+export type ServiceRecord = z.infer<typeof ServiceRecord>;
+
+/** The services by their ids. DNS does not tell capitals from small letters, so the index has the names in small letters. */
+export const serviceTable = new ClusterTable({
+  name: "services",
+  schema: ServiceRecord,
+  audience: "managers",
+  indexes: { name: ({ spec }) => spec.Name.toLowerCase() },
+});
+
+/** The part of a service's configuration that a running task cannot follow. */
+type TaskTemplate = Pick<TaskRecord, "sandbox" | "ports" | "image" | "health">;
+
+/** Returns what each task of a service runs. Aliases belong to the service, not to its tasks. */
+export function taskTemplate({ Sandbox, Ports, Image, Health }: ServiceSpec): TaskTemplate {
+  return {
+    sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
+    ports: Ports.filter(({ Mode }) => Mode === "host"),
+    ...(Image && { image: Image }),
+    ...(Health && { health: Health }),
+  };
+}
+
+/** The label of a task's container, with the task's id. */
+export const taskLabel = "weft.task";
+
+/** One container of a service. The records of ended tasks stay for a while, so that people see why they ended. */
+const TaskRecord = recordOf({
+  id: IdText,
+  /** Also the name of the container on the node. */
+  name: z.string(),
+  service: IdText,
+  /** Counts the replicas from 1. A task and its successors have the same slot. 0 for services of mode `global`. */
+  slot: z.number(),
+  /** The only node that may run the task. Set for services of mode `global`. */
+  onlyNode: IdText.optional(),
+  /** The node that runs the task. */
+  node: IdText.optional(),
+  sandbox: TaskSandbox,
+  /** The ports of mode `host`. */
+  ports: arrayOf(ServicePort),
+  image: TaskImage.optional(),
+  health: HealthCheck.optional(),
+  /** The service's `taskVersion` with which the task was created. */
+  version: z.number(),
+  /** The service's constraints at the creation of the task, if it had any. */
+  constraints: arrayOf(z.string()).optional(),
+  /** The service's `version` at the creation of the task. */
+  serviceVersion: z.number(),
+  desiredState: z.enum(["running", "shutdown"]),
+  state: TaskState,
+  message: z.string(),
+  /** Times of the creation and of the last change of the state, in ms since 1970. */
+  created: z.number(),
+  changed: z.number(),
+  /** No node gets the task before this time, in ms since 1970. */
+  notBefore: z.number(),
+  /** The task that has to end before a node gets this one. */
+  after: IdText.optional(),
+  /** How many tasks of the slot have failed one after the other before this one. */
+  failures: z.number(),
+  /** Since when a ready node should have started the task, in ms since 1970. */
+  startAsked: z.number().optional(),
+  /** Since when a ready node should have stopped the task, in ms since 1970. */
+  stopAsked: z.number().optional(),
+  /** Set on an orphaned task whose node has said since then that it still runs. */
+  stillRuns: z.literal(true).optional(),
+  /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
+  isDoubtful: z.literal(true).optional(),
+});
+export type TaskRecord = z.infer<typeof TaskRecord>;
+
+/** The tasks by {@link taskKey}. Only a task's own node gets it, because its command and its variables may be secret. */
+export const taskTable = new ClusterTable({
+  name: "tasks",
+  schema: TaskRecord,
+  audience: "one node",
+  indexes: { service: ({ service }) => service },
+});
+
+/** Returns the key of a task's record. */
+export function taskKey({ id, node }: { readonly id: string; readonly node?: Id | undefined }): string {
+  return `${node ?? "waiting"}/${id}`;
+}
+
+/** Asks the nodes for the output of a service's tasks, as long as somebody reads it. */
+const LogRequest = recordOf({
+  id: IdText,
+  service: IdText,
+  /** The manager at which the reader waits. */
+  manager: IdText,
+  /** The number of lines from the end of each task's output. */
+  tail: z.number().optional(),
+  /** In ms since 1970. */
+  since: z.number().optional(),
+  follow: z.boolean(),
+});
+export type LogRequest = z.infer<typeof LogRequest>;
+
+/** The requests by their ids. */
+export const logRequestTable = new ClusterTable({
+  name: "log-requests",
+  schema: LogRequest,
+  audience: "all nodes",
+});
+
+/** What all nodes need to know of each service on each of its networks, by `SERVICE/NETWORK`. */
+export const virtualTable = new ClusterTable({
+  name: "virtual-services",
+  schema: VirtualService,
+  audience: "all nodes",
+});
+
+/** The ports of the routing mesh that each node could not open, by the nodes' ids. */
+export const closedPortTable = new ClusterTable({
+  name: "closed-ports",
+  schema: arrayOf(ClosedPort),
+  audience: "managers",
+  endsWithNode: true,
+});
+
+/** How many tasks of a service a node has that should run, and that it is stopping. */
+const TaskCounts = recordOf({ serving: z.number(), stopping: z.number() });
+export type TaskCounts = z.infer<typeof TaskCounts>;
+
+/** The counts by {@link backendKey}. A node's gossip cannot announce more backends. */
+export const backendTable = new ClusterTable({ name: "backends", schema: TaskCounts, audience: "all nodes" });
+
+/** Returns the key of the {@link TaskCounts} of a service on a node. `service` may be the id of a {@link VirtualService}. */
+export function backendKey(service: Id, node: Id): string {
+  return `${service.slice(0, 32)}/${node}`; // the half that virtualIdOf() keeps
+}
+
+/** Returns the id that a service has on one of its networks. */
+export function virtualIdOf(service: Id, network: Id): Id {
+  return `${service.slice(0, 32)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
+}
+
+/** Whether nothing of a task runs any more. */
+export function hasEnded({ state }: Pick<TaskRecord, "state">): boolean {
+  return !["pending", "assigned", "preparing", "starting", "running"].includes(state);
+}
+
+/** Whether a task's node is down, and the task may stay if the node returns with it. */
+export function mayReturn({ state, desiredState }: Pick<TaskRecord, "state" | "desiredState">): boolean {
+  return state === "orphaned" && desiredState === "running";
+}
+
+/** Whether a task could not start, or has ended with an error. */
+export function hasFailed({ state }: Pick<TaskRecord, "state">): boolean {
+  return state === "failed" || state === "rejected";
+}

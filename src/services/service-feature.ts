@@ -1,0 +1,32 @@
+import type { ClusterFeature } from "../cluster/index.ts";
+import { checkBackends } from "./agent/backend-claims.ts";
+import { balancingJob } from "./agent/balancing-job.ts";
+import { refuseUsedByServices } from "./manager/put-service.ts";
+import { Services } from "./manager/services.ts";
+import {
+  backendTable,
+  closedPortTable,
+  hasEnded,
+  logRequestTable,
+  serviceTable,
+  taskTable,
+  virtualTable,
+} from "./records.ts";
+import { reportTasks, sendLogs } from "./routes.ts";
+
+/** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
+export const serviceFeature: ClusterFeature = {
+  tables: [serviceTable, taskTable, virtualTable, backendTable, closedPortTable, logRequestTable],
+  routes: [reportTasks, sendLogs],
+  leaderJobs: (manager) => [Services.of(manager).orchestratorJob()],
+  nodeJobs: (node) => [balancingJob(node)],
+  refuseNetworkRemoval: refuseUsedByServices,
+  addressesNeeded: (reader, node, { name }) =>
+    taskTable
+      .list(reader, `${node}/`)
+      .filter((task) => !hasEnded(task) && task.sandbox.Networks.some(({ Network }) => Network === name))
+      .length,
+  checkClaims: checkBackends,
+  handOver: (manager, reason) => Services.of(manager).handOver(reason),
+  leave: async (controller) => void (await controller.setServices([])),
+};

@@ -1,0 +1,43 @@
+// The example of CONTRIBUTING.md: each node can post a note, all nodes get all notes, and the leader deletes old ones.
+import { z } from "zod";
+import { type ClusterFeature, ClusterTable, nodeRoute } from "../../src/cluster/index.ts";
+import { recordOf } from "../../src/store/index.ts";
+
+const lifetimeMs = 60_000;
+
+/** Each node's last note, by the node's id. */
+export const noteTable = new ClusterTable({
+  name: "notes",
+  schema: recordOf({ text: z.string(), expires: z.number() }),
+  audience: "all nodes",
+  endsWithNode: true,
+});
+
+/** A node posts its note by `managers.call(postNote, { Text })`. */
+export const postNote = nodeRoute({
+  method: "POST",
+  path: "/v1/notes",
+  body: z.object({ Text: z.string().max(200) }),
+  run: (request, { Text }) => {
+    const { store, clock } = request.manager;
+    request.limitBroadcasts("posts notes");
+    const note = { text: Text, expires: clock.now() + lifetimeMs };
+    return store.transact((transaction) => noteTable.put(transaction, request.node, note));
+  },
+});
+
+export const noteFeature: ClusterFeature = {
+  tables: [noteTable],
+  routes: [postNote],
+  leaderJobs: ({ store, clock }) => [
+    {
+      name: "old notes",
+      pauseMs: 10_000,
+      run: () =>
+        store.transact((transaction) => {
+          for (const [node, { expires }] of noteTable.entries(transaction))
+            if (expires <= clock.now()) noteTable.delete(transaction, node);
+        }),
+    },
+  ],
+};

@@ -1,0 +1,105 @@
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { z } from "zod";
+import type { Audience } from "../../src/cluster/cluster-table.ts";
+import { type ClusterFeature, ClusterTable } from "../../src/cluster/index.ts";
+import { tablesWith } from "../../src/cluster/manager/tables.ts";
+import { RecordChanges } from "../../src/cluster/protocol.ts";
+import { repositoryFolder } from "../fixture-file.ts";
+import { noteFeature, noteTable, postNote } from "./example-feature.ts";
+import { MemoryCluster } from "./node/memory-cluster.ts";
+import type { MemoryHost } from "./node/memory-host.ts";
+
+async function clusterWith(features: readonly ClusterFeature[]) {
+  const cluster = new MemoryCluster("features", features);
+  const [manager, one, two] = [await cluster.add("manager"), await cluster.add(), await cluster.add()];
+  return { cluster, manager, one, two };
+}
+
+test("the example feature's route writes a table that all nodes get, and its leader's job cleans up", async () => {
+  const { cluster, manager, one, two } = await clusterWith([noteFeature]);
+  const post = (host: MemoryHost, Text: string) =>
+    cluster.during(host.node.managers.call(postNote, { Text }));
+  const notes = () =>
+    cluster.hosts.map(({ node }) =>
+      Array.from(node.records.all(noteTable).values(), ({ text }) => text)
+        .sort()
+        .join(),
+    );
+  await post(one, "hello");
+  await post(two, "bye");
+  await cluster.time.run(100);
+  assert.deepEqual(notes(), ["bye,hello", "bye,hello", "bye,hello"]);
+  await assert.rejects(post(one, "x".repeat(201)));
+
+  await cluster.during(two.node.leave({ force: false }));
+  await cluster.time.run(100);
+  assert.deepEqual(notes(), ["hello", "hello", ""]);
+  await cluster.time.run(71_000);
+  assert.deepEqual([notes(), manager.failingJobs()], [["", "", ""], []]);
+
+  await assert.rejects(async () => {
+    for (let i = 0; i < 40; i++) await post(one, "again");
+  }, /posts notes too often/);
+});
+
+test("a table goes only to its audience, a watch wakes the leader's job, and the jobs that fail are listed", async () => {
+  const table = (name: string, audience: Audience) =>
+    new ClusterTable({ name, schema: z.number(), audience });
+  const [secret, own] = [table("secret", "managers"), table("own", "one node")];
+  const feature: ClusterFeature = {
+    tables: [secret, own],
+    leaderJobs: ({ store }) => [
+      {
+        name: "count",
+        pauseMs: 3_600_000,
+        watches: [secret],
+        run: async () => assert.ok(secret.list(store).length === 0, "it is no secret"),
+      },
+    ],
+    nodeJobs: ({ records }) => [
+      { name: "look", run: async () => assert.ok(records.all(own).size === 0, "it is mine") },
+    ],
+  };
+  const { cluster, manager, one } = await clusterWith([feature]);
+  const sent = new Set<string>();
+  cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+    if (operation !== "GET /v1/records") return;
+    for (const key of Object.keys(RecordChanges.parse(answer).Records))
+      if (/^(secret|own)\//.test(key)) sent.add(`${key.split("/")[0]} to ${caller.name}`);
+  });
+  const key = `${one.node.records.joined.node}/x`;
+  await manager.node.manager.store.transact((transaction) => {
+    for (const each of [secret, own]) each.put(transaction, key, 1);
+  });
+  await cluster.time.run(100);
+  assert.deepEqual([...sent], ["own to host2"]);
+  assert.deepEqual(
+    cluster.hosts.map((host) => host.failingJobs()),
+    [["count: it is no secret"], ["look: it is mine"], []],
+  );
+});
+
+test("two tables cannot have the same name", () => {
+  assert.throws(() => tablesWith([noteFeature, noteFeature]), /two tables have the folder notes\//);
+});
+
+test("CONTRIBUTING.md shows the example as it is", () => {
+  const read = (path: string) => readFileSync(join(repositoryFolder(), path), "utf8");
+  const example = read("test/cluster/example-feature.ts");
+  assert.ok(read("CONTRIBUTING.md").includes(example.slice(example.indexOf("const lifetimeMs"))));
+});
+
+test("the cluster's folder does not know the word service", () => {
+  const folder = join(repositoryFolder(), "src/cluster");
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) =>
+    file.endsWith(".ts"),
+  );
+  assert.ok(files.length > 0);
+  assert.deepEqual(
+    files.filter((file) => /service/i.test(readFileSync(join(folder, file), "utf8"))),
+    [],
+  );
+});

@@ -1,0 +1,292 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { assignAddresses } from "../../../src/cluster/manager/addresses.ts";
+import type { OverlayRecord } from "../../../src/cluster/manager/records.ts";
+import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
+import { type HeldAddresses, NodeIpam, networkOption } from "../../../src/cluster/node/node-ipam.ts";
+import {
+  addressPart,
+  type Id,
+  type IpAddress,
+  isWeftError,
+  parseAddress,
+  parsePrefix,
+  systemClock,
+  WeftError,
+} from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+
+const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
+
+/** A manager with one network, whose connection can be cut before a request or before its answer. */
+class TestManager {
+  readonly #store = new MemoryStore();
+  overlay: OverlayRecord | undefined;
+  connection: "works" | "loses requests" | "loses answers" | "delays requests" = "works";
+  /** Requests that are still on their way. Their senders have given up. */
+  readonly #late: (() => Promise<unknown>)[] = [];
+  requests = 0;
+
+  async start(subnet: string): Promise<this> {
+    const request = {
+      name: "n",
+      ipv6: false,
+      internal: false,
+      subnets: [{ subnet }],
+      options: {},
+      labels: {},
+    };
+    this.overlay = await this.#store.transact((transaction) =>
+      createOverlay(transaction, id(1), request, { cluster: id(2), pools: [] }, systemClock),
+    );
+    return this;
+  }
+
+  /** Lets the requests arrive that are still on their way. */
+  async arrive(): Promise<void> {
+    for (const request of this.#late.splice(0)) await request().catch(() => {}); // nobody hears the answer
+  }
+
+  /** A node's reserve. After a restart it begins with the same `records`. */
+  reserveOf(node: number, records: Map<string, HeldAddresses>, onError: (error: unknown) => void): NodeIpam {
+    const parts = {
+      ask: async (
+        _network: Id,
+        {
+          Subnet,
+          Kept,
+          Chosen,
+          Count,
+          Revision,
+        }: Parameters<ConstructorParameters<typeof NodeIpam>[0]["ask"]>[1],
+      ) => {
+        this.requests++;
+        const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
+        const { overlay, connection } = this;
+        if (overlay === undefined || connection === "loses requests") throw unreachable;
+        const wanted = {
+          subnet: parsePrefix(Subnet),
+          kept: Kept.map(parseAddress),
+          chosen: Chosen.map(parseAddress),
+          count: Count,
+          revision: Revision,
+        };
+        const assign = () =>
+          this.#store.transact((transaction) => assignAddresses(transaction, overlay, id(node), wanted));
+        if (connection === "delays requests") this.#late.push(assign);
+        if (connection === "delays requests") throw unreachable;
+        const given = await assign();
+        if (connection === "loses answers") throw unreachable;
+        return { Addresses: [...given.addresses], Revision: given.revision };
+      },
+      save: async (pool: string, record: HeldAddresses | undefined) => {
+        await null;
+        if (record === undefined) records.delete(pool);
+        else records.set(pool, record);
+      },
+      onError,
+    };
+    return new NodeIpam(parts, records);
+  }
+}
+
+const fail = (error: unknown) => {
+  throw error;
+};
+
+async function poolOf(reserve: NodeIpam, subnet: string): Promise<string> {
+  const request = { addressSpace: "cluster", pool: subnet, exclude: [], family: 4 } as const;
+  return (await reserve.requestPool({ ...request, options: { [networkOption]: id(1) } })).poolId;
+}
+
+test("a node gives addresses without its manager, as long as some are spare", async () => {
+  const manager = await new TestManager().start("10.1.0.0/24");
+  const errors: unknown[] = [];
+  const reserve = manager.reserveOf(1, new Map(), (error) => errors.push(error));
+  const pool = await poolOf(reserve, "10.1.0.0/24");
+  assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
+  assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
+  manager.connection = "loses requests";
+  const take = async () => (await reserve.requestAddress(pool, { options: {} })).address;
+  assert.deepEqual([await take(), await take(), await take()], ["10.1.0.2/24", "10.1.0.3/24", "10.1.0.4/24"]);
+  await assert.rejects(take(), { code: "MANAGER_UNREACHABLE" });
+  await reserve.releaseAddress(pool, parseAddress("10.1.0.3"));
+  assert.equal(await take(), "10.1.0.3/24");
+  assert.notEqual(errors.length, 0);
+  manager.connection = "works";
+  assert.equal(await take(), "10.1.0.5/24");
+});
+
+test("a node uses the last free addresses of a subnet", async () => {
+  const manager = await new TestManager().start("10.1.0.0/29");
+  const reserve = manager.reserveOf(1, new Map(), () => {}); // it cannot get more spare addresses
+  const pool = await poolOf(reserve, "10.1.0.0/29");
+  for (let i = 0; i < 6; i++) await reserve.requestAddress(pool, { options: {} });
+  await assert.rejects(reserve.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
+});
+
+test("a chosen address is asked for, and refused if somebody has it", async () => {
+  const manager = await new TestManager().start("10.1.0.0/24");
+  const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
+  const pool = await poolOf(one, "10.1.0.0/24");
+  const choose = (reserve: NodeIpam, address: string) =>
+    reserve.requestAddress(pool, { address: parseAddress(address), options: {} });
+  assert.equal((await choose(one, "10.1.0.99")).address, "10.1.0.99/24");
+  await assert.rejects(choose(one, "10.1.0.99"), { code: "ADDRESS_IN_USE" });
+  await assert.rejects(choose(two, "10.1.0.99"), { code: "ADDRESS_IN_USE" });
+  await assert.rejects(choose(two, "10.2.0.1"), { code: "ADDRESS_OUT_OF_RANGE" });
+});
+
+test("a node that lost an address to another one reports it, and still gets new addresses", async () => {
+  const records = new Map<string, HeldAddresses>();
+  const before = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, records, fail);
+  const pool = await poolOf(before, "10.1.0.0/24");
+  await before.requestAddress(pool, { options: {} });
+  const restored = await new TestManager().start("10.1.0.0/24"); // from a backup without any addresses
+  await restored.reserveOf(2, new Map(), fail).requestAddress(pool, { options: {} });
+  const errors: unknown[] = [];
+  const after = restored.reserveOf(1, records, (error) => errors.push(error));
+  after.restore(pool, parseAddress("10.1.0.1"));
+  const chosen = { address: parseAddress("10.1.0.50"), options: {} };
+  assert.equal((await after.requestAddress(pool, chosen)).address, "10.1.0.50/24");
+  assert.match(String(errors), /another node has 10\.1\.0\.1 too/);
+});
+
+test("spare addresses that a node no longer needs are there for others", async () => {
+  const manager = await new TestManager().start("10.1.0.0/26");
+  const ignore = () => {}; // near the end of the subnet, there are no spare addresses to ask for
+  const reserve = manager.reserveOf(1, new Map(), ignore);
+  const pool = await poolOf(reserve, "10.1.0.0/26");
+  const taken: IpAddress[] = [];
+  for (let i = 0; i < 60; i++) {
+    const { address } = await reserve.requestAddress(pool, { options: {} });
+    if (address !== undefined) taken.push(addressPart(address));
+  }
+  for (const address of taken) await reserve.releaseAddress(pool, address);
+  const other = manager.reserveOf(2, new Map(), ignore);
+  for (let i = 0; i < 40; i++) await other.requestAddress(pool, { options: {} });
+});
+
+type Step = {
+  readonly node: number;
+  /** Whether the next step waits until everything that can happen now has happened. */
+  readonly isLast: boolean;
+  readonly what: "take" | "release" | "recall" | "arrive" | "restart" | TestManager["connection"];
+};
+const steps = fc.array(
+  fc.record({
+    node: fc.integer({ min: 0, max: 2 }),
+    isLast: fc.boolean(),
+    what: fc.constantFrom<Step["what"]>(
+      "take",
+      "take",
+      "take",
+      "release",
+      "recall",
+      "arrive",
+      "restart",
+      "works",
+      "loses requests",
+      "loses answers",
+      "delays requests",
+    ),
+  }),
+  { maxLength: 80, size: "max" },
+);
+
+test("no address is in use twice, whatever requests and answers are lost, and whichever nodes restart", () =>
+  fc.assert(
+    fc.asyncProperty(steps, async (all) => {
+      const manager = await new TestManager().start("10.1.0.0/27");
+      const nodes = [1, 2, 3].map((number) => {
+        const records = new Map<string, HeldAddresses>();
+        const ignore = () => {};
+        return {
+          number,
+          records,
+          used: new Set<IpAddress>(),
+          reserve: manager.reserveOf(number, records, ignore),
+        };
+      });
+      const pool = `${id(1)}/10.1.0.0/27`;
+      const pending: Promise<unknown>[] = [];
+      for (const { node: index, what, isLast } of all) {
+        const node = nodes[index];
+        assert.ok(node !== undefined);
+        const { reserve, used } = node;
+        const attempt = async () => {
+          try {
+            const { address } = await reserve.requestAddress(pool, { options: {} });
+            if (address !== undefined) used.add(addressPart(address));
+            await reserve.hostAddress(pool);
+          } catch (error) {
+            if (!isWeftError(error)) throw error;
+          }
+        };
+        switch (what) {
+          case "take":
+            pending.push(attempt());
+            break;
+          case "recall":
+            pending.push(reserve.recall(id(1)));
+            break;
+          case "arrive":
+            pending.push(manager.arrive());
+            break;
+          case "release": {
+            const [address] = used;
+            if (address === undefined) break;
+            used.delete(address);
+            pending.push(reserve.releaseAddress(pool, address));
+            break;
+          }
+          case "restart":
+            await Promise.all(pending.splice(0));
+            node.reserve = manager.reserveOf(node.number, node.records, () => {});
+            for (const address of used) node.reserve.restore(pool, address);
+            break;
+          default:
+            manager.connection = what;
+        }
+        if (isLast) await new Promise((resolve) => setImmediate(resolve));
+      }
+      await Promise.all(pending);
+      const held = nodes.flatMap(({ used, records }) => [...used, ...[records.get(pool)?.host ?? []].flat()]);
+      assert.equal(new Set(held).size, held.length, held.join(" "));
+    }),
+    { numRuns: 300 },
+  ));
+
+test("a request that arrives late frees no address that the node has got since then", async () => {
+  const manager = await new TestManager().start("10.1.0.0/28");
+  const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), () => {})) as [
+    NodeIpam,
+    NodeIpam,
+  ]; // as mapped
+  const pool = await poolOf(one, "10.1.0.0/28");
+  const take = async (reserve: NodeIpam) => (await reserve.requestAddress(pool, { options: {} })).address;
+  const taken = [await take(one)];
+  manager.connection = "delays requests";
+  await one.recall(id(1));
+  manager.connection = "works";
+  for (let i = 0; i < 4; i++) taken.push(await take(one));
+  await new Promise((resolve) => setImmediate(resolve)); // until the node has its spare addresses
+  await manager.arrive();
+  const takeAll = async () => {
+    for (;;) taken.push(await take(two));
+  };
+  await assert.rejects(takeAll(), { code: "NO_AVAILABLE_ADDRESSES" });
+  assert.equal(new Set(taken).size, taken.length, taken.join(" "));
+});
+
+test("a host that gave its own address back gets another one, which no endpoint has", async () => {
+  const reserve = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, new Map(), fail);
+  const pool = await poolOf(reserve, "10.1.0.0/24");
+  await reserve.hostAddress(pool);
+  await reserve.recall(id(1));
+  const host = await reserve.hostAddress(pool);
+  const { address } = await reserve.requestAddress(pool, { options: {} });
+  assert.notEqual(address, host);
+  assert.equal(await reserve.hostAddress(pool), host);
+});

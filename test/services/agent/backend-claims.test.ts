@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type NodeRecord, NodeRecords } from "../../../src/cluster/index.ts";
+import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import type { RemoteRecord } from "../../../src/cnm/index.ts";
+import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
+import { checkBackends } from "../../../src/services/agent/backend-claims.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { backendKey, backendTable, virtualIdOf } from "../../../src/services/records.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+
+const id = (number: number) => number.toString(16).padEnd(64, "0") as Id; // 64 hexadecimal digits
+const [nodeId, network, webId] = [id(1), id(2), id(3)];
+const web = virtualIdOf(webId, network);
+const vtep = parseAddress("192.0.2.1");
+const node = { id: nodeId, labels: { "weft.weight": "3" } } as unknown as NodeRecord; // the check reads no other fields
+
+function endpoint(number: number, weight?: number, service = web): RemoteRecord {
+  const way = { addresses: [], macAddress: parseMac("06:00:00:00:00:01"), vtep };
+  return {
+    id: id(number),
+    network,
+    node: nodeId,
+    names: [],
+    ...way,
+    ...(weight !== undefined && { backend: { service, weight } }),
+  };
+}
+
+/** Checks endpoints of a node that has two tasks of `web` that serve, and one that stops. */
+async function judge(
+  endpoints: readonly RemoteRecord[],
+  { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], goodbye = "" } = {},
+) {
+  const records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
+  const Records = {
+    [backendTable.folder + backendKey(webId, nodeId)]: counts,
+    [`goodbyes/${nodeId}`]: goodbye === "" ? null : { Run: nodeId, Reason: goodbye, Endpoints: [] },
+  };
+  await records.take({ Complete: true, Records });
+  const reasons: string[] = [];
+  const kept = checkBackends({
+    records,
+    node,
+    network,
+    endpoints,
+    previous,
+    refuse: (_, why) => reasons.push(why),
+  });
+  return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
+}
+
+test("a node has as many backends as tasks, each with the recorded weight", async () => {
+  const claimed = (weights: readonly number[], service = web) =>
+    weights.map((weight, i) => endpoint(i + 10, weight, service));
+  assert.deepEqual((await judge(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
+  assert.deepEqual((await judge(claimed([1]), { goodbye: "shutdown" })).weights, [0]);
+  assert.deepEqual((await judge(claimed([1]), { goodbye: "restart" })).weights, [3]);
+  for (const other of [virtualIdOf(id(4), network), virtualIdOf(webId, id(4))])
+    assert.deepEqual((await judge(claimed([1, 0], other))).weights, [undefined, undefined]);
+});
+
+test("however many backends a node announces, each task has at most one that serves and one that does not", async () => {
+  for (const [announced, expected] of [
+    ["11111111", "11000---"],
+    ["00000000", "000-----"],
+    ["00001011", "00--1-10"],
+  ] as const) {
+    const { weights, reasons } = await judge(
+      [...announced].map((weight, i) => endpoint(17 + i, Number(weight))),
+    );
+    assert.equal(
+      weights.map((weight) => (weight === undefined ? "-" : Math.sign(weight))).join(""),
+      expected,
+    );
+    assert.equal(reasons.length, expected.replace(/\d/g, "").length);
+  }
+});
+
+test("backends that have ended give way to one that has served more lately, in any order", async () => {
+  // Each pair has the weight that the node announces, and the weight that counted before.
+  const latestFirst = [
+    [1, 3],
+    [0, 3],
+    [0, 0],
+    [0, undefined],
+  ] as const;
+  for (const [rank, late] of latestFirst.entries())
+    for (const early of latestFirst.slice(rank + 1)) {
+      const previous = [endpoint(10, early[1]), endpoint(11, late[1])];
+      const { kept } = await judge([endpoint(10, early[0]), endpoint(11, late[0])], {
+        previous,
+        counts: { serving: 0, stopping: 1 },
+      });
+      assert.deepEqual(kept, [endpoint(10), endpoint(11, 0)]);
+    }
+});

@@ -1,0 +1,128 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { overlayTable } from "../../../src/cluster/index.ts";
+import { virtualTable } from "../../../src/services/records.ts";
+import { ServiceWorld } from "./service-world.ts";
+
+const Command = { Args: ["httpd"] };
+const on = (...names: readonly string[]) => ({ Command, Networks: names.map((Network) => ({ Network })) });
+const port = { Published: 8080, Target: 80 };
+const specOf = (fields: Partial<ServiceSpecInput>) =>
+  ServiceSpec.parse({ Name: "other", Sandbox: { Command }, ...fields });
+
+/** Returns a cluster with the networks `app`, `dual` with IPv6, `back`, which is internal, and `tiny` with two addresses. */
+async function worldWithNetworks(): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  await world.addNode();
+  const plain = { ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
+  for (const network of [
+    { name: "app" },
+    { name: "dual", ipv6: true },
+    { name: "back", internal: true },
+    { name: "tiny", subnets: [{ subnet: "10.9.0.0/30" }] },
+  ])
+    await world.store.transact((transaction) =>
+      world.parts.createOverlay(transaction, { ...plain, ...network }),
+    );
+  return world;
+}
+
+test("a service that cannot work is refused, and nothing changes", async () => {
+  const world = await worldWithNetworks();
+  await world.put({ Ports: [port], Sandbox: on("tiny") });
+  await world.services.create(specOf({ Name: "second", Sandbox: on("tiny") }));
+  const { revision } = world.store;
+  const cases: readonly [Partial<ServiceSpecInput>, RegExp][] = [
+    [{ Name: "WEB" }, /already exists/],
+    [{ Name: "a.b" }, /invalid service name/],
+    [{ Ports: [port] }, /8080\/tcp is already in use by service web/],
+    [{ Ports: [{ ...port, Mode: "host" }] }, /in use by service web/],
+    [{ Ports: [port, port] }, /duplicate published ports/],
+    [{ Ports: [port], EndpointMode: "dnsrr" }, /ingress mode can't be used with dnsrr mode/],
+    [{ Ports: [port], Sandbox: { Command, NetworkMode: "host" } }, /no effect with --network host/],
+    [{ Balance: "client", EndpointMode: "dnsrr" }, /no effect/],
+    [{ Mode: "global", Replicas: 2 }, /no effect with mode global/],
+    [{ Constraints: ["constructor==a"] }, /invalid constraint/],
+    [{ Sandbox: on("missing") }, /network missing not found/],
+    [{ Sandbox: on("app", "app") }, /network twice/],
+    [{ Sandbox: on("app", "tiny") }, /no free address/],
+    [
+      { Sandbox: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
+      /cannot share a chosen address/,
+    ],
+    [{ Sandbox: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
+    [{ Sandbox: {} }, /needs a command or an image/],
+    [{ Sandbox: { Command: { Args: ["frontend_image:latest"] } } }, /use --image frontend_image:latest/],
+  ];
+  for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
+  assert.equal(world.store.revision, revision);
+  await world.services.remove("web");
+  await world.services.create(specOf({ Ports: [port], Sandbox: on("tiny") }));
+});
+
+test("VIPs and chosen ports stay through changes", async () => {
+  const world = await worldWithNetworks();
+  await world.put({ Ports: [{ Target: 80 }], Sandbox: on("dual") });
+  const [first] = virtualTable.list(world.store);
+  assert.deepEqual([first?.vips.length, first?.ports[0]?.hostPort], [2, 30_000]);
+  await world.put({ Ports: [{ Target: 443 }, { Target: 80 }], Sandbox: on("app", "dual") });
+  const second = virtualTable.list(world.store).find(({ id }) => id === first?.id);
+  assert.deepEqual(
+    [second?.vips, second?.ports.map(({ hostPort }) => hostPort)],
+    [first?.vips, [30_001, 30_000]],
+  );
+  await world.services.rollBack("web");
+  assert.deepEqual(virtualTable.list(world.store), [first]);
+});
+
+test("a service joins ingress if it has no network for its ports", async () => {
+  const world = await worldWithNetworks();
+  for (const [given, Ports, expected] of [
+    [[], [], "ingress"],
+    [["back"], [], "back"],
+    [["back"], [port], "back,ingress"],
+    [["app"], [port], "app"],
+  ] as const) {
+    await world.put({ Sandbox: on(...given), Ports: [...Ports] });
+    assert.equal(
+      world.services
+        .find("web")
+        .spec.Sandbox.Networks.map(({ Network }) => Network)
+        .join(),
+      expected,
+    );
+  }
+});
+
+test("a failed update pauses if another service has taken the former port", async () => {
+  const world = await worldWithNetworks();
+  await world.put({ Ports: [port], Update: { FailureAction: "rollback" } });
+  await world.run(2000);
+  await world.put({ Ports: [], ForceUpdate: 1 });
+  await world.services.create(specOf({ Ports: [port], Replicas: 0 }));
+  world.fault = () => "broken";
+  await world.run(4000);
+  const { update } = world.services.find("web");
+  assert.match(`${update?.state} ${update?.message}`, /^paused .*cannot go back: port 8080/);
+});
+
+test("the ports lead into the network of the tasks' default route", async () => {
+  for (const [priorities, expected] of [
+    [{ app: 0, dual: 0 }, "dual"],
+    [{ app: 1, dual: 0 }, "app"],
+    [{ app: 0, dual: -1 }, "app"],
+    [{ app: 0, back: 9 }, "app"],
+  ] as const) {
+    const world = await worldWithNetworks();
+    const Networks = Object.entries(priorities).map(([Network, GwPriority]) => ({ Network, GwPriority }));
+    await world.put({ Ports: [port], Sandbox: { Command, Networks } });
+    const withPorts = virtualTable.list(world.store).filter(({ ports }) => ports.length > 0);
+    const nameOf = (network: string) => overlayTable.list(world.store).find(({ id }) => id === network)?.name;
+    assert.deepEqual(
+      withPorts.map(({ network }) => nameOf(network)),
+      [expected],
+      JSON.stringify(priorities),
+    );
+  }
+});

@@ -1,0 +1,139 @@
+// A manager's records, and nodes that do what the records ask of them. Time passes only by `run`.
+
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { nodeTable } from "../../../src/cluster/index.ts";
+import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
+import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
+import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
+import { type Id, newId, parseAddress } from "../../../src/core/index.ts";
+import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { hasEnded, mayReturn, type TaskRecord } from "../../../src/services/records.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { seededRandom } from "../../cnm/deterministic.ts";
+
+/** How much time passes between two decisions of the manager, in ms. */
+const stepMs = 500;
+
+/** A cluster's nodes and services in memory. */
+export class ServiceWorld {
+  readonly store = new MemoryStore();
+  readonly nodes: NodeRecord[] = [];
+  /** The nodes that do not answer. */
+  readonly silent = new Set<Id>();
+  /** The nodes that do nothing for another reason, with the status that the manager sees. */
+  readonly statuses = new Map<Id, NodeStatus>();
+  /** Returns why a task fails as soon as it starts, or undefined if it runs. */
+  fault: (task: TaskRecord) => string | undefined = () => undefined;
+  faultState: "failed" | "rejected" = "failed";
+  /** Called after every step. */
+  onStep = () => {};
+  now = 1_800_000_000_000;
+  readonly #random;
+  readonly parts: ServiceParts;
+  readonly services: Services;
+
+  constructor(seed = "services") {
+    this.#random = seededRandom(seed);
+    const clock = { now: () => this.now, monotonic: () => this.now, sleep: async () => {} };
+    const source = { cluster: newId(this.#random), pools: [] };
+    this.parts = {
+      clock,
+      newId: () => newId(this.#random),
+      createOverlay: (transaction, request) =>
+        createOverlay(transaction, newId(this.#random), request, source, clock),
+    };
+    this.services = new Services(this.store, this.parts);
+  }
+
+  async addNode(fields: Partial<NodeRecord> = {}): Promise<NodeRecord> {
+    const number = this.nodes.length + 1;
+    const address = parseAddress(`192.0.2.${number}`);
+    const node: NodeRecord = {
+      id: newId(this.#random),
+      number,
+      hostname: `host${number}`,
+      version: "",
+      role: number === 1 ? "manager" : "worker",
+      availability: "active",
+      labels: {},
+      address,
+      vtep: address,
+      subnets: [],
+      joined: this.now,
+      ...fields,
+    };
+    this.nodes.push(node);
+    await this.changeNode(node, {});
+    return node;
+  }
+
+  async changeNode({ id }: NodeRecord, fields: Partial<NodeRecord>): Promise<void> {
+    const at = this.nodes.findIndex((node) => node.id === id);
+    const node = { ...this.nodes[at], ...fields } as NodeRecord; // addNode() has added it
+    this.nodes[at] = node;
+    await this.store.transact((transaction) => nodeTable.put(transaction, id, node));
+  }
+
+  /** Creates a service `web`, or changes it. */
+  async put(fields: Partial<ServiceSpecInput>): Promise<void> {
+    const command = { Command: { Args: ["httpd"] } };
+    const [former] = this.services.all();
+    const spec = ServiceSpec.parse({ Name: "web", Sandbox: command, ...former?.spec, ...fields });
+    if (former === undefined) await this.services.create(spec);
+    else await this.services.update("web", spec, former.version);
+  }
+
+  /** Lets the manager and the nodes work for some time. */
+  async run(ms: number): Promise<void> {
+    for (const end = this.now + ms; this.now < end; this.now += stepMs) {
+      await this.store.transact((transaction) => {
+        for (const { id } of this.nodes) {
+          const silence: NodeStatus | undefined = this.silent.has(id)
+            ? { state: "down", reason: "its host does not answer" }
+            : this.statuses.get(id);
+          if (silence === undefined) silenceTable.delete(transaction, id);
+          else silenceTable.put(transaction, id, silence);
+        }
+      });
+      await this.services.decide();
+      this.onStep();
+      for (const task of this.services.tasks()) await this.#work(task);
+    }
+  }
+
+  /** The tasks that run. */
+  get running(): readonly TaskRecord[] {
+    return this.services.tasks().filter(({ state }) => state === "running");
+  }
+
+  /** Ends a task as a crash would. */
+  fail({ node, id }: TaskRecord): Promise<void> {
+    return this.#report(node, id, "failed", "killed");
+  }
+
+  /** Does what a task's node does. */
+  async #work(task: TaskRecord): Promise<void> {
+    const { node, id, desiredState, state } = task;
+    if (node === undefined || this.silent.has(node) || this.statuses.has(node)) return;
+    if (mayReturn(task)) return this.#report(node, id, "running");
+    if (hasEnded(task)) return;
+    if (desiredState === "shutdown") return this.#report(node, id, "shutdown");
+    if (state !== "assigned") return;
+    const fault = this.fault(task);
+    await (fault === undefined
+      ? this.#report(node, id, "running")
+      : this.#report(node, id, this.faultState, fault));
+  }
+
+  async #report(node: Id | undefined, Task: Id, State: TaskRecord["state"], Message = ""): Promise<void> {
+    if (node !== undefined) await this.services.report(node, { Tasks: [{ Task, State, Message }] });
+  }
+}
+
+/** Returns a cluster with so many nodes. */
+export async function worldOf(count: number): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  for (let i = 0; i < count; i++) await world.addNode();
+  return world;
+}

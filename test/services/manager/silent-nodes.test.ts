@@ -1,0 +1,147 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TaskRecord } from "../../../src/services/records.ts";
+import { backendTable } from "../../../src/services/records.ts";
+import { ServiceWorld } from "./service-world.ts";
+
+/** Returns two nodes. The second has the only task of `web`. With `isBound`, the task can run nowhere else. */
+async function oneTask(isBound: boolean) {
+  const world = new ServiceWorld();
+  const [first, node] = [await world.addNode({ availability: "pause" }), await world.addNode()];
+  await world.put({ Constraints: isBound ? ["node.hostname==host2"] : [] });
+  await world.run(1000);
+  await world.changeNode(first, { availability: "active" });
+  const [{ id } = assert.fail()] = world.running;
+  const task = (): TaskRecord | undefined => world.services.tasks().find((one) => one.id === id);
+  return { world, first, node, id, task };
+}
+
+test("an orphan stays a backend and may return, until there is a reason to give it up", async () => {
+  const reasons: Readonly<Record<string, (scene: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>> =
+    {
+      nothing: async () => {},
+      "a successor": ({ world, first }) => world.changeNode(first, { hostname: "host2" }),
+      "an update": ({ world }) => world.put({ ForceUpdate: 1 }),
+      "fewer replicas": ({ world }) => world.put({ Replicas: 0 }),
+      "a drain": ({ world, node }) => world.changeNode(node, { availability: "drain" }),
+    };
+  for (const [reason, act] of Object.entries(reasons)) {
+    const scene = await oneTask(true);
+    const { world, node, id } = scene;
+    const isBackend = () =>
+      [...world.store.range(backendTable.folder)].some(({ key }) => key.endsWith(node.id));
+    world.silent.add(node.id);
+    await world.run(1000);
+    assert.deepEqual([scene.task()?.state, world.running, isBackend()], ["orphaned", [], true]);
+    await act(scene);
+    await world.run(2000);
+    assert.equal(isBackend(), reason === "nothing", reason);
+    world.silent.clear();
+    await world.run(10_000);
+    assert.equal(
+      world.running.some((task) => task.id === id),
+      reason === "nothing",
+      reason,
+    );
+    assert.ok(world.running.length <= 1);
+  }
+});
+
+test("a report brings no orphan back while its node is down, and a node cannot call its task orphaned", async () => {
+  const { world, node, id, task } = await oneTask(true);
+  const report = (State: TaskRecord["state"]) =>
+    world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
+  await report("orphaned");
+  assert.equal(task()?.state, "running");
+  world.silent.add(node.id);
+  await world.run(1000);
+  await report("running");
+  await world.run(1000);
+  assert.equal(task()?.state, "orphaned");
+  await report("failed");
+  assert.deepEqual([task()?.state, task()?.desiredState], ["failed", "shutdown"]);
+});
+
+test("an update does not wait for a node that cannot stop its task", async () => {
+  const { world, first, node } = await oneTask(false);
+  world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+  await world.put({ ForceUpdate: 1 });
+  await world.run(10_000);
+  const [service] = world.services.status(world.services.all());
+  assert.deepEqual([service?.update?.state, service?.isSettled], ["completed", true]);
+  assert.ok(world.running.some((task) => task.node === first.id));
+});
+
+test("a task that a ready node does not take goes elsewhere after 30 s, with the reason", async () => {
+  const { world, first, node } = await oneTask(false);
+  world.statuses.set(first.id, { state: "ready", reason: "" }); // it does nothing
+  await world.put({ Replicas: 2 });
+  await world.run(29_000);
+  assert.equal(world.running.length, 1);
+  await world.run(3000);
+  assert.deepEqual(
+    world.running.map((task) => task.node),
+    [node.id, node.id],
+  );
+  assert.ok(
+    world.services.tasks().some(({ message }) => message === "node host1 has not taken the task within 30 s"),
+  );
+});
+
+test("a ready node that does not stop a task loses its backend at once, and holds the update up for 40 s", async () => {
+  const { world, node, task } = await oneTask(false);
+  const counts = () =>
+    [...world.store.range(backendTable.folder)].find(({ key }) => key.endsWith(node.id))?.value;
+  world.statuses.set(node.id, { state: "ready", reason: "" }); // it does nothing
+  await world.put({ Constraints: ["node.hostname!=host2"] });
+  await world.run(39_000);
+  assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
+  await world.run(3000);
+  assert.deepEqual([counts(), task()?.message], [undefined, "its node has not stopped it in time"]);
+  assert.equal(world.running.length, 1);
+});
+
+for (const State of ["preparing", "starting"] as const)
+  test(`a task that stays ${State} pauses the update with the reason, and goes to another node`, async () => {
+    const { world, first, node } = await oneTask(false);
+    await world.changeNode(first, { availability: "pause" });
+    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    const Health = { Args: ["true"], StartPeriod: 180, Interval: 30, Timeout: 30, Retries: 2 };
+    await world.put({ Health, Update: { Order: "start-first" } });
+    await world.run(1000);
+    const { id: Task } = world.services.tasks().find(({ state }) => state === "assigned") ?? assert.fail();
+    await world.services.report(node.id, { Tasks: [{ Task, State, Message: "" }] });
+    await world.changeNode(first, { availability: "active" });
+    const update = () => world.services.all()[0]?.update;
+    world.now += 35 * 60_000 - 2000;
+    await world.run(1000);
+    assert.equal(update()?.state, "updating");
+    await world.run(10_000);
+    assert.equal(update()?.state, "paused");
+    assert.match(update()?.message ?? "", /node host2 has not started it within 35 minutes$/);
+    assert.ok(world.running.some((task) => task.node === first.id));
+  });
+
+test("the time for a start counts only while the node is ready, and allows for an image's own health check", async () => {
+  const hour = 3_600_000;
+  for (const [fields, away, waitMs, expected] of [
+    [{}, false, hour, "rejected"],
+    [{}, true, hour, "starting"],
+    [{ Image: { Name: "box" } }, false, 24 * hour, "starting"],
+    [{ Image: { Name: "box" } }, false, 25 * hour, "rejected"],
+  ] as const) {
+    const world = new ServiceWorld();
+    const node = await world.addNode();
+    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    await world.put(fields);
+    await world.run(1000);
+    const [{ id: Task } = assert.fail()] = world.services.tasks();
+    await world.services.report(node.id, { Tasks: [{ Task, State: "starting", Message: "" }] });
+    if (away) world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+    await world.run(1000);
+    world.now += waitMs;
+    world.statuses.set(node.id, { state: "ready", reason: "" });
+    await world.run(1000);
+    assert.equal(world.services.tasks().find(({ id }) => id === Task)?.state, expected);
+  }
+});
