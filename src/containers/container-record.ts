@@ -1,50 +1,63 @@
-import type { EndpointConfig, SandboxCreate } from "../api/index.ts";
-import { type Id, WeftError } from "../core/index.ts";
+import { z } from "zod";
+import { EndpointConfig, SandboxCreate } from "../api/index.ts";
+import { WeftError } from "../core/index.ts";
 import type { ProcessIdentity } from "../runtime/index.ts";
+import { arrayOf, IdText, recordOf, withoutLimits } from "../store/index.ts";
 
 /** The end of a command. */
-export interface Ending {
+const Ending = recordOf({
   /** 128 + n for signal n. Null if it is unknown. */
-  readonly code: number | null;
+  code: z.number().nullable(),
   /** ms since 1970. */
-  readonly at: number;
+  at: z.number(),
   /** Why the command could not start. Otherwise empty. */
-  readonly error: string;
-}
+  error: z.string(),
+});
+export type Ending = z.infer<typeof Ending>;
+
+/** The schema is here and not in src/runtime, because the command line loads that folder and starts sooner without zod. */
+const StoredProcess: z.ZodType<ProcessIdentity> = recordOf({
+  pid: z.number(),
+  startTicks: z.number(),
+  bootId: z.string(),
+});
 
 /** A running command. */
-export interface RunningProcess {
-  readonly identity: ProcessIdentity;
+const RunningProcess = recordOf({
+  identity: StoredProcess,
   /** ms since 1970. */
-  readonly startedAt: number;
-}
+  startedAt: z.number(),
+});
+export type RunningProcess = z.infer<typeof RunningProcess>;
 
 /**
  * The daemon's record of a container: its configuration, and the state of its command. The controller has a sandbox
  * with the same id, which holds the network namespace and the endpoints. It exists only while the container is open,
  * that is, while its command runs. A container without a command is always open.
  */
-export interface ContainerRecord {
-  readonly id: Id;
-  readonly name: string;
+export const ContainerRecord = recordOf({
+  id: IdText,
+  name: z.string(),
   /** ms since 1970. */
-  readonly created: number;
-  readonly config: SandboxCreate;
+  created: z.number(),
+  /** The daemon's configuration can give it values that a request cannot have, such as a very small size of logs. */
+  config: withoutLimits(SandboxCreate),
   /** The networks of the container when it is open. Connecting and disconnecting change them. */
-  readonly networks: readonly EndpointConfig[];
-  readonly process?: RunningProcess | undefined;
-  readonly ending?: Ending | undefined;
+  networks: arrayOf(withoutLimits(EndpointConfig)),
+  process: RunningProcess.optional(),
+  ending: Ending.optional(),
   /** When the command was last started, in ms since 1970. */
-  readonly startedAt?: number | undefined;
+  startedAt: z.number().optional(),
   /** The number of automatic restarts since a user started the command. */
-  readonly restarts: number;
+  restarts: z.number(),
   /** True if a user stopped the command, or sent it a signal to do so. It is then not restarted. */
-  readonly stopped: boolean;
+  stopped: z.boolean(),
   /** True if the command has ended and will be restarted. */
-  readonly restarting?: boolean | undefined;
+  restarting: z.boolean().optional(),
   /** The delay before the last restart, in ms. */
-  readonly lastDelayMs?: number | undefined;
-}
+  lastDelayMs: z.number().optional(),
+});
+export type ContainerRecord = z.infer<typeof ContainerRecord>;
 
 /** Returns true if the container needs its sandbox in the controller. */
 export function isOpen(record: ContainerRecord): boolean {

@@ -8,7 +8,8 @@ import {
   shortId,
   WeftError,
 } from "../core/index.ts";
-import { type ContainerRecord, isOpen } from "./container-record.ts";
+import { readRecord } from "../store/index.ts";
+import { ContainerRecord, isOpen } from "./container-record.ts";
 
 /**
  * The records of containers, in memory and in the daemon's folder of the store, with an index of their names. Readers
@@ -23,11 +24,11 @@ export class ContainerRegistry {
   /** A name is taken as soon as the creation begins. */
   readonly #names = new Map<string, Id>();
 
-  /** Reads the records from the store. */
+  /** Reads the records from the store. Throws STORE for a record that does not fit the schema. */
   constructor(own: OwnRecords) {
     this.#own = own;
-    for (const { value } of own.range()) {
-      const record = value as ContainerRecord; // only this class writes to the folder
+    for (const { key, value } of own.range()) {
+      const record = readRecord(ContainerRecord, `of container ${key}`, value);
       this.#records.set(record.id, record);
       this.#names.set(record.name, record.id);
     }

@@ -1,6 +1,6 @@
 // Containers: a sandbox with a name, often with a command, its restart policy and its logs.
 // Start with container-manager.ts.
-// May import: api, runtime, cnm, ports, core.
+// May import: api, runtime, cnm, ports, store, core.
 
 export type { CommandRunner } from "./command-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";

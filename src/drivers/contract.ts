@@ -10,6 +10,7 @@ import type {
 import type { KernelError, NetnsRef } from "../kernel/index.ts";
 import type { PortProtocol, PortSpec, PublishedPort } from "../ports/index.ts";
 import type { Wanted } from "../reconciler/index.ts";
+import type { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "./answers.ts";
 import type { ParentUser } from "./parent/parent.ts";
 
 /** Options by their full names, such as `com.docker.network.bridge.name`. */
@@ -62,9 +63,6 @@ export interface DriverNetwork {
   readonly answer: NetworkAnswer;
 }
 
-/** A JSON object of the driver's own format. It holds the facts that plans rely on. */
-export type NetworkAnswer = Readonly<Record<string, unknown>>;
-
 /** An endpoint, as drivers see it. */
 export interface DriverEndpoint {
   readonly id: Id;
@@ -83,18 +81,6 @@ export interface DriverEndpoint {
 export interface EndpointAnswer {
   readonly addresses?: readonly InterfaceAddress[];
   readonly macAddress?: MacAddress;
-}
-
-/** An endpoint on another host of the cluster, or the address of that host itself in the network. */
-export interface RemoteEndpoint {
-  readonly addresses: readonly IpAddress[];
-  readonly macAddress: MacAddress;
-  /** The address at which the other host receives the network's packets (VTEP). */
-  readonly vtep: IpAddress;
-  /** See EncryptingHost. Absent if the other host cannot encrypt. */
-  readonly epoch?: string | undefined;
-  /** What the driver on the other host answered to {@link Driver.join} as `announced`. */
-  readonly announced?: Readonly<Record<string, string>> | undefined;
 }
 
 /** A host of the cluster. */
@@ -140,36 +126,6 @@ export interface Publication {
   readonly translated: readonly PublishedPort[];
   /** The published ports at the endpoint's own addresses. */
   readonly open: readonly OpenPort[];
-}
-
-/** A route in the sandbox besides the default route. */
-export interface StaticRoute {
-  readonly destination: Prefix;
-  /** Absent if the destination is directly on the link. */
-  readonly gateway?: IpAddress | undefined;
-}
-
-/** The driver's answer to {@link Driver.join}. It is kept in the endpoint's record. */
-export interface JoinAnswer {
-  /**
-   * The link in the host's namespace that weft moves into the sandbox. Absent if the plan creates the link in the
-   * sandbox.
-   */
-  readonly link?: string | undefined;
-  /** The prefix of the interface's name in the sandbox, such as `eth`. */
-  readonly interfacePrefix?: string | undefined;
-  readonly gateways: readonly IpAddress[];
-  /** The families whose default route leads to the link itself, without a gateway. */
-  readonly defaultOnLink?: readonly Family[] | undefined;
-  /** The families in which routers on the wire may give the sandbox its default route, by advertisements. */
-  readonly advertised?: readonly Family[] | undefined;
-  readonly staticRoutes: readonly StaticRoute[];
-  /** This host's own addresses in a network in which each host has others. */
-  readonly hostAddresses?: readonly InterfaceAddress[] | undefined;
-  /** What the drivers on the other hosts have to know to reach the endpoint, such as a public key. */
-  readonly announced?: Readonly<Record<string, string>> | undefined;
-  /** True if the endpoint has no gateway and needs none. */
-  readonly disableGatewayService: boolean;
 }
 
 /**

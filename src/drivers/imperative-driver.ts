@@ -1,6 +1,7 @@
 import { WeftError } from "../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
 import type { Wanted } from "../reconciler/index.ts";
+import type { JoinAnswer, NetworkAnswer } from "./answers.ts";
 import type {
   AddressingNeeds,
   Driver,
@@ -9,8 +10,6 @@ import type {
   DriverJoin,
   DriverNetwork,
   EndpointAnswer,
-  JoinAnswer,
-  NetworkAnswer,
 } from "./contract.ts";
 
 /**

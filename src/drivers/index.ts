@@ -1,8 +1,9 @@
 // The network drivers, and the firewall that all networks share. They turn records into kernel objects.
 // Start with contract.ts, then bridge/plan.ts.
-// May import: balancer, ports, ipam, plugins, facts, reconciler, kernel, core.
+// May import: balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
 
 export { type Announcement, announced, announcementType } from "./announcement.ts";
+export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute } from "./answers.ts";
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";

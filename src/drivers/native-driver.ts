@@ -1,4 +1,5 @@
 import type { Wanted } from "../reconciler/index.ts";
+import type { JoinAnswer, NetworkAnswer } from "./answers.ts";
 import type {
   AddressingNeeds,
   Driver,
@@ -7,8 +8,6 @@ import type {
   DriverJoin,
   DriverNetwork,
   EndpointAnswer,
-  JoinAnswer,
-  NetworkAnswer,
 } from "./contract.ts";
 
 /**

@@ -16,7 +16,7 @@ export {
   defaultGatewayName,
   type PoolConfig,
   parseNetworkConfig,
-  type SubnetConfig,
+  SubnetConfig,
 } from "./network-config.ts";
 export { NullAllocator } from "./null-allocator.ts";
 export { RemoteIpamDriver } from "./remote/remote-ipam-driver.ts";

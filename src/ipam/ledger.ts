@@ -1,28 +1,34 @@
 import { createHash } from "node:crypto";
+import { z } from "zod";
 import {
   addressPart,
-  type Family,
   type InterfaceAddress,
   type IpAddress,
-  isWeftError,
-  type Prefix,
   parseAddress,
   runAll,
   WeftError,
 } from "../core/index.ts";
 import type { StoreKey, StoreReader, Transaction } from "../store/index.ts";
+import {
+  AddressText,
+  arrayOf,
+  FamilyNumber,
+  InterfaceAddressText,
+  mapOf,
+  PrefixText,
+  readRecord,
+  recordOf,
+} from "../store/index.ts";
 import type { BuiltinAllocator } from "./builtin/builtin-allocator.ts";
 import type { IpamDriver, PoolId } from "./ipam-driver.ts";
 
-/** The purpose of a leased address. */
-export type LeaseKind = "gateway" | "aux" | "endpoint";
-
 /** The store's entry for one leased address. */
-export interface LeaseRecord {
+const LeaseRecord = recordOf({
   /** Id of the endpoint or network that holds the address. */
-  readonly owner: string;
-  readonly kind: LeaseKind;
-}
+  owner: z.string(),
+  kind: z.enum(["gateway", "aux", "endpoint"]),
+});
+export type LeaseRecord = z.infer<typeof LeaseRecord>;
 
 /** Identifies a lease. The store key is made from it. */
 export interface LeaseName {
@@ -36,25 +42,27 @@ export interface LeaseName {
 export interface Lease extends LeaseName, LeaseRecord {}
 
 /** An address that a network itself holds. It is recorded in the ledger and released with the pool. */
-export interface NetworkLease {
-  readonly address: IpAddress;
-  readonly kind: Exclude<LeaseKind, "endpoint">;
-}
+const NetworkLease = recordOf({
+  address: AddressText,
+  kind: z.enum(["gateway", "aux"]),
+});
+export type NetworkLease = z.infer<typeof NetworkLease>;
 
 /** A pool that a network holds. It can be stored as JSON. {@link releaseNetwork} needs no other data. */
-export interface AllocatedPool {
-  readonly family: Family;
-  readonly addressSpace: string;
-  readonly poolId: PoolId;
-  readonly pool: Prefix;
+export const AllocatedPool = recordOf({
+  family: FamilyNumber,
+  addressSpace: z.string(),
+  poolId: z.string(),
+  pool: PrefixText,
   /** Undefined when the network has no gateway, or the driver gives no addresses. */
-  readonly gateway: InterfaceAddress | undefined;
-  readonly auxAddresses: Readonly<Record<string, InterfaceAddress>>;
+  gateway: InterfaceAddressText.optional(),
+  auxAddresses: mapOf(InterfaceAddressText),
   /** Further answers of the driver; see {@link PoolLease}. */
-  readonly data: Readonly<Record<string, string>>;
+  data: mapOf(z.string()),
   /** Addresses to release with the pool. An auxiliary address outside the driver's range has no lease. */
-  readonly leases: readonly NetworkLease[];
-}
+  leases: arrayOf(NetworkLease),
+});
+export type AllocatedPool = z.infer<typeof AllocatedPool>;
 
 /** Returns the ledger's entries for the addresses that the network itself holds. `owner` is the network's id. */
 export function networkLeases(
@@ -121,7 +129,7 @@ export function leaseKey({ driver, poolId, address }: LeaseName): StoreKey {
 export function writeLease(transaction: Transaction, lease: Lease): void {
   const key = leaseKey(lease);
   const stored = transaction.get(key);
-  const known = stored === undefined ? undefined : readRecord(key, stored);
+  const known = stored === undefined ? undefined : readRecord(LeaseRecord, key, stored);
   if (known !== undefined && known.owner !== lease.owner) {
     throw new WeftError("ADDRESS_IN_USE", "Address already in use", {
       details: { address: lease.address, poolId: lease.poolId },
@@ -141,7 +149,7 @@ export function eraseLease(transaction: Transaction, lease: LeaseName): boolean 
 export function* leasesOf(reader: StoreReader, driver: string, poolId: PoolId): Iterable<Lease> {
   const prefix = leasePrefix(driver, poolId);
   for (const { key, value } of reader.range(prefix)) {
-    yield { driver, poolId, address: readAddress(key, prefix), ...readRecord(key, value) };
+    yield { driver, poolId, address: readAddress(key, prefix), ...readRecord(LeaseRecord, key, value) };
   }
 }
 
@@ -166,29 +174,10 @@ export function restoreLeases(
 function readAddress(key: StoreKey, prefix: string): IpAddress {
   try {
     return parseAddress(key.slice(prefix.length));
-  } catch (error) {
-    throw isWeftError(error) ? noLease(key, error) : error;
+  } catch (cause) {
+    const words = `${key} is not a valid address lease: the store is damaged: restore a backup`;
+    throw new WeftError("STORE", words, { cause });
   }
-}
-
-function readRecord(key: StoreKey, value: unknown): LeaseRecord {
-  if (typeof value === "object" && value !== null && "owner" in value && "kind" in value) {
-    const { owner, kind } = value;
-    if (typeof owner === "string" && (kind === "gateway" || kind === "aux" || kind === "endpoint")) {
-      return { owner, kind };
-    }
-  }
-  throw noLease(key);
-}
-
-function noLease(key: string, cause?: unknown): WeftError {
-  return new WeftError(
-    "STORE",
-    `${key} is not a valid address lease: the store is damaged: restore a backup`,
-    {
-      cause,
-    },
-  );
 }
 
 /** Encodes `text` as a segment of a key: %XX for bytes other than letters, digits and `._:-`; a hash if too long. */

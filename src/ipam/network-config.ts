@@ -1,3 +1,4 @@
+import { z } from "zod";
 import {
   contains as containsAddress,
   containsPrefix,
@@ -14,6 +15,7 @@ import {
   parseInterfaceAddress,
   WeftError,
 } from "../core/index.ts";
+import { mapOf, recordOf } from "../store/index.ts";
 
 /**
  * Names of the auxiliary addresses that sandboxes use as their default gateway instead of the network's gateway, as in
@@ -22,16 +24,17 @@ import {
 export const defaultGatewayName = { 4: "DefaultGatewayIPv4", 6: "DefaultGatewayIPv6" } as const;
 
 /** One subnet of a network as the user writes it; an entry of Docker's `IPAM.Config`. */
-export interface SubnetConfig {
+export const SubnetConfig = recordOf({
   /** A subnet in CIDR notation, or `0.0.0.0/24` for any subnet of that size. Any subnet when not given. */
-  readonly subnet?: string;
+  subnet: z.string().optional(),
   /** The part of the subnet that addresses are chosen from, in CIDR notation. */
-  readonly ipRange?: string;
+  ipRange: z.string().optional(),
   /** An address of the subnet, or the link-local address of an IPv6 router. */
-  readonly gateway?: string;
+  gateway: z.string().optional(),
   /** Addresses that other machines already use, by name. The network never gives them to an endpoint. */
-  readonly auxAddresses?: Readonly<Record<string, string>>;
-}
+  auxAddresses: mapOf(z.string()).optional(),
+});
+export type SubnetConfig = z.infer<typeof SubnetConfig>;
 
 /** A network's IPAM configuration as the user writes it. */
 export interface NetworkIpamConfig {

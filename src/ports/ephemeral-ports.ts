@@ -1,4 +1,5 @@
-import { maxPort, type PortRange } from "./port-binding.ts";
+import { maxPort } from "./port-binding.ts";
+import type { PortRange } from "./port-records.ts";
 
 /** The host ports that weft may choose if a user names none. */
 export interface EphemeralSettings {

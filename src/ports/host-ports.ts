@@ -1,17 +1,11 @@
 import { type IpAddress, throwAll, WeftError } from "../core/index.ts";
 import { type EphemeralSettings, portsAfter } from "./ephemeral-ports.ts";
-import {
-  formatHostPort,
-  type HostPort,
-  type PortBinding,
-  type PortProtocol,
-  type PortRange,
-  type Refusal,
-  refusalError,
-} from "./port-binding.ts";
+import { formatHostPort, type HostPort, type Refusal, refusalError } from "./port-binding.ts";
 import { PortBook } from "./port-book.ts";
+import type { PortProtocol } from "./port-protocol.ts";
+import type { PortBinding, PortRange, PortSpec } from "./port-records.ts";
 import type { PortSockets } from "./port-sockets.ts";
-import { formatRange, type PortSpec } from "./port-spec.ts";
+import { formatRange } from "./port-spec.ts";
 
 /** A request to publish a port of a sandbox. */
 export interface PortRequest {

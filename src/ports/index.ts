@@ -1,6 +1,6 @@
 // Published ports: their syntax, the reservation of host ports, and proxies where NAT does not work.
 // Start with proxy-service.ts.
-// May import: kernel, core.
+// May import: kernel, store, core.
 
 export { type EphemeralSettings, ephemeralSettings } from "./ephemeral-ports.ts";
 export { HostPorts, type PortRequest, type TakenPort } from "./host-ports.ts";
@@ -12,15 +12,15 @@ export {
   formatHostPort,
   type HostPort,
   isUnspecified,
-  type PortBinding,
-  type PortProtocol,
-  type PortRange,
   type PublishedPort,
   refusalError,
 } from "./port-binding.ts";
 export { hostPortsConflict } from "./port-book.ts";
+export type { PortProtocol } from "./port-protocol.ts";
 export type { PortProxies, PortProxy, ProxyStats } from "./port-proxies.ts";
+export type { PortRange } from "./port-records.ts";
+export { PortBinding, PortSpec } from "./port-records.ts";
 export type { PortSockets } from "./port-sockets.ts";
-export { type ExposedPort, type PortSpec, parseExposed, parsePortSpecs } from "./port-spec.ts";
+export { type ExposedPort, parseExposed, parsePortSpecs } from "./port-spec.ts";
 export { ProxyService } from "./proxy-service.ts";
 export { RestartingProxies } from "./restarting-proxies.ts";

@@ -2,7 +2,8 @@ import { readFileSync } from "node:fs";
 import { addressFromBytes, type IpAddress } from "../core/index.ts";
 import { LinuxPortSockets } from "./linux-port-sockets.ts";
 import { MemoryPortSockets } from "./memory-port-sockets.ts";
-import { formatHostPort, type HostPort, type PortProtocol } from "./port-binding.ts";
+import { formatHostPort, type HostPort } from "./port-binding.ts";
+import type { PortProtocol } from "./port-protocol.ts";
 import type { OpenedPort } from "./port-sockets.ts";
 
 /** The files in /proc/net that list the sockets of each protocol. */

@@ -1,5 +1,6 @@
 import { familyOf, type IpAddress } from "../core/index.ts";
-import { type HostPort, isUnspecified, maxPort, type PortProtocol } from "./port-binding.ts";
+import { type HostPort, isUnspecified, maxPort } from "./port-binding.ts";
+import type { PortProtocol } from "./port-protocol.ts";
 
 /** A reserved host port with the caller's value. */
 interface Entry<T> {

@@ -1,16 +1,8 @@
 import { type IpAddress, isIpv6, isLinkLocal, isWeftError, parseAddress, WeftError } from "../core/index.ts";
-import { maxPort, type PortProtocol, type PortRange, portProtocols } from "./port-binding.ts";
-
-/** A request to publish one port of a sandbox. */
-export interface PortSpec {
-  readonly protocol: PortProtocol;
-  /** The port in the sandbox. */
-  readonly port: number;
-  /** The host's address. If absent, the options of the network determine the addresses. */
-  readonly hostAddress?: IpAddress;
-  /** The host's port, or a range from which the first free port is used. If absent, an ephemeral port is used. */
-  readonly hostPorts?: PortRange;
-}
+import { maxPort } from "./port-binding.ts";
+import type { PortProtocol } from "./port-protocol.ts";
+import { portProtocols } from "./port-protocol.ts";
+import type { PortRange, PortSpec } from "./port-records.ts";
 
 /** A port that the sandbox's image exposes. Docker's option `-P` publishes such ports. */
 export interface ExposedPort {

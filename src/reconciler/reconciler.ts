@@ -20,8 +20,9 @@ import {
 } from "./diff.ts";
 import { type Drift, driftOf, manageableObjects, queryFor, withHandedOver } from "./drift.ts";
 import { Executor, type Failure, type OnFailure, type RunResult } from "./executor.ts";
+import { FormerValues } from "./former-values.ts";
 import { wantRemainingObjects, withInterrupted } from "./interrupted-removals.ts";
-import { FormerValues, type Journal } from "./journal.ts";
+import type { Journal } from "./journal.ts";
 import {
   allIdentitiesOf,
   comparePlanned,

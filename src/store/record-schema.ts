@@ -27,6 +27,15 @@ export function mapOf<Value extends z.ZodType>(value: Value) {
   return z.record(z.string(), value).readonly();
 }
 
+/** Returns a schema that checks only the shape of a value. A record needs it for a schema of the border, which also has limits. */
+export function withoutLimits<T>(schema: z.ZodType<T>): z.ZodType<T> {
+  const harmless = ["too_small", "too_big", "unrecognized_keys"];
+  return z.custom<T>((value) => {
+    const issues = schema.safeParse(value).error?.issues ?? [];
+    return issues.every(({ code }) => harmless.includes(code));
+  });
+}
+
 function textOf<T extends string>(what: string, isValid: (text: string) => boolean) {
   return z.custom<T>((text) => typeof text === "string" && isValid(text), `expected ${what}`);
 }
@@ -38,6 +47,8 @@ function isCidr(text: string): boolean {
 
 /** The id of a node, network, endpoint, sandbox, service or task. */
 export const IdText = textOf<Id>("an id", isId);
+/** An address family. */
+export const FamilyNumber = z.literal([4, 6]);
 /** An IPv4 or IPv6 address. */
 export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) !== 0);
 /** A subnet, such as 10.0.0.0/24. */

@@ -742,3 +742,10 @@ test("the driver asks for each family whether the host already forwarded", async
   await made({}, { forwardedBefore: (family) => families.push(family) > 9 });
   assert.deepEqual(families, [4, 6]);
 });
+
+test("a network of another forwarding driver counts with its subnet, whatever its answer is", async () => {
+  const foreign = { ...asked({ id: idOf("foreign"), name: "foreign", pools: [v4] }), answer: { tunnel: 7 } };
+  const driver = new BridgeDriver(facts);
+  await assert.rejects(driver.createNetwork(asked({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });
+  await driver.createNetwork(asked({ pools: [v4] }), [{ ...foreign, pools: [] }]);
+});

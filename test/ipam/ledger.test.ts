@@ -95,18 +95,24 @@ describe("leases in a store", () => {
     assert.equal(written, 2);
   });
 
-  for (const [what, key, value] of [
-    ["a value without an owner", leaseKey(lease("10.0.1.2")), { kind: "aux" }],
-    ["an unknown kind", leaseKey(lease("10.0.1.2")), { owner: "e1", kind: "loan" }],
-    ["a key without an address", `${leasePrefix("default", poolId)}here`, { owner: "e1", kind: "aux" }],
+  const unreadable = (field: string) => (key: string) =>
+    `cannot read the record ${key}, because its field ${field} is invalid: use the weft that wrote it, or restore a backup`;
+  const noLease = (key: string) =>
+    `${key} is not a valid address lease: the store is damaged: restore a backup`;
+  for (const [what, key, value, message] of [
+    ["a value without an owner", leaseKey(lease("10.0.1.2")), { kind: "aux" }, unreadable("owner")],
+    ["an unknown kind", leaseKey(lease("10.0.1.2")), { owner: "e1", kind: "loan" }, unreadable("kind")],
+    [
+      "a key without an address",
+      `${leasePrefix("default", poolId)}here`,
+      { owner: "e1", kind: "aux" },
+      noLease,
+    ],
   ] as const) {
     it(`with ${what} cause an error`, async () => {
       const store = new MemoryStore();
       await store.transact((transaction) => transaction.put(key, value));
-      assert.throws(
-        () => [...leasesOf(store, "default", poolId)],
-        refusal("STORE", `${key} is not a valid address lease: the store is damaged: restore a backup`),
-      );
+      assert.throws(() => [...leasesOf(store, "default", poolId)], refusal("STORE", message(key)));
     });
   }
 });

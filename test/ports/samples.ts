@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { addressFromBytes, type IpAddress, isLinkLocal, parseAddress } from "../../src/core/index.ts";
 import type { HostPort, PortSpec } from "../../src/ports/index.ts";
-import { portProtocols } from "../../src/ports/port-binding.ts";
+import { portProtocols } from "../../src/ports/port-protocol.ts";
 import { parsePortSpec } from "../../src/ports/port-spec.ts";
 
 /** Parses addresses. */

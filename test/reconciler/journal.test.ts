@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { identityOf, type KernelObject } from "../../src/kernel/index.ts";
-import { needsJournal, StoreJournal } from "../../src/reconciler/index.ts";
+import { needsJournal } from "../../src/reconciler/former-values.ts";
+import { StoreJournal } from "../../src/reconciler/index.ts";
 import { MemoryStore } from "../../src/store/index.ts";
 import {
   address,
@@ -166,7 +167,7 @@ test("a former value is not restored when its link no longer exists", async () =
 test("the journal has one durable entry for each identity, whatever characters the identity has", async () => {
   const store = new MemoryStore();
   const journal = new StoreJournal(store);
-  const odd = file("näme with ümläuts/and spaces", "");
+  const odd = sysctl("näme with ümläuts/and spaces", "");
   await journal.record([
     { object: odd, former: null },
     { object: forward("1"), former: forward("0") },
@@ -185,7 +186,7 @@ test("the journal has one durable entry for each identity, whatever characters t
 test("entries of another host, or from before the last boot, are deleted", async () => {
   const store = new MemoryStore();
   const former = (value: string) => ({ object: forward("1"), former: forward(value) });
-  await new StoreJournal(store).record([former("0")]); // written by an older version, without a host
+  await new StoreJournal(store).record([former("0")]); // without a host
   const journal = new StoreJournal(store);
   await journal.startOn("first boot");
   assert.deepEqual([...journal.entries()], [former("0")]);
@@ -356,4 +357,14 @@ test("a link that was up before weft recorded it stays up after a crash", async 
   await world.reconciler.sync();
   await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"), up("eth9"));
+});
+
+test("a damaged entry of the journal is refused, with its key", async () => {
+  const store = new MemoryStore();
+  const damaged = { object: forward("1"), former: { ...forward("0"), value: 0 } };
+  await store.transact((transaction) => transaction.put("journal/key", damaged));
+  await assert.rejects(new StoreJournal(store).startOn("boot"), {
+    code: "STORE",
+    message: /journal\/key, because its field former\.value is invalid/,
+  });
 });

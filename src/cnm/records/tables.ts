@@ -3,95 +3,24 @@ import {
   findByPrefix,
   type Id,
   type IpAddress,
+  isId,
   type MacAddress,
   WeftError,
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { sameName } from "../names.ts";
-import type {
+import { CachedTable } from "./cached-table.ts";
+import {
   EndpointRecord,
-  LifeState,
+  type LifeState,
   NetworkRecord,
   RemoteRecord,
   SandboxRecord,
   ServiceRecord,
 } from "./records.ts";
 
-/**
- * The records of one kind. They are kept in memory and in a folder of the store. If they differ, the store is right.
- */
-export class Table<R extends { readonly id: Id }> {
-  readonly #folder: string;
-  readonly #records = new Map<Id, R>();
-
-  /** `folder` must end with a slash. */
-  constructor(folder: string) {
-    this.#folder = folder;
-  }
-
-  /** Loads all records from the store. */
-  load(reader: StoreReader): void {
-    for (const { value } of reader.range(this.#folder)) {
-      const record = value as R; // only put() writes into the folder
-      this.#records.set(record.id, record);
-    }
-  }
-
-  get size(): number {
-    return this.#records.size;
-  }
-
-  get(id: Id): R | undefined {
-    return this.#records.get(id);
-  }
-
-  all(): Iterable<R> {
-    return this.#records.values();
-  }
-
-  ids(): Iterable<Id> {
-    return this.#records.keys();
-  }
-
-  /** Writes a record in a transaction. Call {@link set} once the transaction is durable, to make the record visible. */
-  put(transaction: Transaction, record: R): void {
-    transaction.put(this.#folder + record.id, record);
-  }
-
-  /** Whether the record exists in the store, or in the view of a transaction. */
-  isStored(store: StoreReader, id: Id): boolean {
-    return store.get(this.#folder + id) !== undefined;
-  }
-
-  /** Updates a record in a transaction. Does nothing if the record does not exist or `change` returns undefined. */
-  change(transaction: Transaction, id: Id, change: (record: R) => R | undefined): void {
-    const record = transaction.get(this.#folder + id) as R | undefined; // only put() writes into the folder
-    const changed = record === undefined ? undefined : change(record);
-    if (changed !== undefined) this.put(transaction, changed);
-  }
-
-  delete(transaction: Transaction, id: Id): void {
-    transaction.delete(this.#folder + id);
-  }
-
-  /** Makes the store match the memory for one record. Deferred writes use this method, because their order may change. */
-  save(transaction: Transaction, id: Id): void {
-    const record = this.get(id);
-    if (record === undefined) this.delete(transaction, id);
-    else this.put(transaction, record);
-  }
-
-  set(record: R): void {
-    this.#records.set(record.id, record);
-  }
-
-  remove(id: Id): void {
-    this.#records.delete(id);
-  }
-}
-
 /** Records with a {@link LifeState}. */
-class LifecycleTable<R extends { readonly id: Id; readonly state: LifeState }> extends Table<R> {
+class LifecycleTable<R extends { readonly id: Id; readonly state: LifeState }> extends CachedTable<R> {
   /** Marks a record as ready, unless it has been deleted or is being deleted. */
   putReady(transaction: Transaction, id: Id): void {
     this.change(transaction, id, (record) =>
@@ -118,13 +47,8 @@ class EndpointTable extends LifecycleTable<EndpointRecord> {
 }
 
 /** The endpoints on other hosts, with an index by network, address and MAC address. */
-class RemoteTable extends Table<RemoteRecord> {
+class RemoteTable extends CachedTable<RemoteRecord> {
   readonly #ofNetwork = new Map<Id, Map<IpAddress | MacAddress, Id>>();
-
-  override load(reader: StoreReader): void {
-    super.load(reader);
-    for (const record of this.all()) this.#index(record);
-  }
 
   override set(record: RemoteRecord): void {
     this.remove(record.id);
@@ -168,11 +92,11 @@ function keysOf({ addresses, macAddress }: Pick<RemoteRecord, "addresses" | "mac
 
 /** All records, with indexes by name and by sandbox. */
 export class Tables {
-  readonly networks = new LifecycleTable<NetworkRecord>("networks/");
-  readonly endpoints = new EndpointTable("endpoints/");
-  readonly sandboxes = new LifecycleTable<SandboxRecord>("sandboxes/");
-  readonly remotes = new RemoteTable("remotes/");
-  readonly services = new Table<ServiceRecord>("services/");
+  readonly networks = new LifecycleTable("networks", NetworkRecord);
+  readonly endpoints = new EndpointTable("endpoints", EndpointRecord);
+  readonly sandboxes = new LifecycleTable("sandboxes", SandboxRecord);
+  readonly remotes = new RemoteTable("remotes", RemoteRecord);
+  readonly services = new CachedTable("services", ServiceRecord);
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();
@@ -306,11 +230,10 @@ export class Tables {
 
   #findId(
     text: string,
-    table: Table<NetworkRecord> | Table<SandboxRecord>,
+    table: CachedTable<NetworkRecord> | CachedTable<SandboxRecord>,
     names: ReadonlyMap<string, Id>,
   ): Id | undefined {
-    const exact = text as Id; // used only for a lookup, which fails if the text is not an id
-    if (table.get(exact) !== undefined) return exact;
+    if (isId(text) && table.get(text) !== undefined) return text;
     return names.get(text) ?? findByPrefix(names.values(), text);
   }
 

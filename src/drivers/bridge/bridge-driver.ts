@@ -15,6 +15,7 @@ import {
 } from "../../core/index.ts";
 import { defaultGatewayName } from "../../ipam/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
+import type { JoinAnswer } from "../answers.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
@@ -22,7 +23,6 @@ import type {
   DriverJoin,
   DriverNetwork,
   HostAddresses,
-  JoinAnswer,
   Publication,
   Publishing,
   Underlay,
@@ -245,7 +245,8 @@ function withParent(ports: readonly string[], parent: ParentAnswer | undefined):
 
 /** The parts of a network that must not conflict with another network. */
 interface Footprint {
-  readonly bridge: string;
+  /** Not checked, because the network may belong to a driver of the embedding program, whose answer has another format. */
+  readonly bridge: unknown;
   readonly ranges: readonly PrefixRange[];
 }
 
@@ -254,8 +255,7 @@ const footprints = new WeakMap<DriverNetwork, Footprint>();
 function footprintOf(network: DriverNetwork): Footprint {
   const known = footprints.get(network);
   if (known !== undefined) return known;
-  const { bridge } = bridgeAnswerOf(network);
-  const footprint = { bridge, ranges: network.pools.map(({ pool }) => rangeOf(pool)) };
+  const footprint = { bridge: network.answer.bridge, ranges: network.pools.map(({ pool }) => rangeOf(pool)) };
   footprints.set(network, footprint);
   return footprint;
 }

@@ -1,8 +1,11 @@
-import type { Family, MacAddress } from "../../core/index.ts";
+import { z } from "zod";
+import type { Family } from "../../core/index.ts";
 import type { HostSubnet } from "../../facts/index.ts";
+import { arrayOf, MacText, recordOf } from "../../store/index.ts";
+import { answerReader } from "../answers.ts";
 import type { DriverNetwork } from "../contract.ts";
-import type { ForwardingAnswer } from "../firewall/forwarding.ts";
-import type { ParentAnswer, ParentFacts } from "../parent/index.ts";
+import { ForwardingAnswer } from "../firewall/forwarding.ts";
+import { ParentAnswer, type ParentFacts } from "../parent/index.ts";
 
 /** The facts about the host that the bridge driver needs before it plans a network. */
 export interface BridgeFacts {
@@ -70,22 +73,20 @@ export function readForwarding(
 }
 
 /** The facts that a bridge network's plans rely on. They are kept in the network's record. */
-export interface BridgeAnswer extends Readonly<Record<string, unknown>>, ForwardingAnswer {
-  readonly bridge: string;
+export const BridgeAnswer = recordOf({
+  ...ForwardingAnswer.unwrap().shape,
+  bridge: z.string(),
   /** The bridge's own MAC address. Default: one that is made from the network's id. */
-  readonly mac?: MacAddress;
+  mac: MacText.optional(),
   /** True if the bridge existed before the network. weft then uses it and never deletes it. */
-  readonly adopted: boolean;
-  readonly ipv6Available: boolean;
-  /**
-   * The ports that connect the bridge to the underlay, sorted, whoever added them. Absent in records of older versions.
-   */
-  readonly underlayPorts?: readonly string[];
+  adopted: z.boolean(),
+  ipv6Available: z.boolean(),
+  /** The ports that connect the bridge to the underlay, sorted, whoever added them. */
+  underlayPorts: arrayOf(z.string()).optional(),
   /** The port among them that weft adds and removes. */
-  readonly parent?: ParentAnswer;
-}
+  parent: ParentAnswer.optional(),
+});
+export type BridgeAnswer = z.infer<typeof BridgeAnswer>;
 
 /** Returns the answer that the driver gave when it created the network. */
-export function bridgeAnswerOf(network: Pick<DriverNetwork, "answer">): BridgeAnswer {
-  return network.answer as BridgeAnswer; // BridgeDriver.createNetwork wrote it, and the record keeps it unchanged
-}
+export const bridgeAnswerOf = answerReader(BridgeAnswer);

@@ -1,27 +1,28 @@
+import { z } from "zod";
 import type { Family } from "../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
+import { arrayOf, recordOf } from "../../store/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import { element, protocolOf } from "./table.ts";
 
 /** How the host forwarded packets before weft turned forwarding on. It is kept in the records of networks. */
-export interface ForwardingAnswer {
-  readonly forwardedBefore: Readonly<Record<Family, boolean>>;
-  /**
-   * The links whose `forwarding` was on, and `default` if it was on for new links. Absent in records of older versions.
-   */
-  readonly forwardingLinks?: Readonly<Record<Family, readonly string[]>>;
-  /** The links whose `force_forwarding` was on (Linux 6.17). Absent in records of older versions. */
-  readonly forcedLinks?: readonly string[];
+export const ForwardingAnswer = recordOf({
+  forwardedBefore: recordOf({ 4: z.boolean(), 6: z.boolean() }),
+  /** The links whose `forwarding` was on, and `default` if it was on for new links. Absent for none. */
+  forwardingLinks: recordOf({ 4: arrayOf(z.string()), 6: arrayOf(z.string()) }).optional(),
+  /** The links whose `force_forwarding` was on (Linux 6.17). Absent for none. */
+  forcedLinks: arrayOf(z.string()).optional(),
   /** The links that had an IPv6 default route from a router advertisement. */
-  readonly advertisedLinks: readonly string[];
+  advertisedLinks: arrayOf(z.string()),
   /**
    * Bridges that were in use when weft made the host forward. The host's own way out may be a port of such a bridge, so
    * weft does not forward for them. A bridge that comes later belongs to an engine that wants its traffic forwarded.
    */
-  readonly guardedBridges: readonly string[];
+  guardedBridges: arrayOf(z.string()),
   /** The links whose MTU is too small for IPv6 now: Linux has no IPv6 settings for them. Sorted; absent for none. */
-  readonly smallLinks?: readonly string[];
-}
+  smallLinks: arrayOf(z.string()).optional(),
+});
+export type ForwardingAnswer = z.infer<typeof ForwardingAnswer>;
 
 /** True when Linux has no IPv6 settings for the link, because its MTU is too small. */
 export function isSmallLink(

@@ -1,26 +1,24 @@
-import {
-  type Id,
-  type InterfaceAddress,
-  type IpAddress,
-  type MacAddress,
-  macFromBytes,
-} from "../../core/index.ts";
-import type { BridgeAnswer } from "../bridge/facts.ts";
+import { z } from "zod";
+import { type Id, type InterfaceAddress, type MacAddress, macFromBytes } from "../../core/index.ts";
+import { AddressText, recordOf } from "../../store/index.ts";
+import { answerReader } from "../answers.ts";
+import { BridgeAnswer } from "../bridge/facts.ts";
 import type { DriverNetwork } from "../contract.ts";
 import type { TunnelEnds } from "../firewall/overlay-guard.ts";
 import type { Encryption } from "./encryption.ts";
 
 /** What this host is in its cluster. */
-export interface OverlayNode {
+const OverlayNode = recordOf({
   /** The address of this host's end of all tunnels (VTEP). The other hosts have addresses of the same family. */
-  readonly vtep: IpAddress;
+  vtep: AddressText,
   /** The cluster's data path port, from which the UDP ports of the tunnels on all hosts follow. */
-  readonly port: number;
+  port: z.number(),
   /** The number of this host in the cluster, 1 to 65535. */
-  readonly number: number;
+  number: z.number(),
   /** The MTU between the hosts, in bytes. */
-  readonly mtu: number;
-}
+  mtu: z.number(),
+});
+export type OverlayNode = z.infer<typeof OverlayNode>;
 
 /** The facts about the cluster that the overlay driver needs. */
 export interface OverlayFacts {
@@ -40,14 +38,14 @@ export interface OverlayFacts {
 }
 
 /** The facts that an overlay network's plans rely on. They are kept in the network's record. */
-export interface OverlayAnswer extends BridgeAnswer {
-  readonly node: OverlayNode;
-}
+const OverlayAnswer = recordOf({
+  ...BridgeAnswer.unwrap().shape,
+  node: OverlayNode,
+});
+export type OverlayAnswer = z.infer<typeof OverlayAnswer>;
 
 /** Returns the answer that the driver gave when it created the network. */
-export function overlayAnswerOf(network: Pick<DriverNetwork, "answer">): OverlayAnswer {
-  return network.answer as OverlayAnswer; // OverlayDriver.createNetwork wrote it, and the record keeps it unchanged
-}
+export const overlayAnswerOf = answerReader(OverlayAnswer);
 
 /**
  * Returns an id for a host's own address in a network, as if it were an endpoint. It is the same after a restart, and it

@@ -9,6 +9,7 @@ import {
   macFromIpv6,
 } from "../../core/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
+import type { JoinAnswer, RemoteEndpoint } from "../answers.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
 import type {
@@ -19,10 +20,8 @@ import type {
   DriverNetwork,
   EndpointAnswer,
   HostPart,
-  JoinAnswer,
   Publication,
   Publishing,
-  RemoteEndpoint,
 } from "../contract.ts";
 import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
 import { localRoutes } from "../firewall/published-ports.ts";

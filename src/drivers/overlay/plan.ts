@@ -2,7 +2,8 @@ import { addressPart, contains, type Id, type InterfaceAddress, shortId } from "
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { announced } from "../announcement.ts";
-import type { DriverNetwork, RemoteEndpoint } from "../contract.ts";
+import type { RemoteEndpoint } from "../answers.ts";
+import type { DriverNetwork } from "../contract.ts";
 import { encryptionObjects } from "../firewall/encryption-guard.ts";
 import { guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
 import { hostEndpointId, nodeMac, type OverlayNode, overlayAnswerOf } from "./facts.ts";

@@ -1,6 +1,10 @@
+import { z } from "zod";
 import { addressPart, contains, familyOf, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
+import { recordOf } from "../../store/index.ts";
+import type { JoinAnswer } from "../answers.ts";
+import { answerReader } from "../answers.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
@@ -8,26 +12,34 @@ import type {
   DriverJoin,
   DriverNetwork,
   EndpointAnswer,
-  JoinAnswer,
   Underlay,
 } from "../contract.ts";
 import { refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { dummyParent, findParent, refuseMissing } from "./find-parent.ts";
-import type { ParentAnswer, ParentFacts, ParentRequest, ParentUse, ParentUser } from "./parent.ts";
+import {
+  ParentAnswer,
+  type ParentFacts,
+  type ParentRequest,
+  type ParentUse,
+  type ParentUser,
+} from "./parent.ts";
 import { refuseForeignUse, refuseHostAddresses, refuseMtu, refuseSmallMtu } from "./parent-checks.ts";
 import { type EndpointKind, type ParentOptions, parseParentOptions } from "./parent-options.ts";
 import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from "./plan.ts";
 import { refreshParent, refuseUnusableReplacement } from "./refresh-parent.ts";
 
 /** The facts that the plans of a macvlan or ipvlan network rely on. They are kept in the network's record. */
-export interface ParentNetworkAnswer extends Readonly<Record<string, unknown>> {
-  readonly parent: ParentAnswer;
+const ParentNetworkAnswer = recordOf({
+  parent: ParentAnswer,
   /** False if the kernel runs without IPv6. */
-  readonly ipv6Available: boolean;
+  ipv6Available: z.boolean(),
   /** See {@link ParentFacts.ranksAdvertisedRoutes}. */
-  readonly ranksAdvertisedRoutes: boolean;
-}
+  ranksAdvertisedRoutes: z.boolean(),
+});
+export type ParentNetworkAnswer = z.infer<typeof ParentNetworkAnswer>;
+
+const answerOf = answerReader(ParentNetworkAnswer);
 
 /**
  * The base class of drivers whose endpoints are links on a link of the host, the parent. Endpoints are on the parent's
@@ -227,10 +239,6 @@ export abstract class ParentDriver extends NativeDriver {
   #options(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">): ParentOptions {
     return parseParentOptions(this.name, network, this.ownOptions);
   }
-}
-
-function answerOf({ answer }: Pick<DriverNetwork, "answer">): ParentNetworkAnswer {
-  return answer as ParentNetworkAnswer; // createNetwork or refreshAnswer wrote it, and the record keeps it unchanged
 }
 
 /**

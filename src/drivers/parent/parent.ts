@@ -1,6 +1,8 @@
+import { z } from "zod";
 import type { InterfaceAddress } from "../../core/index.ts";
-import type { HostLink, HostVlan } from "../../facts/index.ts";
+import type { HostLink } from "../../facts/index.ts";
 import type { IpvlanSpec, MacvlanSpec } from "../../kernel/index.ts";
+import { recordOf } from "../../store/index.ts";
 
 /** What a network asks for by its option `parent`. */
 export interface ParentRequest {
@@ -16,39 +18,47 @@ export interface ParentRequest {
 /** How a network receives frames from its parent. The kernel allows one kind of receiver per link. */
 export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
 
+/** A VLAN sub-interface that weft creates for the first network on it and deletes after the last one. */
+const MadeParent = recordOf({
+  origin: z.literal("made"),
+  link: z.string(),
+  /** The MTU of the link below, which the sub-interface gets too. */
+  mtu: z.number(),
+  vlan: recordOf({ parent: z.string(), id: z.number() }),
+  /** False if the kernel runs without IPv6. */
+  ipv6Available: z.boolean(),
+});
+export type MadeParent = z.infer<typeof MadeParent>;
+
+/** A link that weft did not create. weft uses it, but never changes or deletes it. */
+const AdoptedParent = recordOf({
+  origin: z.literal("adopted"),
+  link: z.string(),
+  mtu: z.number(),
+  /** Present if the link is a VLAN sub-interface; see HostVlan. */
+  vlan: recordOf({
+    parent: z.string().optional(),
+    id: z.number(),
+    protocol: z.enum(["802.1Q", "802.1ad"]),
+  }).optional(),
+});
+export type AdoptedParent = z.infer<typeof AdoptedParent>;
+
+/** A dummy link, which leads nowhere. Each network without a parent has its own. */
+const DummyParent = recordOf({
+  origin: z.literal("dummy"),
+  link: z.string(),
+  mtu: z.number(),
+  ipv6Available: z.boolean(),
+});
+export type DummyParent = z.infer<typeof DummyParent>;
+
 /**
  * The link of the host that a network is built on, as it was found. It is kept in the network's record. `mtu` is the MTU
  * of the link in bytes. Links that are built on it cannot have a larger one.
  */
-export type ParentAnswer = MadeParent | AdoptedParent | DummyParent;
-
-/** A VLAN sub-interface that weft creates for the first network on it and deletes after the last one. */
-export interface MadeParent {
-  readonly origin: "made";
-  readonly link: string;
-  /** The MTU of the link below, which the sub-interface gets too. */
-  readonly mtu: number;
-  readonly vlan: { readonly parent: string; readonly id: number };
-  /** False if the kernel runs without IPv6. */
-  readonly ipv6Available: boolean;
-}
-
-/** A link that weft did not create. weft uses it, but never changes or deletes it. */
-export interface AdoptedParent {
-  readonly origin: "adopted";
-  readonly link: string;
-  readonly mtu: number;
-  /** Present if the link is a VLAN sub-interface. */
-  readonly vlan?: HostVlan | undefined;
-}
-
-/** A dummy link, which leads nowhere. Each network without a parent has its own. */
-export interface DummyParent {
-  readonly origin: "dummy";
-  readonly link: string;
-  readonly mtu: number;
-  readonly ipv6Available: boolean;
-}
+export const ParentAnswer = z.discriminatedUnion("origin", [MadeParent, AdoptedParent, DummyParent]);
+export type ParentAnswer = z.infer<typeof ParentAnswer>;
 
 /** A network that is built on a link of the host. A network that is being deleted still counts. */
 export interface ParentUser {

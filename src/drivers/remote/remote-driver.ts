@@ -8,6 +8,7 @@ import {
 } from "../../core/index.ts";
 import type { KernelError } from "../../kernel/index.ts";
 import type { Plugin, PluginAnswer } from "../../plugins/index.ts";
+import type { JoinAnswer, NetworkAnswer } from "../answers.ts";
 import type {
   AddressingNeeds,
   ClusterHost,
@@ -16,8 +17,6 @@ import type {
   DriverNetwork,
   DriverPool,
   EndpointAnswer,
-  JoinAnswer,
-  NetworkAnswer,
 } from "../contract.ts";
 import { ImperativeDriver } from "../imperative-driver.ts";
 

@@ -6,7 +6,8 @@ import { hostLinkName } from "../../../src/drivers/bridge/plan.ts";
 import { type Found, hostNetns, type KernelObject, type NetnsRef } from "../../../src/kernel/index.ts";
 import { formatHostPort } from "../../../src/ports/index.ts";
 import { formatSocketAddress } from "../../../src/ports/port-binding.ts";
-import type { HeldObject, JournalEntry } from "../../../src/reconciler/index.ts";
+import type { HeldObject } from "../../../src/reconciler/index.ts";
+import type { JournalEntry } from "../../../src/reconciler/journal.ts";
 import type { World } from "../world.ts";
 
 /** The host sysctls to show. */

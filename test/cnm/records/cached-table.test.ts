@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Tables } from "../../../src/cnm/records/tables.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { endpointRecord, idOf, networkRecord } from "../samples.ts";
+import { withTwin } from "../world.ts";
+
+test("a damaged record is refused, with its key and its field", async () => {
+  const store = new MemoryStore();
+  const damaged = { ...networkRecord("net"), pools: "none" };
+  await store.transact((transaction) => transaction.put(`networks/${damaged.id}`, damaged));
+  assert.throws(() => new Tables().load(store), {
+    code: "STORE",
+    message: new RegExp(`networks/${damaged.id}, because its field pools is invalid`),
+  });
+});
+
+test("a change of a record keeps the fields of a newer weft", async () => {
+  const store = new MemoryStore();
+  const newer = { ...networkRecord("net", { state: "creating" }), policy: "strict" };
+  await store.transact((transaction) => transaction.put(`networks/${newer.id}`, newer));
+  await store.transact((transaction) => new Tables().networks.putReady(transaction, newer.id));
+  assert.deepEqual(store.get(`networks/${newer.id}`), { ...newer, state: "ready" });
+});
+
+test("a backend's weight is read back although other hosts would not accept it", async () => {
+  const store = new MemoryStore();
+  const endpoint = endpointRecord("net", "task", { sandbox: "box" });
+  const backend = { service: idOf("web"), weight: 1000 };
+  const tables = new Tables();
+  await store.transact((transaction) =>
+    tables.endpoints.put(transaction, { ...endpoint, join: endpoint.join && { ...endpoint.join, backend } }),
+  );
+  tables.load(store);
+  assert.deepEqual(tables.endpoints.get(endpoint.id)?.join?.backend, backend);
+});
+
+test("an option of the wrong type is refused before it can keep the controller from opening", () =>
+  withTwin(async (world) => {
+    await world.open();
+    const labels = JSON.parse('{ "replicas": 3 }'); // as a program in JavaScript can give it
+    await assert.rejects(world.controller.createNetwork("bridge", "net", { labels }), {
+      code: "INVALID_OPTION",
+      message: /^invalid value for labels\.replicas: /,
+    });
+    await world.kill();
+    assert.deepEqual(world.controller.networks(), []);
+  }));
