@@ -15,6 +15,7 @@ import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
 import type { HeldAddress, Identity } from "../kernel/index.ts";
 import type { HostPorts, TakenPort } from "../ports/index.ts";
 import type { Changes, OwnerId, Reconciler } from "../reconciler/index.ts";
+import type { StaleFlows } from "./balancing/stale-flows.ts";
 import type { EngineFolders } from "./networks/engine-files.ts";
 import type { Background, Operations } from "./operations.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
@@ -49,6 +50,7 @@ export interface Context {
   readonly hostGatewayAddresses: readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
+  readonly staleFlows: StaleFlows;
   /** The addresses that wait for their endpoints, by network and address; see reserve-address.ts. */
   readonly reservations: Map<string, AddressRecord>;
 }

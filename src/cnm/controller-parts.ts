@@ -1,7 +1,15 @@
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmdirSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { isAbsolute } from "node:path";
-import { parseAddress, runAll, systemClock, systemRandom, WeftError } from "../core/index.ts";
+import {
+  parseAddress,
+  parseIpv4,
+  resolverAddress,
+  runAll,
+  systemClock,
+  systemRandom,
+  WeftError,
+} from "../core/index.ts";
 import { RestartingResolver } from "../dns/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
 import {
@@ -35,8 +43,6 @@ import { schema } from "./records/schema.ts";
 
 /** The network namespace of this process. */
 const ownNetns = "/proc/self/ns/net";
-/** The address that a sandbox's resolver listens on. */
-const listenAddress = [127, 0, 0, 11] as const;
 
 /**
  * Opens the parts of a real controller: root folder, store, kernel, facts, resolver and ports. Throws NO_ROOT,
@@ -85,7 +91,11 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       kernel,
       facts,
       held: [
-        ...nameHandlers(dns, ({ netns, port }) => openUdpAndTcp(pathOf(netns), listenAddress, port), pathOf),
+        ...nameHandlers(
+          dns,
+          ({ netns, port }) => openUdpAndTcp(pathOf(netns), parseIpv4(resolverAddress), port),
+          pathOf,
+        ),
         resolverTableHandler(),
         portHandler(hostPorts, proxies),
         engineFileHandler,

@@ -5,6 +5,7 @@ import type { Feature } from "../facts/index.ts";
 import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
 import { type Journal, Reconciler, StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
+import { StaleFlows } from "./balancing/stale-flows.ts";
 import { type Context, type ControllerEvent, nameOfOwner } from "./context.ts";
 import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
 import { openParts } from "./controller-parts.ts";
@@ -474,6 +475,7 @@ function contextOf(
     hostGatewayAddresses: parts.hostGatewayAddresses ?? [],
     hostPorts: parts.hostPorts,
     lostPorts: new Map(),
+    staleFlows: new StaleFlows(),
     reservations: new Map(),
   };
 }

@@ -8,6 +8,7 @@ export type { ControllerOptions, ControllerParts, NativeDriverSettings } from ".
 export { openParts } from "./controller-parts.ts";
 export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
 export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
+export { compareGateways } from "./endpoints/gateway.ts";
 export { handedOverLink } from "./endpoints/handover-plan.ts";
 export type { RemoteNews } from "./endpoints/remote-endpoints.ts";
 export type { Reservation } from "./endpoints/reserve-address.ts";

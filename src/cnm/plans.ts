@@ -321,7 +321,7 @@ export function portsPlan(
   const forwards = taken.length === 0 ? all : all.filter((one) => !withoutSocket.has(formatHostPort(one)));
   return forwards.length === 0
     ? wanted
-    : [{ object: heldPorts({ sandbox: sandbox.id, forwards }) }, ...wanted];
+    : [{ object: heldPorts({ holder: sandbox.id, forwards }) }, ...wanted];
 }
 
 /** The ports that are published through one endpoint. */

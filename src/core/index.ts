@@ -24,4 +24,5 @@ export { stackLabel } from "./stack-label.ts";
 export { parseTime, timeText } from "./time-text.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";
+export * from "./well-known.ts";
 export * from "./worker-thread.ts";

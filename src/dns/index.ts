@@ -3,7 +3,7 @@
 // May import: kernel, core.
 
 export type { DnsStats } from "./dns-host.ts";
-export { askingAddress, resolverAddress, type UpstreamServer } from "./forward/upstream-server.ts";
+export { askingAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export type { NameLink, NetworkRef } from "./name-view.ts";
 export { ttlSeconds } from "./resolver.ts";
 export { RestartingResolver } from "./restarting-resolver.ts";

@@ -1,9 +1,6 @@
 import { isIP } from "node:net";
 import type { AttachInput, EndpointConfig, SandboxEndpoint } from "../api/index.ts";
 
-/** The address of weft's resolver in each container. */
-export const resolver = "127.0.0.11";
-
 /** One connection of an engine's container to a network. */
 export interface Attachment {
   /** The engine's id of the container. */

@@ -1,4 +1,4 @@
-import type { Family, IpAddress, MacAddress } from "../core/index.ts";
+import type { Family, IpAddress, MacAddress, ProtocolNumber } from "../core/index.ts";
 import type { KernelError } from "./kernel-error.ts";
 import type { KernelObject, NetnsRef } from "./objects.ts";
 
@@ -45,8 +45,8 @@ export interface DeleteFlowsEffect {
   /** The namespace that has the conntrack entries: the one that translates the addresses. */
   readonly netns: NetnsRef;
   readonly family: Family;
-  /** IPPROTO_TCP, IPPROTO_UDP or IPPROTO_SCTP. Absent: any protocol. */
-  readonly protocol?: 6 | 17 | 132 | undefined;
+  /** Absent: any protocol. */
+  readonly protocol?: ProtocolNumber | undefined;
   /** Source address before any translation. For traffic that leaves a sandbox, this is the sandbox's address. */
   readonly originalSource?: IpAddress | undefined;
   /** Destination address before any translation, as the client uses it. */

@@ -1,4 +1,5 @@
-import { addressFromBytes, addressToBytes, familyOf, type IpAddress, isIpv4 } from "../core/index.ts";
+import type { Ipv4 } from "../core/index.ts";
+import { addressToBytes, familyOf, type IpAddress, isIpv4 } from "../core/index.ts";
 import { inNetnsAt } from "./netns.ts";
 import * as sys from "./syscalls.ts";
 
@@ -45,11 +46,10 @@ function pathAddress(path: string): Buffer {
  */
 export function openUdpAndTcp(
   netnsPath: string,
-  address: readonly [number, number, number, number],
+  host: Ipv4,
   port: number,
 ): { readonly udpFd: number; readonly tcpFd: number } {
   return inNetnsAt(netnsPath, () => {
-    const host = addressFromBytes(Buffer.from(address));
     const opened: number[] = [];
     const bound = (type: number) => {
       const fd = sys.socket(sys.AF_INET, type | sys.SOCK_NONBLOCK, 0);

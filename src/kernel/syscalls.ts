@@ -1,6 +1,7 @@
 // All system calls are in this one long file on purpose. Other threads wait for the threads that load it, and ten small
 // files took 10 % more processor time to load.
 
+import { protocolNumbers } from "../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
 import { koffi, koffiIsLoaded } from "./koffi-loading.ts";
 
@@ -101,9 +102,9 @@ export const SO_RCVBUFFORCE = 33;
 export const SO_SNDBUFFORCE = 32;
 /** Protocols and their options (include/uapi/linux/{in,in6,tcp}.h). */
 export const IPPROTO_IP = 0;
-export const IPPROTO_TCP = 6;
+export const IPPROTO_TCP = protocolNumbers.tcp;
 export const IPPROTO_IPV6 = 41;
-export const IPPROTO_SCTP = 132;
+export const IPPROTO_SCTP = protocolNumbers.sctp;
 export const TCP_NODELAY = 1;
 export const TCP_MAXSEG = 2;
 export const TCP_KEEPIDLE = 4;

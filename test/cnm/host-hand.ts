@@ -1,5 +1,5 @@
 import { writeFileSync } from "node:fs";
-import { parseAddress, parseInterfaceAddress } from "../../src/core/index.ts";
+import { parseAddress, parseInterfaceAddress, parseIpv4 } from "../../src/core/index.ts";
 import {
   closeFd,
   hostNetns,
@@ -247,7 +247,7 @@ export class LinuxHand implements HostHand {
   }
 
   takePort(port: number): void {
-    const sockets = openUdpAndTcp(this.#netns.path, [0, 0, 0, 0], port);
+    const sockets = openUdpAndTcp(this.#netns.path, parseIpv4("0.0.0.0"), port);
     this.#taken.set(port, sockets);
     listen(sockets.tcpFd, 1);
   }

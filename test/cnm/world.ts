@@ -9,7 +9,7 @@ import { nameHandlers } from "../../src/cnm/names/resolver.ts";
 import { portHandler } from "../../src/cnm/published-ports/port-holder.ts";
 import { Paths } from "../../src/cnm/records/root-folder.ts";
 import { schema } from "../../src/cnm/records/schema.ts";
-import { runAll } from "../../src/core/index.ts";
+import { parseIpv4, runAll } from "../../src/core/index.ts";
 import { RestartingResolver } from "../../src/dns/index.ts";
 import { type HostFacts, LinuxFacts } from "../../src/facts/index.ts";
 import {
@@ -310,7 +310,11 @@ async function openLinux(
     store,
     facts,
     held: [
-      ...nameHandlers(dns, ({ netns, port }) => openUdpAndTcp(pathOf(netns), [127, 0, 0, 11], port), pathOf),
+      ...nameHandlers(
+        dns,
+        ({ netns, port }) => openUdpAndTcp(pathOf(netns), parseIpv4("127.0.0.11"), port),
+        pathOf,
+      ),
       resolverTableHandler(),
       portHandler(hostPorts, proxies),
     ],

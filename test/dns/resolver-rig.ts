@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Id, WeftError } from "../../src/core/index.ts";
-import { parseAddress } from "../../src/core/index.ts";
+import { parseAddress, parseIpv4 } from "../../src/core/index.ts";
 import { DnsService } from "../../src/dns/dns-service.ts";
 import { openUdpAndTcp } from "../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
@@ -58,7 +58,7 @@ export async function withResolvers(
       ] as const) {
         service.view(id, [net]);
         service.forward(id, { servers: [{ address: parseAddress("127.0.0.53"), netns: host.path }] });
-        await service.serve(id, openUdpAndTcp(netns.path, [127, 0, 0, 11], 61_053));
+        await service.serve(id, openUdpAndTcp(netns.path, parseIpv4("127.0.0.11"), 61_053));
       }
       await use({ service, calm: client, red, blue, ids });
       assert.deepEqual(crashes, []);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { parseIpv4 } from "../../src/core/index.ts";
 import { closeFd, openUdpAndTcp } from "../../src/kernel/index.ts";
 import { withHost } from "./test-host.ts";
 
@@ -16,7 +17,7 @@ test("a resolver whose port a program took while weft was away listens on anothe
     for (const transport of ["udp", "tcp"] as const)
       await assert.rejects(agent.name("web", "A", transport), /ECONNREFUSED/);
 
-    const taken = openUdpAndTcp(client.key, [0, 0, 0, 0], resolverPort);
+    const taken = openUdpAndTcp(client.key, parseIpv4("0.0.0.0"), resolverPort);
     try {
       const controller = await host.open();
       assert.equal(controller.sandbox("client").info().dnsPort, resolverPort + 1);

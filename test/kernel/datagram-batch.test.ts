@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { parseIpv4 } from "../../src/core/index.ts";
 import { DatagramBatch, type DatagramBatchInit } from "../../src/kernel/datagram-batch.ts";
 import { closeFd, isKernelError, openUdpAndTcp } from "../../src/kernel/index.ts";
 import { BurstClient } from "../dns/burst-client.ts";
@@ -22,7 +23,7 @@ interface Rig {
 async function withSocket(work: (rig: Rig) => Promise<void> | void): Promise<void> {
   await withNetns(1, async ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
-    const { udpFd, tcpFd } = openUdpAndTcp(ns.path, [127, 0, 0, 1], port);
+    const { udpFd, tcpFd } = openUdpAndTcp(ns.path, parseIpv4("127.0.0.1"), port);
     const clients: BurstClient[] = [];
     const client = () => {
       const made = ns.run(() => new BurstClient(port));

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import path from "node:path";
 import { test } from "node:test";
+import { parseIpv4 } from "../../src/core/index.ts";
 import { closeFd, isKernelError, openUdpAndTcp, sendUnixDatagram } from "../../src/kernel/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { NotifySocket } from "../notify-socket.ts";
@@ -10,7 +11,7 @@ import { NotifySocket } from "../notify-socket.ts";
 test("openUdpAndTcp() binds both sockets to the same address and port", async () => {
   await withNetns(1, async ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
-    const { udpFd, tcpFd } = openUdpAndTcp(ns.path, [127, 0, 0, 11], 5353);
+    const { udpFd, tcpFd } = openUdpAndTcp(ns.path, parseIpv4("127.0.0.11"), 5353);
     const server = createServer((socket) => socket.end("hello"));
     try {
       assert.match(ns.exec("ss", "-Hulan"), /127\.0\.0\.11:5353/);
@@ -18,7 +19,7 @@ test("openUdpAndTcp() binds both sockets to the same address and port", async ()
       await once(server, "listening");
       assert.match(ns.exec("ss", "-Htln"), /127\.0\.0\.11:5353/);
       assert.throws(
-        () => openUdpAndTcp(ns.path, [127, 0, 0, 11], 5353),
+        () => openUdpAndTcp(ns.path, parseIpv4("127.0.0.11"), 5353),
         (error) => isKernelError(error, "EADDRINUSE"),
       );
     } finally {
@@ -27,7 +28,7 @@ test("openUdpAndTcp() binds both sockets to the same address and port", async ()
       await once(server, "close");
     }
     assert.throws(
-      () => openUdpAndTcp(path.join(ns.path, "none"), [127, 0, 0, 11], 5353),
+      () => openUdpAndTcp(path.join(ns.path, "none"), parseIpv4("127.0.0.11"), 5353),
       (error) => isKernelError(error),
     );
   });

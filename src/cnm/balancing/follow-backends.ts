@@ -1,16 +1,14 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { familyOf, type IpAddress, inSlices } from "../../core/index.ts";
+import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { awaitsNetns, type Context, takeDown } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { protocolNumbers } from "./mesh.ts";
 import {
   backendsOn,
   byNetwork,
   type Change,
   connectedSandbox,
   endpointsOn,
-  flowSearchKey,
   hostPlans,
   type ServiceGroup,
   type ServingEndpoint,
@@ -60,14 +58,21 @@ export async function followBackends(context: Context, changed: readonly Serving
  * with the same addresses get their connections afterwards, by one change for all of them.
  */
 function forgetFlows(context: Context, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
-  const { background, reconciler } = context;
+  const { background, reconciler, staleFlows } = context;
   const { id, network } = service;
-  for (const address of dead)
-    background.start(flowSearchKey(id, address), () =>
-      reconciler.runEffects(flowsTo(context, service, address)),
-    );
+  const keyOf = (address: IpAddress) => `flows of ${id} to ${address}`;
+  for (const address of dead) {
+    const noteEnd = staleFlows.add(id, address);
+    background.start(keyOf(address), async () => {
+      try {
+        await reconciler.runEffects(flowsTo(context, service, address));
+      } finally {
+        noteEnd();
+      }
+    });
+  }
   background.start(`after the flows of ${id}`, async () => {
-    for (const address of dead) await background.settled(flowSearchKey(id, address));
+    for (const address of dead) await background.settled(keyOf(address));
     const backends = backendsOn(context, network).get(id);
     if (backends?.some(({ addresses }) => addresses.some((address) => dead.has(address))))
       await applyBackends(context, { network, ids: [id] }, 1);
@@ -93,7 +98,10 @@ export async function applyServices(context: Context, services: readonly Virtual
   if (services.length > 0) await apply(context, servicePlans(context, services));
 }
 
-/** A sandbox that has deleted weft's rules must not keep the change from the other sandboxes, so failures are only reported as events. */
+/**
+ * Creates and removes objects. It uses takeDown() for both, because that does not undo the whole change after a failure: a sandbox
+ * that has deleted weft's rules must not keep the change from the other sandboxes. Failures are reported as events.
+ */
 async function apply(context: Context, changes: readonly Change[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));

@@ -1,5 +1,5 @@
 import { type MeshPort, planMeshPort, type Target } from "../../balancer/index.ts";
-import { deepEqual, familyOf, type Id, parseAddress, WeftError } from "../../core/index.ts";
+import { deepEqual, familyOf, type Id, parseAddress, protocolNumbers, WeftError } from "../../core/index.ts";
 import { reservedPort } from "../../drivers/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
@@ -9,9 +9,6 @@ import { isLostByAnother } from "../published-ports/port-bindings.ts";
 import { heldPorts } from "../published-ports/port-holder.ts";
 import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
 import type { ServiceRecord } from "../records/records.ts";
-
-/** IPPROTO_*. */
-export const protocolNumbers = { tcp: 6, udp: 17, sctp: 132 } as const;
 
 /**
  * Returns the sockets that reserve a port of the mesh. NAT cannot lead a client with IPv6 to a task without IPv6, so the proxy
@@ -54,10 +51,11 @@ export interface MeshReservation {
  * holder. A port that was open before counts as lost instead, and keeps its rules.
  */
 export function reserveMeshPorts(context: Context, service: ServiceRecord): MeshReservation {
-  const { hostPorts, lostPorts, events } = context;
+  const { lostPorts, events } = context;
   const { id, network } = service;
   const ports = isEntry(context, network) ? service.ports : [];
-  const [sizeBefore, lostBefore] = [hostPorts.size, lostPorts.get(id)];
+  const reservedBefore = reservedForwards(context, id, ports);
+  const lostBefore = lostPorts.get(id);
   const open: MeshPort[] = [];
   const lost = new Map<string, TakenPort>();
   const errors: WeftError[] = [];
@@ -76,7 +74,17 @@ export function reserveMeshPorts(context: Context, service: ServiceRecord): Mesh
     events.emit({ event: "port-lost", what: serviceOwner(id), error: reason });
   const hasOpened = !deepEqual(open, service.open);
   if (hasOpened) putService(context, { ...service, open });
-  return { isChanged: hasOpened || newlyLost.length > 0 || hostPorts.size !== sizeBefore, errors };
+  const hasOtherSockets = !deepEqual(reservedForwards(context, id, ports), reservedBefore);
+  return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
+}
+
+/** Returns those sockets of the ports that a service has reserved. */
+function reservedForwards(
+  { hostPorts }: Context,
+  id: Id,
+  ports: readonly MeshPort[],
+): readonly PublishedPort[] {
+  return ports.flatMap(forwardsOf).filter((forward) => hostPorts.has(id, forward));
 }
 
 /** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
@@ -112,7 +120,6 @@ export function meshPlan(
 ): readonly Wanted[] {
   if (open.length === 0 || !isEntry(context, network)) return [];
   const forwards = open.flatMap(forwardsOf);
-  const reserved = forwards.filter((forward) => context.hostPorts.has(id, forward));
   const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
   const families = vips.map(familyOf);
   const rules = open.flatMap((port): Wanted[] => {
@@ -134,7 +141,7 @@ export function meshPlan(
     ];
   });
   return [
-    { object: heldPorts({ sandbox: id, forwards: reserved }) },
+    { object: heldPorts({ holder: id, forwards: reservedForwards(context, id, open) }) },
     ...rules,
     ...taken.flatMap(planTakenPort),
   ];

@@ -99,22 +99,14 @@ export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint 
   return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
 }
 
-/** Returns the key of the background work that deletes a service's flows to a dead task. */
-export function flowSearchKey(service: Id, task: IpAddress): string {
-  return `flows of ${service} to ${task}`;
-}
-
-/** Returns the tasks' endpoints on all hosts, by service. */
+/** Returns the tasks' endpoints on all hosts, by service. A task that waits for {@link StaleFlows} has the weight 0. */
 export function backendsOn(context: Context, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
   const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
   for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
     if (endpoint.backend === undefined) continue;
     const { service } = endpoint.backend;
-    // A new task may have a dead task's address. The search for the dead task's flows would delete the new task's flows too.
-    const hasToWait = endpoint.addresses.some((address) =>
-      context.background.has(flowSearchKey(service, address)),
-    );
+    const hasToWait = endpoint.addresses.some((address) => context.staleFlows.has(service, address));
     const siblings = backends.get(service) ?? [];
     siblings.push(hasToWait ? { ...endpoint, backend: { service, weight: 0 } } : endpoint);
     backends.set(service, siblings);

@@ -43,7 +43,7 @@ import {
   withInterfaceName,
 } from "./endpoint-options.ts";
 import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
-import { reachRemotes, remotesAfterJoin, remotesAfterLeave } from "./remote-endpoints.ts";
+import { deleteReplacedRemotes, reachRemotes, remotesAfterLeave } from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
 import { refuseTakenGateway } from "./take-address.ts";
 
@@ -213,9 +213,9 @@ async function attach(
     const isFirst = !isOnHost(context, network.id);
     tables.setEndpoint(joined);
     tables.sandboxes.set(bound);
-    await context.reconciler.change(
-      new Map([...planned(), ...remotesAfterJoin(context, joined), ...clientPlans(context, joined)]),
-    );
+    const own = planned();
+    const replaced = deleteReplacedRemotes(context, joined);
+    await context.reconciler.change(new Map([...own, ...replaced, ...clientPlans(context, joined)]));
     if (isFirst) await reachRemotes(context, network.id);
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));

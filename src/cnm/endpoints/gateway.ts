@@ -11,19 +11,32 @@ import {
 import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import type { EndpointRecord, JoinRecord } from "../records/records.ts";
 
+/** What decides whether a network provides a sandbox's default gateway. */
+export interface GatewayRank {
+  /** The endpoint's gateway priority. */
+  readonly priority: number;
+  readonly internal: boolean;
+  /** The number of address families in which the network has a default route. */
+  readonly families: number;
+  readonly networkName: string;
+}
+
 /**
- * Sorts a sandbox's attachments by how well they suit as the default gateway. The order is: highest priority, networks
- * that are not internal, most gateways, and then the network's name. Docker uses the same order (moby:
- * daemon/libnetwork/sandbox.go, Endpoint.Less).
+ * Compares for `sort`, so that the best default gateway comes first. The order is: highest priority, networks that are not internal,
+ * most families, and then the network's name. Docker uses the same order (moby: daemon/libnetwork/sandbox.go, Endpoint.Less).
  */
-export function inGatewayOrder(attachments: readonly Attachment[]): readonly Attachment[] {
-  return [...attachments].sort(
-    (a, b) =>
-      (b.endpoint.join?.priority ?? 0) - (a.endpoint.join?.priority ?? 0) ||
-      Number(a.network.internal) - Number(b.network.internal) ||
-      waysOf(b) - waysOf(a) ||
-      compareText(a.network.name, b.network.name),
+export function compareGateways(a: GatewayRank, b: GatewayRank): number {
+  return (
+    b.priority - a.priority ||
+    Number(a.internal) - Number(b.internal) ||
+    b.families - a.families ||
+    compareText(a.networkName, b.networkName)
   );
+}
+
+/** Sorts a sandbox's attachments by {@link compareGateways}. */
+export function inGatewayOrder(attachments: readonly Attachment[]): readonly Attachment[] {
+  return attachments.toSorted((a, b) => compareGateways(rankOf(a), rankOf(b)));
 }
 
 /** The default gateway of a sandbox for one address family. */
@@ -50,9 +63,14 @@ export function gatewayFor(ordered: readonly Attachment[], family: Family): Way 
   return undefined;
 }
 
-function waysOf({ endpoint }: Attachment): number {
-  const { gateways = [], defaultOnLink = [] } = endpoint.join?.answer ?? {};
-  return gateways.length + defaultOnLink.length;
+function rankOf({ endpoint: { join }, network }: Attachment): GatewayRank {
+  const { gateways = [], defaultOnLink = [] } = join?.answer ?? {};
+  return {
+    priority: join?.priority ?? 0,
+    internal: network.internal,
+    families: gateways.length + defaultOnLink.length,
+    networkName: network.name,
+  };
 }
 
 function compareText(a: string, b: string): number {

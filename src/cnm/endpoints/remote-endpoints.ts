@@ -91,8 +91,11 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
   });
 }
 
-/** Returns what changes for remote endpoints when an endpoint of this host has joined. No other host can still have its addresses. */
-export function remotesAfterJoin(context: Context, endpoint: EndpointRecord): Change[] {
+/**
+ * Deletes the records of remote endpoints with the addresses of an endpoint that has joined on this host: no other host can still have
+ * them. Returns the changes that remove their objects. The caller applies them in the same tick.
+ */
+export function deleteReplacedRemotes(context: Context, endpoint: EndpointRecord): Change[] {
   const { network, addresses, macAddress } = endpoint;
   const { remotes } = context.tables;
   if (macAddress === undefined) return [];

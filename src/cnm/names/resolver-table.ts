@@ -1,5 +1,5 @@
-import { parseIpv4 } from "../../core/index.ts";
-import { askingAddress, resolverAddress } from "../../dns/index.ts";
+import { parseIpv4, resolverAddress } from "../../core/index.ts";
+import { askingAddress } from "../../dns/index.ts";
 import { type NetnsRef, type NftTableObject, tableName } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 

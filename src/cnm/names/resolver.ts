@@ -1,10 +1,16 @@
-import { addressPart, type Id, type IpAddress, parseIpv4, shortId } from "../../core/index.ts";
+import {
+  addressPart,
+  type Id,
+  type IpAddress,
+  parseIpv4,
+  resolverAddress,
+  shortId,
+} from "../../core/index.ts";
 import {
   askingAddress,
   type NameLink,
   type NetworkRef,
   type RestartingResolver,
-  resolverAddress,
   type UpstreamServer,
 } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";

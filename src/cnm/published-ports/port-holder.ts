@@ -11,29 +11,30 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/i
 /** The type of held objects for host ports. */
 export const portsType = "host-ports";
 
-/** The published ports of one sandbox. */
+/** The published ports of one sandbox or service. */
 export interface PortsSpec {
-  readonly sandbox: Id;
+  /** The id of the sandbox or service. */
+  readonly holder: Id;
   readonly forwards: readonly PublishedPort[];
 }
 
-/** Returns the held object that reserves a sandbox's host ports, and proxies those that NAT cannot serve. */
+/** Returns the held object that reserves host ports, and proxies those that NAT cannot serve. */
 export function heldPorts(spec: PortsSpec): HeldObject {
-  return { kind: "held", type: portsType, id: spec.sandbox, spec, within: [] };
+  return { kind: "held", type: portsType, id: spec.holder, spec, within: [] };
 }
 
 /** Returns the handler of held host ports. */
 export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHandler {
-  const holder = new PortHolder(hostPorts, proxies);
+  const keeper = new PortKeeper(hostPorts, proxies);
   const specOf = ({ spec }: HeldObject) => spec as PortsSpec; // only heldPorts makes this type
   return {
     type: portsType,
     rank: heldRanks.listener,
     // The ports are reserved before the first wait. The proxies can start later.
     alongside: true,
-    acquire: (object) => holder.acquire(specOf(object)),
-    change: (object, former) => holder.change(specOf(object), specOf(former)),
-    release: (object) => holder.release(specOf(object)),
+    acquire: (object) => keeper.acquire(specOf(object)),
+    change: (object, former) => keeper.change(specOf(object), specOf(former)),
+    release: (object) => keeper.release(specOf(object)),
   };
 }
 
@@ -41,7 +42,7 @@ export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHan
  * Keeps reservations and proxies in step. A port is reserved before its proxy starts, and released after its proxy has
  * stopped.
  */
-class PortHolder {
+class PortKeeper {
   readonly #hostPorts: HostPorts;
   readonly #proxies: PortProxies;
 
@@ -54,19 +55,19 @@ class PortHolder {
    * Reserves the ports that are not reserved yet, and starts all proxies. Rejects with PORT_IN_USE; then it has
    * reserved nothing.
    */
-  async acquire({ sandbox, forwards }: PortsSpec): Promise<void> {
-    const added = forwards.filter((forward) => !this.#hostPorts.has(sandbox, forward));
+  async acquire({ holder, forwards }: PortsSpec): Promise<void> {
+    const added = forwards.filter((forward) => !this.#hostPorts.has(holder, forward));
     try {
-      const [lost] = this.#hostPorts.reserve(sandbox, forwards);
+      const [lost] = this.#hostPorts.reserve(holder, forwards);
       if (lost !== undefined) throw lost.reason;
-      await this.#serve(sandbox, forwards);
+      await this.#serve(holder, forwards);
     } catch (error) {
-      this.#hostPorts.release(sandbox, added);
+      this.#hostPorts.release(holder, added);
       throw error;
     }
   }
 
-  async change({ sandbox, forwards: wanted }: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
+  async change({ holder, forwards: wanted }: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
     const former = new Map(held.map((forward) => [formatHostPort(forward), forward]));
     const kept = new Set(wanted.map(formatHostPort));
     const moved = wanted.filter((forward) => {
@@ -74,42 +75,40 @@ class PortHolder {
       return before !== undefined && !deepEqual(before, forward);
     });
     const added = wanted.filter((forward) => !former.has(formatHostPort(forward)));
-    await this.acquire({ sandbox, forwards: added });
+    await this.acquire({ holder, forwards: added });
     const leaving = held.filter((forward) => !kept.has(formatHostPort(forward)));
-    const stopped = this.#socketNamesOf(sandbox, [...moved, ...leaving]);
+    const stopped = this.#socketNamesOf(holder, [...moved, ...leaving]);
     if (stopped.size === 0) return;
     // Stopping a socket's proxy also stops the other ports that share the socket. They are served again below, possibly
     // by another socket.
-    const restarted = wanted.filter((forward) =>
-      stopped.has(this.#hostPorts.socketOf(sandbox, forward).name),
-    );
+    const restarted = wanted.filter((forward) => stopped.has(this.#hostPorts.socketOf(holder, forward).name));
     try {
       await this.#proxies.stop([...stopped]);
     } finally {
-      this.#hostPorts.release(sandbox, leaving);
+      this.#hostPorts.release(holder, leaving);
     }
-    await this.#serve(sandbox, restarted);
+    await this.#serve(holder, restarted);
   }
 
-  async release({ sandbox, forwards }: PortsSpec): Promise<void> {
+  async release({ holder, forwards }: PortsSpec): Promise<void> {
     if (forwards.length === 0) return;
     try {
-      await this.#proxies.stop([...this.#socketNamesOf(sandbox, forwards)]);
+      await this.#proxies.stop([...this.#socketNamesOf(holder, forwards)]);
     } finally {
-      this.#hostPorts.release(sandbox, forwards);
+      this.#hostPorts.release(holder, forwards);
     }
   }
 
   /** Returns the names of the sockets that reserve these ports, without ports that are not reserved. */
-  #socketNamesOf(sandbox: Id, forwards: readonly PublishedPort[]): ReadonlySet<string> {
-    const reserved = forwards.filter((forward) => this.#hostPorts.has(sandbox, forward));
-    return new Set(reserved.map((forward) => this.#hostPorts.socketOf(sandbox, forward).name));
+  #socketNamesOf(holder: Id, forwards: readonly PublishedPort[]): ReadonlySet<string> {
+    const reserved = forwards.filter((forward) => this.#hostPorts.has(holder, forward));
+    return new Set(reserved.map((forward) => this.#hostPorts.socketOf(holder, forward).name));
   }
 
-  async #serve(sandbox: Id, forwards: readonly PublishedPort[]): Promise<void> {
+  async #serve(holder: Id, forwards: readonly PublishedPort[]): Promise<void> {
     const proxies = new Map<string, PortProxy>();
     for (const forward of forwards) {
-      const { fd, name } = this.#hostPorts.socketOf(sandbox, forward);
+      const { fd, name } = this.#hostPorts.socketOf(holder, forward);
       const { protocol, target, port } = forward;
       if (fd === undefined || protocol === "sctp") continue;
       const own = { id: name, protocol, fd, target, targetPort: port };

@@ -1,5 +1,4 @@
-import { addressPart, isLoopback } from "../../core/index.ts";
-import { resolverAddress } from "../../dns/index.ts";
+import { addressPart, isLoopback, resolverAddress } from "../../core/index.ts";
 import { type NameServer, parseResolvConf } from "../../facts/index.ts";
 import type { Attachment } from "../context.ts";
 import type { SandboxRecord } from "../records/records.ts";

@@ -1,4 +1,5 @@
 import type { IpAddress } from "../../core/index.ts";
+import { resolverAddress } from "../../core/index.ts";
 
 /** A name server, and the network namespace from which it is asked. */
 export interface UpstreamServer {
@@ -38,8 +39,6 @@ export interface Forwarding {
   readonly ownNetns?: string;
 }
 
-/** The address at which sandboxes reach weft's resolver. Docker uses the same. */
-export const resolverAddress = "127.0.0.11";
 /** The address from which weft's resolver asks Docker's own resolver in a container, which has the same address. */
 export const askingAddress = "127.0.0.12";
 

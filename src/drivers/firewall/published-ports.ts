@@ -1,4 +1,4 @@
-import { type Family, familyOf, type IpAddress } from "../../core/index.ts";
+import { type Family, familyOf, type IpAddress, protocolNumbers } from "../../core/index.ts";
 import { type Effect, hostNetns, type KernelObject } from "../../kernel/index.ts";
 import { isUnspecified, type PublishedPort } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
@@ -93,7 +93,7 @@ function forgetFlows({ hostAddress, hostPort }: PublishedPort): Effect {
     effect: "delete-flows",
     netns: hostNetns,
     family: familyOf(hostAddress),
-    protocol: udpProtocol,
+    protocol: protocolNumbers.udp,
     originalAddress: isUnspecified(hostAddress) ? undefined : hostAddress,
     originalPort: hostPort,
   };
@@ -104,14 +104,11 @@ function forgetDirectFlows(target: IpAddress, port: number): Effect {
     effect: "delete-flows",
     netns: hostNetns,
     family: familyOf(target),
-    protocol: udpProtocol,
+    protocol: protocolNumbers.udp,
     originalAddress: target,
     originalPort: port,
   };
 }
-
-/** IPPROTO_UDP. */
-const udpProtocol = 17;
 
 /** Returns the sysctl that lets connections to 127.0.0.1 reach the sandboxes on a bridge. */
 export function localRoutes(bridge: string): KernelObject {

@@ -4,6 +4,7 @@ import {
   type InterfaceAddress,
   type IpAddress,
   type MacAddress,
+  protocolNumbers,
   WeftError,
 } from "../../core/index.ts";
 import type { KernelError } from "../../kernel/index.ts";
@@ -212,9 +213,6 @@ function ipamData({ addressSpace, pool, gateway, auxAddresses }: DriverPool) {
     ...(Object.keys(auxAddresses).length === 0 ? {} : { AuxAddresses: auxAddresses }),
   };
 }
-
-/** The protocols' numbers in IP headers. */
-const protocolNumbers = { tcp: 6, udp: 17, sctp: 132 } as const;
 
 /** Returns the options of an endpoint, with the ports that the user wants to publish. */
 function endpointOptions({ options, ports = [] }: DriverEndpoint) {

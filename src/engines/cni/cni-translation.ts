@@ -1,11 +1,6 @@
 import type { EndpointConfig, SandboxEndpoint } from "../../api/index.ts";
-import {
-  addressesOf,
-  type ContainerConfig,
-  chosenAddresses,
-  publishedPort,
-  resolver,
-} from "../attach-client.ts";
+import { resolverAddress } from "../../core/index.ts";
+import { addressesOf, type ContainerConfig, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { CniAttachment, CniResult, NetworkConfig, PortMapping } from "./cni-protocol.ts";
 
 /** Returns what the engine says about the container. */
@@ -33,7 +28,7 @@ export function containerConfig(
       .map(({ hostIP = "", hostPort, containerPort, protocol = "tcp" }) =>
         publishedPort(hostIP, hostPort, containerPort, protocol),
       ),
-    Dns: servers.filter((server) => server !== resolver), // a pod's `dnsConfig` may name weft's resolver
+    Dns: servers.filter((server) => server !== resolverAddress), // a pod's `dnsConfig` may name weft's resolver
     DnsSearch: searches,
     DnsOptions: options,
   };
@@ -80,6 +75,6 @@ export function resultOf(
     interfaces: [...interfaces, { name: ifname, mac: endpoint.MacAddress, sandbox: netns }],
     ips: [...ips, ...own],
     // Podman adds the host's servers, which do not know the containers. The C libraries read only three servers.
-    dns: { nameservers: [resolver, resolver, resolver], search, options },
+    dns: { nameservers: [resolverAddress, resolverAddress, resolverAddress], search, options },
   };
 }

@@ -1,6 +1,7 @@
 // The messages of Docker's network and IPAM plugins, as far as weft reads them (github.com/moby/moby, libnetwork/docs).
+
 import { z } from "zod";
-import { type Id, isId } from "../../core/index.ts";
+import { type Id, isId, protocolNumbers } from "../../core/index.ts";
 
 /** Go sends null for an empty list or map. */
 const listOf = <T>(item: z.ZodType<T>) =>
@@ -100,7 +101,9 @@ export const JoinRequest = EndpointMessage.extend({
 });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
-const protocols: Readonly<Record<number, string>> = { 6: "tcp", 17: "udp", 132: "sctp" };
+const protocols = new Map<number, string>(
+  Object.entries(protocolNumbers).map(([name, number]) => [number, name]),
+);
 
 /** Returns a published port in the format of `weft run --publish`. Docker's port 0 means any. */
 export function portText({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
@@ -108,7 +111,7 @@ export function portText({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMap
   const range =
     HostPortEnd > HostPort ? `${HostPort}-${HostPortEnd}` : HostPort === 0 ? "" : String(HostPort);
   const hostPart = host === "" && range === "" ? "" : `${host}${range}:`;
-  return `${hostPart}${Port}/${protocols[Proto] ?? Proto}`;
+  return `${hostPart}${Port}/${protocols.get(Proto) ?? Proto}`;
 }
 
 /** Returns an address without its prefix length. */

@@ -1,8 +1,8 @@
 import { text } from "node:stream/consumers";
 import { isWeftError, type WeftClient } from "../../api/client/index.ts";
 import type { SandboxEndpoint } from "../../api/index.ts";
-import { messageOf, WeftError } from "../../core/index.ts";
-import { addressesOf, attachRequest, chosenAddresses, publishedPort, resolver } from "../attach-client.ts";
+import { messageOf, resolverAddress, WeftError } from "../../core/index.ts";
+import { addressesOf, attachRequest, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
 
 /** A network as Podman describes it (https://github.com/containers/netavark/blob/main/plugin-API.md). */
@@ -150,7 +150,7 @@ async function setup(message: Setup, netns: string, client: WeftClient): Promise
   );
   const endpoint = await client.attachContainer(request);
   return {
-    dns_server_ips: [resolver],
+    dns_server_ips: [resolverAddress],
     dns_search_domains: [],
     interfaces: { [ifname]: interfaceOf(endpoint) },
   };

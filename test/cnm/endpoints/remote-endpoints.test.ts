@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
-import { hostNetns } from "../../../src/kernel/index.ts";
+import { hostNetns, takenPortsTableName } from "../../../src/kernel/index.ts";
 import { Reconciler } from "../../../src/reconciler/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { turnsDuring } from "../../event-loop-turns.ts";
@@ -215,4 +215,64 @@ test("the death of many tasks at once plans their service twice, not once for ea
       4,
       "the host and the sandbox, before and after the search for flows",
     );
+  }));
+
+test("a task with a dead task's address gets no connections until every deletion of stale flows has ended", () =>
+  withService(async (world, network) => {
+    const { controller, twin } = world;
+    const vips = [parseAddress("10.7.0.200")];
+    await controller.setServices([
+      { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "round-robin" },
+    ]);
+    await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
+    const backend = { service: id(1), weight: 1 };
+    const isTarget = () =>
+      twin
+        .all()
+        .some(({ object }) => object.kind === "nft-element" && String(object.element.data) === "10.7.0.5");
+    await controller.hear([
+      told(network, 4, 2, "healthy", { backend }),
+      told(network, 5, 2, "first", { backend }),
+    ]);
+    assert.equal(isTarget(), true);
+
+    const deletions: (() => void)[] = [];
+    const effects = mock.method(
+      Reconciler.prototype,
+      "runEffects",
+      () => new Promise<void>((end) => deletions.push(end)),
+    );
+    for (const host of [2, 3]) {
+      await controller.hear([{ news: "end", id: id(5 + 16 * host) }]);
+      await controller.hear([told(network, 5, host + 1, "successor", { backend })]);
+    }
+    deletions.shift()?.();
+    await setImmediate();
+    await controller.hear([told(network, 6, 2, "other", { backend })]); // plans the service again
+    const wasTarget = isTarget();
+    effects.mock.restore();
+    deletions.shift()?.();
+    await world.settle();
+    assert.deepEqual([wasTarget, isTarget()], [false, true]);
+  }));
+
+test("a service gets a new plan when it takes back a port that another program had", () =>
+  withService(async (world, network) => {
+    const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
+    const vips = [parseAddress("10.7.0.200")];
+    const service = { id: id(1), network, name: "api", aliases: [], vips, ports, balance: "client" } as const;
+    const isRefused = () =>
+      world.twin
+        .all()
+        .some(({ object }) => object.kind === "nft-element" && object.table === takenPortsTableName);
+    await world.controller.setServices([service]);
+    await world.settle();
+    await world.kill(() => world.hand.takePort(8080));
+    assert.equal((await world.controller.setServices([service])).length, 1);
+    assert.equal(isRefused(), true);
+
+    world.hand.giveUpPort(8080);
+    assert.deepEqual(await world.controller.setServices([service]), []);
+    await world.settle();
+    assert.equal(isRefused(), false);
   }));

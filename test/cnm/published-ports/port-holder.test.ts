@@ -25,7 +25,7 @@ function given() {
   const settings = () => ({ range: { first: 1, last: 2 }, reserved: [] });
   const handler = portHandler(new HostPorts({ sockets, settings }), proxies);
   const sandbox = newId(seededRandom("ports"));
-  const held = (...texts: readonly string[]) => heldPorts({ sandbox, forwards: texts.map(forward) });
+  const held = (...texts: readonly string[]) => heldPorts({ holder: sandbox, forwards: texts.map(forward) });
   /**
    * Returns the running proxies, such as `0.0.0.0:80/tcp 10.0.0.2:8080`, with the IPv4 target if it is a different one.
    */

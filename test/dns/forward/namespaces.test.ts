@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
-import { parseAddress } from "../../../src/core/index.ts";
+import { parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { DnsService } from "../../../src/dns/dns-service.ts";
 import type { Forwarding } from "../../../src/dns/forward/upstream-server.ts";
 import type { UpstreamServer } from "../../../src/dns/index.ts";
@@ -44,7 +44,7 @@ async function withResolver(
     const service = new DnsService();
     const servers: RealServer[] = [];
     try {
-      await service.serve(sandboxId, openUdpAndTcp(sandbox.path, [127, 0, 0, 11], port));
+      await service.serve(sandboxId, openUdpAndTcp(sandbox.path, parseIpv4("127.0.0.11"), port));
       const forward = async (forwarding: Forwarding) => {
         service.forward(sandboxId, forwarding);
         await service.flush();

@@ -7,6 +7,7 @@ import {
   macFromBytes,
   macToBytes,
   parseAddress,
+  protocolNumbers,
 } from "../../../core/index.ts";
 import { type Codec, u8, u16, u16be, u32, Writer } from "../wire.ts";
 
@@ -14,14 +15,12 @@ import { type Codec, u8, u16, u16be, u32, Writer } from "../wire.ts";
 export const inetProtocols = {
   icmp: 1,
   igmp: 2,
-  tcp: 6,
-  udp: 17,
+  ...protocolNumbers,
   dccp: 33,
   gre: 47,
   esp: 50,
   ah: 51,
   icmpv6: 58,
-  sctp: 132,
   udplite: 136,
 } as const;
 

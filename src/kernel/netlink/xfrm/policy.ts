@@ -1,4 +1,4 @@
-import { addressToBytes, familyOf, type IpAddress } from "../../../core/index.ts";
+import { addressToBytes, familyOf, type IpAddress, protocolNumbers } from "../../../core/index.ts";
 import { attribute, attributes } from "../attributes.ts";
 import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
@@ -21,7 +21,6 @@ const XFRM_MSG_GETPOLICY = 0x15;
 const XFRM_MSG_UPDPOLICY = 0x19;
 const XFRM_MSG_FLUSHPOLICY = 0x1d;
 const XFRM_POLICY_OUT = 1;
-const IPPROTO_UDP = 17;
 /** Multicast group for changes of policies. */
 export const XFRMNLGRP_POLICY = 4;
 
@@ -104,7 +103,7 @@ function selectorOf({ source, destination, port }: PolicySelector) {
     family: familyNumber(destination),
     destinationPrefix: prefix,
     sourcePrefix: prefix,
-    protocol: IPPROTO_UDP,
+    protocol: protocolNumbers.udp,
   };
 }
 
