@@ -95,7 +95,7 @@ function parentUsers(
 ): ParentUser[] {
   return [...networks.all()].flatMap((record) => {
     if (record.configOnly || record.answer === undefined) return [];
-    const use = drivers.get(record.driver)?.parentUse?.(driverNetwork(record));
+    const use = drivers.get(record.driver)?.underlay?.parentUse?.(driverNetwork(record));
     return use === undefined ? [] : [{ ...use, network: record.name }];
   });
 }

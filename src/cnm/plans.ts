@@ -50,7 +50,7 @@ import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts"
 export function driverPlans({ drivers }: Context, parts: readonly HostPart[] = hostParts): Changes {
   return new Map(
     [...drivers.values()].flatMap((driver) =>
-      parts.map((part) => [driverOwner(driver.name, part), driver.planHost?.(part) ?? []] as const),
+      parts.map((part) => [driverOwner(driver.name, part), driver.cluster?.planHost(part) ?? []] as const),
     ),
   );
 }
@@ -65,7 +65,8 @@ export async function removeDriverPlans({ drivers, reconciler }: Context): Promi
 /** Returns the kernel objects that a network needs, computed from its record. Throws the driver's errors. */
 export function networkPlan(context: Context, network: NetworkRecord): readonly Wanted[] {
   const driver = driverOf(context, network.driver);
-  const mesh = network.meshAddresses && driver.planMesh?.(driverNetwork(network), network.meshAddresses);
+  const mesh =
+    network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
   const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
   // Engines have networks of their own with the names of the predefined ones.
   if (network.predefined === true) return planned;
@@ -274,7 +275,7 @@ export function ingressPaths({ drivers }: Context, ordered: readonly Attachment[
     if (attachment === undefined) return { mode: "none" };
     const publishing = drivers
       .get(attachment.network.driver)
-      ?.publishing?.(driverNetwork(attachment.network));
+      ?.ports?.publishing(driverNetwork(attachment.network));
     if (publishing === undefined) return { mode: "none" };
     return { mode: publishing.mode[family], attachment, hostAddress: publishing.hostAddress };
   };
@@ -310,7 +311,7 @@ export function portsPlan(
   const published = publicationsOf(sandbox, bindings, ingressPaths(context, ordered));
   const wanted = published.flatMap(({ attachment: { network }, publication }) => {
     const driver = context.drivers.get(network.driver);
-    return driver?.planPorts?.(driverNetwork(network), publication) ?? [];
+    return driver?.ports?.plan(driverNetwork(network), publication) ?? [];
   });
   const taken = takenPortsOf(context.lostPorts, sandbox.id)
     .map(({ binding }) => binding)

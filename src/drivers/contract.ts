@@ -72,7 +72,7 @@ export interface DriverEndpoint {
   readonly macAddress?: MacAddress | undefined;
   /**
    * The ports that its sandbox publishes, as the user specified them. Only imperative drivers need them: for others, weft
-   * publishes the ports ({@link Driver.publishing}).
+   * publishes the ports ({@link Driver.ports}).
    */
   readonly ports?: readonly PortSpec[] | undefined;
 }
@@ -180,9 +180,18 @@ export interface AddressingNeeds {
  * records. {@link planNetwork} and {@link planEndpoint} read only records, so weft makes the same plans after a
  * restart.
  */
-export interface Driver {
+export interface Driver extends DriverChanges {
   readonly name: string;
   readonly capabilities: DriverCapabilities;
+  /**
+   * Set if networks can meet a physical segment. They then have the option `weft.conflict_probe`: before a sandbox takes an address,
+   * weft asks the segment whether it is in use.
+   */
+  readonly underlay?: DriverUnderlay | undefined;
+  /** Set if weft publishes ports through the networks. */
+  readonly ports?: DriverPorts | undefined;
+  /** Set if weft connects the networks over the hosts of a cluster. */
+  readonly cluster?: DriverCluster | undefined;
   /**
    * Finds the driver's process, if it has one of its own. weft calls this before it creates a network. Throws
    * DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE.
@@ -192,16 +201,6 @@ export interface Driver {
   checkNetwork(
     network: Omit<DriverNetwork, "pools" | "answer" | "id">,
   ): AddressingNeeds | Promise<AddressingNeeds>;
-  /**
-   * Creates a network. `others` are the driver's existing networks, and for a driver whose traffic the host forwards,
-   * all such networks. If it rejects, it leaves nothing behind.
-   */
-  createNetwork(
-    network: Omit<DriverNetwork, "answer">,
-    others: readonly DriverNetwork[],
-    signal?: AbortSignal,
-  ): Promise<NetworkAnswer>;
-  deleteNetwork(network: DriverNetwork): Promise<void>;
   /**
    * Reads the facts in the network's answer again, such as the MTU of a link. Returns the new answer, or undefined if
    * nothing has changed. If the answer is new, weft plans the network and its endpoints again.
@@ -216,6 +215,40 @@ export interface Driver {
    * the driver answers one to {@link createEndpoint}.
    */
   decidesMac?(network: DriverNetwork): boolean;
+  /**
+   * Explains why the kernel refused to create an endpoint's link, by reading the host again. Returns undefined if the
+   * kernel's own error says it best.
+   */
+  explainRefusal?(
+    network: DriverNetwork,
+    endpoint: DriverEndpoint,
+    refusal: KernelError,
+  ): WeftError | undefined;
+  /** Returns details about an endpoint, for inspection. */
+  endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<Readonly<Record<string, unknown>>>;
+  /** Returns the objects that the host must have for the network. Pure. */
+  planNetwork(network: DriverNetwork): readonly Wanted[];
+  /** Returns the objects that the host must have for an endpoint in a sandbox. Pure. */
+  planEndpoint(
+    network: DriverNetwork,
+    endpoint: DriverEndpoint,
+    join: DriverJoin,
+    answer: JoinAnswer,
+  ): readonly Wanted[];
+}
+
+/** The methods by which an imperative driver changes the host. A dry run calls none of them. */
+export interface DriverChanges {
+  /**
+   * Creates a network. `others` are the driver's existing networks, and for a driver whose traffic the host forwards,
+   * all such networks. If it rejects, it leaves nothing behind.
+   */
+  createNetwork(
+    network: Omit<DriverNetwork, "answer">,
+    others: readonly DriverNetwork[],
+    signal?: AbortSignal,
+  ): Promise<NetworkAnswer>;
+  deleteNetwork(network: DriverNetwork): Promise<void>;
   createEndpoint(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
@@ -236,65 +269,50 @@ export interface Driver {
   programExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   revokeExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   /**
-   * Returns where the network meets a physical segment, or undefined if it does not. Pure.
-   *
-   * Networks of a driver with this method have the option `weft.conflict_probe`: before a sandbox takes an address,
-   * weft asks the segment whether it is in use.
-   */
-  underlay?(network: DriverNetwork): Underlay | undefined;
-  /**
-   * Explains why the kernel refused to create an endpoint's link, by reading the host again. Returns undefined if the
-   * kernel's own error says it best.
-   */
-  explainRefusal?(
-    network: DriverNetwork,
-    endpoint: DriverEndpoint,
-    refusal: KernelError,
-  ): WeftError | undefined;
-  /** Returns the addresses that the host will have on a physical segment once the network exists. Pure. */
-  hostAddresses?(network: DriverNetwork): HostAddresses | undefined;
-  /**
-   * Returns the link of the host that the network is built on, and how it is used. Undefined if there is none. Pure.
-   */
-  parentUse?(network: DriverNetwork): Omit<ParentUser, "network"> | undefined;
-  /** Returns how ports are published through the network. Drivers without this method publish none. */
-  publishing?(network: DriverNetwork): Publishing;
-  /** Returns the objects for the ports that are published through an endpoint of the network. Pure. */
-  planPorts?(network: DriverNetwork, publication: Publication): readonly Wanted[];
-  /**
    * Tells the driver of the cluster's hosts. weft calls this again and again. Throws PLUGIN_UNREACHABLE, and is then called
    * again later too.
    */
   discover?(hosts: readonly ClusterHost[]): Promise<void>;
-  /** Returns details about an endpoint, for inspection. */
-  endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<Readonly<Record<string, unknown>>>;
-  /** Returns the objects that the host must have for the network. Pure. */
-  planNetwork(network: DriverNetwork): readonly Wanted[];
-  /** Returns the objects that the host must have for an endpoint in a sandbox. Pure. */
-  planEndpoint(
-    network: DriverNetwork,
-    endpoint: DriverEndpoint,
-    join: DriverJoin,
-    answer: JoinAnswer,
-  ): readonly Wanted[];
+}
+
+/** The methods of a driver whose networks can meet a physical segment. All are pure. */
+export interface DriverUnderlay {
+  /** Returns where the network meets the segment, or undefined if it does not. */
+  of(network: DriverNetwork): Underlay | undefined;
+  /** Returns the link of the host that the network is built on, and how it is used. Undefined if there is none. */
+  parentUse?(network: DriverNetwork): Omit<ParentUser, "network"> | undefined;
+  /** Returns the addresses that the host will have on the segment once the network exists. */
+  hostAddresses?(network: DriverNetwork): HostAddresses | undefined;
+}
+
+/** The methods of a driver through whose networks weft publishes ports. All are pure. */
+export interface DriverPorts {
+  /** Returns how ports are published through the network. */
+  publishing(network: DriverNetwork): Publishing;
+  /** Returns the objects for the ports that are published through an endpoint of the network. */
+  plan(network: DriverNetwork, publication: Publication): readonly Wanted[];
+}
+
+/** The methods of a driver whose networks weft connects over the hosts of a cluster. */
+export interface DriverCluster {
   /**
    * Returns the objects by which this host reaches an endpoint on another one. The host can have them only while it has
    * an endpoint of the network itself. Pure.
    */
-  planRemoteEndpoint?(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[];
+  planRemoteEndpoint(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[];
   /**
    * Makes this host an entry of the routing mesh into a network that spans hosts. Returns the host's own addresses in the network.
    * {@link leaveMesh} undoes it, also after an error.
    */
-  enterMesh?(network: DriverNetwork): Promise<readonly InterfaceAddress[]>;
-  leaveMesh?(network: DriverNetwork): void;
+  enterMesh(network: DriverNetwork): Promise<readonly InterfaceAddress[]>;
+  leaveMesh(network: DriverNetwork): void;
   /** Returns the objects that connect the host itself to a network, with the addresses from {@link enterMesh}. Pure. */
-  planMesh?(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[];
+  planMesh(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[];
   /**
    * Returns a part of the objects that the host must have for all networks of the driver together. weft asks at a start, and when
    * it is told that the answer is new ({@link Controller.planHost}).
    */
-  planHost?(part: HostPart): readonly Wanted[];
+  planHost(part: HostPart): readonly Wanted[];
 }
 
 /**

@@ -3,9 +3,9 @@ import {
   type DriverEndpoint,
   type DriverJoin,
   type DriverNetwork,
+  type DriverUnderlay,
   type JoinAnswer,
   NativeDriver,
-  type Underlay,
 } from "../../src/drivers/index.ts";
 import type { Wanted } from "../../src/reconciler/index.ts";
 import { plainHost } from "../drivers/bridge-facts.ts";
@@ -27,9 +27,7 @@ export class WireDriver extends NativeDriver {
     return this.#bridge.createNetwork(network, others);
   }
 
-  underlay({ answer }: DriverNetwork): Underlay {
-    return { link: String(answer.bridge), mtu: 1500 };
-  }
+  readonly underlay: DriverUnderlay = { of: ({ answer }) => ({ link: String(answer.bridge), mtu: 1500 }) };
 
   override join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
     return this.#bridge.join(network, endpoint);

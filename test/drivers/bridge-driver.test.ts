@@ -389,16 +389,16 @@ for (const [what, more, given, expected] of plans) {
 
 test("a network has an underlay if its bridge has a port that weft did not create", async () => {
   const driver = new BridgeDriver(facts);
-  assert.equal(driver.underlay(await made({})), undefined);
+  assert.equal(driver.underlay.of(await made({})), undefined);
   const parents = parentFacts({ links: [hostLink("eth2")] });
   const own = await made(
     { options: { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" } },
     { parents },
   );
-  assert.deepEqual(driver.underlay(own), { link: "br", port: "eth2", mtu: 1500, promiscuous: "always" });
+  assert.deepEqual(driver.underlay.of(own), { link: "br", port: "eth2", mtu: 1500, promiscuous: "always" });
   const theirs: Partial<BridgeFacts> = { linkKind: () => "bridge", underlayPorts: () => ["eth3", "eth4"] };
-  assert.deepEqual(driver.underlay(await made({}, theirs))?.port, "eth3");
-  assert.equal(driver.underlay(await made({ internal: true }, theirs)), undefined);
+  assert.deepEqual(driver.underlay.of(await made({}, theirs))?.port, "eth3");
+  assert.equal(driver.underlay.of(await made({ internal: true }, theirs)), undefined);
 });
 
 test("refreshAnswer notices changed ports and a changed parent, and nothing else", async () => {

@@ -92,7 +92,7 @@ async function enterMesh(context: Context, id: Id): Promise<void> {
   await context.locks.run(networkOwner(id), async () => {
     const former = networkOf(context, id);
     try {
-      const meshAddresses = await driverOf(context, former.driver).enterMesh?.(driverNetwork(former));
+      const meshAddresses = await driverOf(context, former.driver).cluster?.enterMesh(driverNetwork(former));
       const network = await putNetwork(context, { ...former, meshAddresses });
       await context.reconciler.change(new Map([[networkOwner(id), networkPlan(context, network)]]));
       await reachRemotes(context, id);
@@ -132,7 +132,7 @@ async function withdrawHost(context: Context, network: NetworkRecord): Promise<v
     context,
     new Map([[networkOwner(id), networkPlan(context, network)], ...remotesAfterLeave(context, [id])]),
   );
-  driverOf(context, network.driver).leaveMesh?.(driverNetwork(network));
+  driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(network));
 }
 
 async function putNetwork({ store, tables }: Context, network: NetworkRecord): Promise<NetworkRecord> {

@@ -58,7 +58,7 @@ export function checkProbeOption(driver: Driver, options: NetworkRecord["options
 export function probedLink(context: Context, network: NetworkRecord): string | undefined {
   const driver = driverOf(context, network.driver);
   if (driver.underlay === undefined || !probesForConflicts(network.options)) return undefined;
-  const { link, routed } = driver.underlay(driverNetwork(network)) ?? {};
+  const { link, routed } = driver.underlay.of(driverNetwork(network)) ?? {};
   return routed === true ? undefined : link;
 }
 
@@ -72,7 +72,7 @@ export async function refuseHeldHostAddresses(
   network: NetworkRecord,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const asked = driver.hostAddresses?.(driverNetwork(network));
+  const asked = driver.underlay?.hostAddresses?.(driverNetwork(network));
   if (asked === undefined || !probesForConflicts(network.options)) return;
   const { link, addresses } = asked;
   const isEnough = (held: readonly HeldAddress[]) => held.length > 0;

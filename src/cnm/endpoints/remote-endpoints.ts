@@ -124,7 +124,8 @@ type Change = readonly [OwnerId, readonly Wanted[]];
 export function remotePlan(context: Context, remote: RemoteRecord | undefined): readonly Wanted[] {
   const network = remote && context.tables.networks.get(remote.network);
   if (remote === undefined || network === undefined || !isOnHost(context, network.id)) return [];
-  const path = driverOf(context, network.driver).planRemoteEndpoint?.(driverNetwork(network), remote) ?? [];
+  const path =
+    driverOf(context, network.driver).cluster?.planRemoteEndpoint(driverNetwork(network), remote) ?? [];
   if (remote.silent === true || remote.names.length === 0) return path;
   const { id, names, addresses } = remote;
   return [

@@ -62,7 +62,7 @@ export class Network {
     const link = wanted.find(({ object }) => object.kind === "link" && object.netns === hostNetns)?.object;
     return {
       interfaceName: link?.kind === "link" ? link.name : undefined,
-      parent: record.configOnly ? undefined : driver.parentUse?.(driverNetwork(record))?.parent,
+      parent: record.configOnly ? undefined : driver.underlay?.parentUse?.(driverNetwork(record))?.parent,
       pools: record.pools.flatMap(({ pool, poolId }) => {
         const usage = this.#context.poolUsage(record.ipamDriver, poolId);
         return usage === undefined ? [] : [{ pool, ...usage }];
@@ -74,13 +74,13 @@ export class Network {
   underlay(): Underlay | undefined {
     const record = this.info();
     if (record.configOnly) return undefined;
-    return driverOf(this.#context, record.driver).underlay?.(driverNetwork(record));
+    return driverOf(this.#context, record.driver).underlay?.of(driverNetwork(record));
   }
 
   /** Returns how weft publishes ports on the network, or undefined if it publishes none there. */
   publishing(): Publishing | undefined {
     const record = this.info();
-    return driverOf(this.#context, record.driver).publishing?.(driverNetwork(record));
+    return driverOf(this.#context, record.driver).ports?.publishing(driverNetwork(record));
   }
 
   /** Whether the network can publish ports of its sandboxes. A plugin is told about them, and may do it itself. */

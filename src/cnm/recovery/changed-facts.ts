@@ -45,7 +45,7 @@ export function updateNetworkFacts(context: Context, id: Id): Promise<void> | un
   // A network that spans hosts comes to this host with its first endpoint. All other networks without a parent link are
   // updated when the host's links change.
   const isComing = driver.capabilities.scope === "global" && !isOnHost(context, id);
-  if (!isComing && driver.parentUse?.(driverNetwork(network)) === undefined) return undefined;
+  if (!isComing && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
   return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
 }
 

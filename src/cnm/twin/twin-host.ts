@@ -1,22 +1,7 @@
-import type { Family, InterfaceAddress } from "../../core/index.ts";
-import type {
-  Feature,
-  FeatureName,
-  ForeignChain,
-  HostAddress,
-  HostFacts,
-  HostLink,
-  HostSubnet,
-  KernelTable,
-  Platform,
-  SandboxLink,
-  WayOut,
-  WireLink,
-} from "../../facts/index.ts";
+import type { Family } from "../../core/index.ts";
+import type { HostFacts, HostLink } from "../../facts/index.ts";
 import {
-  type AddressGuard,
   type Found,
-  type HeldAddress,
   hostNetns,
   identityOf,
   type KernelObject,
@@ -28,6 +13,7 @@ import {
   type Operation,
   type Outcome,
 } from "../../kernel/index.ts";
+import { withOverrides } from "./with-overrides.ts";
 
 /** A kernel in memory for dry runs. It reads missing values from the real host, and changes nothing there. */
 export class DryRunKernel extends MemoryKernel {
@@ -62,13 +48,33 @@ export class DryRunKernel extends MemoryKernel {
   }
 }
 
-/** The facts of the real host, with the changes of the dry run applied. Reports no events. */
-export class DryRunFacts implements HostFacts {
+/**
+ * Returns the facts of the real host, with the changes of the dry run applied. They send no probes and report no events. `ownLinks` are
+ * weft's links on the host at the start of the dry run.
+ */
+export function dryRunFacts(real: HostFacts, kernel: MemoryKernel, ownLinks: ReadonlySet<string>): HostFacts {
+  const changed = new ChangedHost(real, kernel, ownLinks);
+  return withOverrides(real, {
+    linkKind: (name) => changed.linkKind(name),
+    link: (name) => changed.link(name),
+    linksOn: (name) => changed.linksOn(name),
+    sysctl: (key, netnsPath) => changed.sysctl(key, netnsPath),
+    linksWith: (family, key) => changed.linksWith(family, key),
+    heldAddresses: async () => [],
+    guardAddresses: () => noGuard,
+    followResolvConf: () => () => {},
+    followHost: () => () => {},
+    features: () => [],
+    close: () => {},
+  });
+}
+
+/** The links and sysctls of the real host, as they would be after the dry run's changes. */
+class ChangedHost {
   readonly #real: HostFacts;
   readonly #kernel: MemoryKernel;
   readonly #ownLinks: ReadonlySet<string>;
 
-  /** `ownLinks` are weft's links on the host at the start of the dry run. */
   constructor(real: HostFacts, kernel: MemoryKernel, ownLinks: ReadonlySet<string>) {
     this.#real = real;
     this.#kernel = kernel;
@@ -119,117 +125,6 @@ export class DryRunFacts implements HostFacts {
   #hostObject(identity: string): KernelObject | undefined {
     return this.#kernel.all().find(({ object }) => identityOf(object) === identity)?.object;
   }
-
-  udpPortUsers(port: number): readonly string[] {
-    return this.#real.udpPortUsers(port);
-  }
-
-  usesLegacyIptables(): boolean {
-    return this.#real.usesLegacyIptables();
-  }
-
-  wireLink(name: string): WireLink | undefined {
-    return this.#real.wireLink(name);
-  }
-
-  hardwareLinks(): readonly string[] {
-    return this.#real.hardwareLinks();
-  }
-
-  platform(): Platform | undefined {
-    return this.#real.platform();
-  }
-
-  /** A dry run sends no probes. */
-  async heldAddresses(): Promise<readonly HeldAddress[]> {
-    return [];
-  }
-
-  guardAddresses(): AddressGuard {
-    return noGuard;
-  }
-
-  hostSubnets(): readonly HostSubnet[] {
-    return this.#real.hostSubnets();
-  }
-
-  bridgesInUse(): readonly string[] {
-    return this.#real.bridgesInUse();
-  }
-
-  uplinkBridges(): readonly string[] {
-    return this.#real.uplinkBridges();
-  }
-
-  underlayPorts(bridge: string): readonly string[] {
-    return this.#real.underlayPorts(bridge);
-  }
-
-  smallLinks(): readonly string[] {
-    return this.#real.smallLinks();
-  }
-
-  addressesOn(link: string): readonly InterfaceAddress[] {
-    return this.#real.addressesOn(link);
-  }
-
-  wayOut(family: Family): WayOut | undefined {
-    return this.#real.wayOut(family);
-  }
-
-  downLinks(): readonly string[] {
-    return this.#real.downLinks();
-  }
-
-  kernelTables(): readonly KernelTable[] {
-    return this.#real.kernelTables();
-  }
-
-  hostAddresses(): readonly HostAddress[] {
-    return this.#real.hostAddresses();
-  }
-
-  linksWithAdvertisedRoute(): readonly string[] {
-    return this.#real.linksWithAdvertisedRoute();
-  }
-
-  foreignForwardChains(): readonly ForeignChain[] {
-    return this.#real.foreignForwardChains();
-  }
-
-  netnsIdentity(path: string): string {
-    return this.#real.netnsIdentity(path);
-  }
-
-  sandboxLinks(path: string): readonly SandboxLink[] | undefined {
-    return this.#real.sandboxLinks(path);
-  }
-
-  hasOwnUserNamespace(path: string): boolean {
-    return this.#real.hasOwnUserNamespace(path);
-  }
-
-  resolvConf(): string {
-    return this.#real.resolvConf();
-  }
-
-  followResolvConf(): () => void {
-    return () => {};
-  }
-
-  followHost(): () => void {
-    return () => {};
-  }
-
-  features(): readonly Feature[] {
-    return [];
-  }
-
-  missingFeature(name: FeatureName): Feature | undefined {
-    return this.#real.missingFeature(name);
-  }
-
-  close(): void {}
 }
 
 /** Returns a link that exists only in the dry run, in the form of a host link. */

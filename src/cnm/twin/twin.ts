@@ -12,7 +12,7 @@ import type { Context } from "../context.ts";
 import type { ControllerParts } from "../controller-options.ts";
 import { portHandler, portsType } from "../published-ports/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./twin-drivers.ts";
-import { DryRunFacts, DryRunKernel } from "./twin-host.ts";
+import { DryRunKernel, dryRunFacts } from "./twin-host.ts";
 
 /** A change that the twin made to its kernel. */
 export interface TwinStep {
@@ -46,7 +46,7 @@ export async function twinParts(parts: ControllerParts, context: Context): Promi
       ? [object.name]
       : [],
   );
-  const facts = new DryRunFacts(parts.facts, kernel, new Set(ownLinks));
+  const facts = dryRunFacts(parts.facts, kernel, new Set(ownLinks));
   kernel.addForeignChains(
     context.otherFirewalls.chains.map(({ family, table, chain, acceptIn }) => ({
       netns: hostNetns,

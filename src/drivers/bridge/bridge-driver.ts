@@ -22,22 +22,14 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
-  HostAddresses,
-  Publication,
-  Publishing,
-  Underlay,
+  DriverPorts,
+  DriverUnderlay,
 } from "../contract.ts";
 import { bridgePublishing, planBridgePorts } from "../firewall/published-ports.ts";
 import { lacksIpv6, refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";
-import {
-  type ParentAnswer,
-  type ParentUser,
-  refreshParent,
-  refuseSmallMtu,
-  tooSmallForIpv6,
-} from "../parent/index.ts";
+import { type ParentAnswer, refreshParent, refuseSmallMtu, tooSmallForIpv6 } from "../parent/index.ts";
 import { findBridgeParent, foreignPorts } from "./bridge-parent.ts";
 import { type BridgeAnswer, type BridgeFacts, bridgeAnswerOf, readForwarding } from "./facts.ts";
 import { type BridgeOptions, bridgeOption, defaultBridgeName, parseBridgeOptions } from "./options.ts";
@@ -54,6 +46,34 @@ import {
 /** The MTU that Linux gives a bridge and a veth pair by default, in bytes. */
 const defaultMtu = 1500;
 
+const bridgeUnderlay: DriverUnderlay = {
+  of(network) {
+    const answer = bridgeAnswerOf(network);
+    const { bridge, parent, underlayPorts = [] } = answer;
+    const port = parent?.link ?? underlayPorts[0];
+    if (network.internal || port === undefined) return undefined;
+    const mtu = mtuOf(parseBridgeOptions(network), answer) ?? defaultMtu;
+    return { link: bridge, port, mtu, promiscuous: "always" };
+  },
+  parentUse(network) {
+    const { parent } = bridgeAnswerOf(network);
+    return parent === undefined ? undefined : { use: "bridge port", parent };
+  },
+  /** An adopted bridge may have its addresses already, so they cannot be checked. */
+  hostAddresses(network) {
+    const { adopted, parent } = bridgeAnswerOf(network);
+    if (adopted || parent === undefined) return undefined;
+    const addresses = bridgeAddresses(network, parseBridgeOptions(network));
+    return { link: parent.link, addresses: addresses.map((address) => addressPart(address)) };
+  },
+};
+
+const bridgePorts: DriverPorts = {
+  publishing: (network) => bridgePublishing(network, parseBridgeOptions(network)),
+  plan: (network, publication) =>
+    planBridgePorts(bridgeAnswerOf(network).bridge, parseBridgeOptions(network), publication),
+};
+
 /**
  * The bridge driver. A network is a Linux bridge, an endpoint is a veth pair, and one constant rule set does isolation
  * and NAT.
@@ -69,6 +89,8 @@ export class BridgeDriver extends NativeDriver {
     hostNetns: false,
     imperative: false,
   };
+  readonly underlay = bridgeUnderlay;
+  readonly ports = bridgePorts;
   readonly #facts: BridgeFacts;
 
   constructor(facts: BridgeFacts) {
@@ -143,37 +165,6 @@ export class BridgeDriver extends NativeDriver {
       deepEqual(underlayPorts, answer.underlayPorts ?? []) &&
       deepEqual(now.smallLinks ?? [], answer.smallLinks ?? []);
     return same ? undefined : now;
-  }
-
-  parentUse(network: DriverNetwork): Omit<ParentUser, "network"> | undefined {
-    const { parent } = bridgeAnswerOf(network);
-    return parent === undefined ? undefined : { use: "bridge port", parent };
-  }
-
-  underlay(network: DriverNetwork): Underlay | undefined {
-    const answer = bridgeAnswerOf(network);
-    const { bridge, parent, underlayPorts = [] } = answer;
-    const port = parent?.link ?? underlayPorts[0];
-    if (network.internal || port === undefined) return undefined;
-    const mtu = mtuOf(parseBridgeOptions(network), answer) ?? defaultMtu;
-    return { link: bridge, port, mtu, promiscuous: "always" };
-  }
-
-  /** An adopted bridge may have its addresses already, so they cannot be checked. */
-  hostAddresses(network: DriverNetwork): HostAddresses | undefined {
-    const { adopted, parent } = bridgeAnswerOf(network);
-    if (adopted || parent === undefined) return undefined;
-    const addresses = bridgeAddresses(network, parseBridgeOptions(network));
-    return { link: parent.link, addresses: addresses.map((address) => addressPart(address)) };
-  }
-
-  publishing(network: DriverNetwork): Publishing {
-    return bridgePublishing(network, parseBridgeOptions(network));
-  }
-
-  planPorts(network: DriverNetwork, publication: Publication): readonly Wanted[] {
-    const { bridge } = bridgeAnswerOf(network);
-    return planBridgePorts(bridge, parseBridgeOptions(network), publication);
   }
 
   override async endpointInfo(

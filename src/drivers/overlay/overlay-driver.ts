@@ -9,19 +9,19 @@ import {
   macFromIpv6,
 } from "../../core/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import type { JoinAnswer, RemoteEndpoint } from "../answers.ts";
+import type { JoinAnswer } from "../answers.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
+  DriverCluster,
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
+  DriverPorts,
   EndpointAnswer,
   HostPart,
-  Publication,
-  Publishing,
 } from "../contract.ts";
 import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
 import { localRoutes } from "../firewall/published-ports.ts";
@@ -52,21 +52,35 @@ export class OverlayDriver extends NativeDriver {
     hostNetns: false,
     imperative: false,
   };
+  readonly ports: DriverPorts = {
+    publishing: (network) => this.#bridge.ports.publishing(bridged(network)),
+    plan: (network, publication) => this.#bridge.ports.plan(bridged(network), publication),
+  };
+  readonly cluster: DriverCluster = {
+    planRemoteEndpoint: planRemote,
+    enterMesh: (network) => this.#joinHost(network, network.id),
+    leaveMesh: (network) => this.#facts.leaveNetwork(network, network.id),
+    planMesh: (network, hostAddresses) => [
+      ...this.#hostPart(network, hostAddresses),
+      { object: localRoutes(overlayAnswerOf(network).bridge) },
+    ],
+    planHost: (part) => this.#planHost(part),
+  };
   readonly #bridge: BridgeDriver;
   readonly #host: BridgeFacts;
-  readonly #cluster: OverlayFacts;
+  readonly #facts: OverlayFacts;
   /** The networks' parts of this host, by network and by this host's addresses in it. */
   readonly #hostParts = new WeakMap<DriverNetwork, Map<string, readonly Wanted[]>>();
 
-  constructor(host: BridgeFacts, cluster: OverlayFacts) {
+  constructor(host: BridgeFacts, facts: OverlayFacts) {
     super();
     this.#bridge = new BridgeDriver(host);
     this.#host = host;
-    this.#cluster = cluster;
+    this.#facts = facts;
   }
 
   checkNetwork(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): AddressingNeeds {
-    checkOverlayOptions(network, this.#cluster.node());
+    checkOverlayOptions(network, this.#facts.node());
     return { skipGateway: [4, 6] }; // each host has an address of its own
   }
 
@@ -79,7 +93,7 @@ export class OverlayDriver extends NativeDriver {
     for (const feature of ["vxlan", "nftables bridge"] as const)
       refuseMissing(feature, "an overlay network", this.#host.parents);
     if (isEncrypted(network)) refuseMissing("ESP", "an encrypted network", this.#host.parents);
-    const node = this.#cluster.node();
+    const node = this.#facts.node();
     const answer = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
     return { ...answer, mac: nodeMac(node.number), node };
   }
@@ -87,7 +101,7 @@ export class OverlayDriver extends NativeDriver {
   /** This node's facts may change, and until the network is on this host, so may the way in which the host forwards. */
   refreshAnswer(network: DriverNetwork): OverlayAnswer | undefined {
     const former = overlayAnswerOf(network);
-    const node = this.#cluster.node();
+    const node = this.#facts.node();
     const isHere = this.#host.linkKind(former.bridge) !== undefined;
     const forwarding = isHere ? former : this.#withForwardingNow(network, former);
     const own = { mac: nodeMac(node.number), node };
@@ -121,32 +135,8 @@ export class OverlayDriver extends NativeDriver {
     return { ...(await this.#bridge.join(bridged(network, hostAddresses), endpoint)), hostAddresses };
   }
 
-  /** Throws as {@link join} does. */
-  enterMesh(network: DriverNetwork): Promise<readonly InterfaceAddress[]> {
-    return this.#joinHost(network, network.id);
-  }
-
-  leaveMesh(network: DriverNetwork): void {
-    this.#cluster.leaveNetwork(network, network.id);
-  }
-
-  planMesh(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
-    return [
-      ...this.#hostPart(network, hostAddresses),
-      { object: localRoutes(overlayAnswerOf(network).bridge) },
-    ];
-  }
-
   override async leave(network: DriverNetwork, { id }: DriverEndpoint): Promise<void> {
-    this.#cluster.leaveNetwork(network, id);
-  }
-
-  publishing(network: DriverNetwork): Publishing {
-    return this.#bridge.publishing(bridged(network));
-  }
-
-  planPorts(network: DriverNetwork, publication: Publication): readonly Wanted[] {
-    return this.#bridge.planPorts(bridged(network), publication);
+    this.#facts.leaveNetwork(network, id);
   }
 
   override endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint) {
@@ -169,24 +159,20 @@ export class OverlayDriver extends NativeDriver {
     ];
   }
 
-  planRemoteEndpoint(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[] {
-    return planRemote(network, remote);
-  }
-
   /** Every node has the guard and holds the ports. It has keys only while it is on an encrypted network. */
-  planHost(part: HostPart): readonly Wanted[] {
+  #planHost(part: HostPart): readonly Wanted[] {
     if (part === "encryption") {
-      const encryption = this.#cluster.encryption();
+      const encryption = this.#facts.encryption();
       return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
     }
-    const ends = this.#cluster.tunnelEnds();
+    const ends = this.#facts.tunnelEnds();
     const plan = part === "guard" ? nodeGuardObjects : planPortHolders;
     return ends === undefined ? [] : plan(ends).map((object) => ({ object }));
   }
 
   /** Returns this host's own addresses in a network. `user` is the id of the endpoint that needs them, or the network's id. */
   async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
-    const hostAddresses = await this.#cluster.joinNetwork(network, user);
+    const hostAddresses = await this.#facts.joinNetwork(network, user);
     const { bridge } = overlayAnswerOf(network);
     if (this.#host.linkKind(bridge) === undefined)
       this.#bridge.refuseHostSubnets(bridged(network, hostAddresses), bridge);

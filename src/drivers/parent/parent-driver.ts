@@ -11,19 +11,14 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
+  DriverUnderlay,
   EndpointAnswer,
   Underlay,
 } from "../contract.ts";
 import { refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { dummyParent, findParent, refuseMissing } from "./find-parent.ts";
-import {
-  ParentAnswer,
-  type ParentFacts,
-  type ParentRequest,
-  type ParentUse,
-  type ParentUser,
-} from "./parent.ts";
+import { ParentAnswer, type ParentFacts, type ParentRequest, type ParentUse } from "./parent.ts";
 import { refuseForeignUse, refuseHostAddresses, refuseMtu, refuseSmallMtu } from "./parent-checks.ts";
 import { type EndpointKind, type ParentOptions, parseParentOptions } from "./parent-options.ts";
 import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from "./plan.ts";
@@ -54,6 +49,10 @@ export abstract class ParentDriver extends NativeDriver {
     names: true,
     hostNetns: false,
     imperative: false,
+  };
+  readonly underlay: DriverUnderlay = {
+    of: (network) => this.#underlayOf(network),
+    parentUse: (network) => ({ use: this.endpointKind(network).use, parent: answerOf(network).parent }),
   };
   /** The kernel feature that the endpoints' links need. */
   protected abstract readonly feature: "macvlan" | "ipvlan";
@@ -105,12 +104,8 @@ export abstract class ParentDriver extends NativeDriver {
     return parent === answer.parent ? undefined : { ...answer, parent };
   }
 
-  parentUse(network: DriverNetwork): Omit<ParentUser, "network"> {
-    return { use: this.endpointKind(network).use, parent: answerOf(network).parent };
-  }
-
   /** A network on a dummy link has no underlay. */
-  underlay(network: DriverNetwork): Underlay | undefined {
+  #underlayOf(network: DriverNetwork): Underlay | undefined {
     const { use, ownMac, onWire } = this.endpointKind(network);
     const { origin, link } = answerOf(network).parent;
     if (origin === "dummy") return undefined;

@@ -203,20 +203,25 @@ test("an endpoint on another host has entries in both forwarding tables, and a n
     macAddress,
     vtep: parseAddress(vtep),
   });
-  assert.deepEqual(lines(driver.planRemoteEndpoint(network, remote("192.0.2.2"))), [
+  assert.deepEqual(lines(driver.cluster.planRemoteEndpoint(network, remote("192.0.2.2"))), [
     "02:42:0a:58:00:04 to 192.0.2.2 by vx-net",
     "02:42:0a:58:00:04 by vx-net",
     "10.88.0.4 is 02:42:0a:58:00:04 on br-net",
     "fd88::4 is 02:42:0a:58:00:04 on br-net",
     "peers4 192.0.2.2",
   ]);
-  assert.equal(lines(driver.planRemoteEndpoint(network, remote("2001:db8::2"))).at(-1), "peers6 2001:db8::2");
+  assert.equal(
+    lines(driver.cluster.planRemoteEndpoint(network, remote("2001:db8::2"))).at(-1),
+    "peers6 2001:db8::2",
+  );
 });
 
 test("a node without networks guards the tunnels against all nodes, and holds their ports", () => {
   const plan = (part: HostPart, own: string, ...others: readonly string[]) => {
     const ends = { port: 4789, own: parseAddress(own), all: [own, ...others].map(parseAddress) };
-    return lines(new OverlayDriver(plainHost, { ...overlayFacts(), tunnelEnds: () => ends }).planHost(part));
+    return lines(
+      new OverlayDriver(plainHost, { ...overlayFacts(), tunnelEnds: () => ends }).cluster.planHost(part),
+    );
   };
   // A node that was replaced may still have a record with the same address.
   assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
@@ -233,7 +238,7 @@ test("a node without networks guards the tunnels against all nodes, and holds th
 
 test("a host outside any cluster needs nothing", () => {
   for (const part of hostParts)
-    assert.deepEqual(new OverlayDriver(plainHost, overlayFacts()).planHost(part), []);
+    assert.deepEqual(new OverlayDriver(plainHost, overlayFacts()).cluster.planHost(part), []);
 });
 
 test("endpoints get a MAC address that is made from their IP address, unless the user chose one", async () => {

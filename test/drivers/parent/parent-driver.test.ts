@@ -238,7 +238,7 @@ test("a parent with host addresses cannot be used in mode passthru", async () =>
 test("underlay() describes where a network meets the physical segment", async () => {
   const underlayOf = async (asked: Asked) => {
     const { driver, network } = await made(asked);
-    return driver.underlay(network);
+    return driver.underlay.of(network);
   };
   assert.deepEqual(await underlayOf({}), { link: "eth0", mtu: 1500 });
   const mtu = { "com.docker.network.driver.mtu": "1400" };

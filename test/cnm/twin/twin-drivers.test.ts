@@ -1,0 +1,83 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { driverEndpoint, driverNetwork } from "../../../src/cnm/driver-calls.ts";
+import { dryRunDriver, dryRunIpamDriver, dryRunOverlay } from "../../../src/cnm/twin/twin-drivers.ts";
+import { dryRunFacts } from "../../../src/cnm/twin/twin-host.ts";
+import { withOverrides } from "../../../src/cnm/twin/with-overrides.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import { OverlayDriver } from "../../../src/drivers/index.ts";
+import { asIpamDriver, NullAllocator } from "../../../src/ipam/index.ts";
+import { MemoryKernel, noGuard } from "../../../src/kernel/index.ts";
+import { plainHost } from "../../drivers/bridge-facts.ts";
+import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
+import { endpointRecord, networkRecord } from "../samples.ts";
+
+const network = driverNetwork(networkRecord("net"));
+const endpoint = driverEndpoint(endpointRecord("net", "web"));
+const unplannable = { code: "FEATURE_MISSING" };
+const forbidden = () => assert.fail("a dry run has called it");
+
+test("a view replaces members, also of a frozen object, and the other methods find their private fields", () => {
+  class Counter {
+    readonly name: string = "real";
+    readonly #count = 7;
+    count() {
+      return this.#count;
+    }
+  }
+  const real = new Counter();
+  Object.freeze(real);
+  const view = withOverrides(real, { name: "view" });
+  assert.deepEqual([view.name, view.count()], ["view", 7]);
+});
+
+test("a driver in a dry run has the real driver's plans, and changes nothing", async () => {
+  const real = new OverlayDriver(plainHost, {
+    ...overlayFacts(),
+    joinNetwork: forbidden,
+    leaveNetwork: forbidden,
+  });
+  const driver = dryRunDriver(real);
+  const { cluster } = driver;
+  assert.ok(cluster !== undefined);
+  assert.deepEqual(cluster.planHost("guard"), real.cluster.planHost("guard"));
+  assert.equal(driver.ports, real.ports);
+  await assert.rejects(driver.createNetwork(network, []), unplannable);
+  await assert.rejects(cluster.enterMesh(network), unplannable);
+  await driver.leave(network, endpoint);
+  await cluster.leaveMesh(network);
+});
+
+test("a dry run neither takes nor releases addresses of an IPAM driver or of the cluster", async () => {
+  const real = { ...asIpamDriver(new NullAllocator()), releasePool: forbidden, releaseAddress: forbidden };
+  const ipam = dryRunIpamDriver(real);
+  await assert.rejects(
+    ipam.requestPool({ addressSpace: "", options: {}, exclude: [], family: 4 }),
+    unplannable,
+  );
+  await assert.rejects(ipam.requestAddress("pool", { options: {} }), unplannable);
+  await ipam.releasePool("pool");
+  await ipam.releaseAddress("pool", parseAddress("10.0.0.2"));
+
+  const overlay = dryRunOverlay({ ...overlayFacts(), leaveNetwork: forbidden });
+  await assert.rejects(overlay.joinNetwork(network, endpoint.id), unplannable);
+  await overlay.leaveNetwork(network, endpoint.id);
+});
+
+test("the facts of a dry run send no probes, and neither follow nor close the real host", async () => {
+  const real = withOverrides(new FixedFacts(), {
+    heldAddresses: forbidden,
+    guardAddresses: forbidden,
+    followResolvConf: forbidden,
+    followHost: forbidden,
+    close: forbidden,
+  });
+  const facts = dryRunFacts(real, new MemoryKernel(), new Set());
+  const probe = { addresses: [], ours: [], windowMs: 1, isEnough: () => true };
+  assert.deepEqual(await facts.heldAddresses("eth0", probe), []);
+  assert.equal(facts.guardAddresses("eth0", probe), noGuard);
+  facts.followResolvConf(forbidden);
+  facts.followHost(forbidden);
+  facts.close();
+});
