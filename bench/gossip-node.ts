@@ -1,13 +1,13 @@
 // A gossip node in its own process. It joins the cluster of bench/gossip.ts and reports its processor time and traffic.
+
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { parseAddress } from "../src/core/index.ts";
+import { parseAddress, systemRandom } from "../src/core/index.ts";
 import {
   Keyring,
   Membership,
   openSocketTransport,
   type SocketAddress,
-  systemRandom,
   systemTimers,
 } from "../src/gossip/index.ts";
 

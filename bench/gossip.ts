@@ -2,16 +2,14 @@ import { fork } from "node:child_process";
 import { createCipheriv, createDecipheriv, createSecretKey } from "node:crypto";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { parseAddress } from "../src/core/index.ts";
-import { Keyring, Membership, openSocketTransport, systemRandom, systemTimers } from "../src/gossip/index.ts";
+import { parseAddress, systemRandom } from "../src/core/index.ts";
+import { Keyring, Membership, openSocketTransport, systemTimers } from "../src/gossip/index.ts";
 import {
   crcBytes,
   decodeAlive,
   decodeCompound,
-  type Envelope,
   encodeAlive,
   encodeCompound,
-  labelOf,
   MsgpackReader,
   openPacket,
   wrapPacket,
@@ -58,7 +56,7 @@ export async function gossipBench(): Promise<GossipFigures> {
       aes256,
       bareAes128,
       messages: messages.length,
-      bytes: makePacket(envelope(16)).length,
+      bytes: makePacket(new Keyring([Buffer.alloc(16, 1)])).length,
       message: all / messages.length,
     },
     idle: await idleNode(),
@@ -92,24 +90,13 @@ const warmRounds = 5;
 const rounds = 15;
 const packetsPerRound = 2000;
 
-function envelope(keyBytes: number): Envelope {
-  return {
-    label: labelOf(""),
-    skipInboundLabelCheck: false,
-    keyring: new Keyring([Buffer.alloc(keyBytes, 1)]),
-    verifyIncoming: true,
-    verifyOutgoing: true,
-    sealVersion: 1,
-  };
-}
-
-function makePacket(how: Envelope): Buffer {
-  return wrapPacket(how, encodeCompound(written, crcBytes), true);
+function makePacket(keyring: Keyring): Buffer {
+  return wrapPacket(keyring, encodeCompound(written, crcBytes), true);
 }
 
 function packetWork(keyBytes: number): () => void {
-  const how = envelope(keyBytes);
-  return () => readPacket(how, makePacket(how));
+  const keyring = new Keyring([Buffer.alloc(keyBytes, 1)]);
+  return () => readPacket(keyring, makePacket(keyring));
 }
 
 /** Encrypts and decrypts as many bytes with node:crypto alone. */
@@ -143,8 +130,8 @@ function timesOf(works: readonly (() => unknown)[]): readonly number[] {
   return samples.map((list) => quantile(list, 0.5));
 }
 
-function readPacket(how: Envelope, packet: Buffer): void {
-  const opened = openPacket(how, packet);
+function readPacket(keyring: Keyring, packet: Buffer): void {
+  const opened = openPacket(keyring, packet);
   if (opened.refused !== undefined) throw new Error(`refused: ${opened.refused}`);
   const input = new MsgpackReader(opened.message, 1);
   let read = 0;

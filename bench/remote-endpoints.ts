@@ -7,9 +7,10 @@ import {
   parseAddress,
   parseInterfaceAddress,
   parseIpv4,
+  systemRandom,
 } from "../src/core/index.ts";
 import { type OverlayFacts, overlayOption } from "../src/drivers/index.ts";
-import { systemRandom, systemTimers } from "../src/gossip/index.ts";
+import { systemTimers } from "../src/gossip/index.ts";
 import { plug } from "../test/e2e/lan.ts";
 import { withHost } from "../test/e2e/test-host.ts";
 import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";

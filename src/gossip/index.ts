@@ -2,7 +2,6 @@
 // Start with membership/membership.ts, then networkdb/network-db.ts.
 // May import: core.
 
-export { systemRandom } from "../core/index.ts";
 export * from "./cluster.ts";
 export * from "./environment.ts";
 export * from "./membership/index.ts";

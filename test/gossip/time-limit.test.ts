@@ -16,7 +16,6 @@ import { bytes, clusterOf, seen } from "./networkdb/cluster-fixture.ts";
 import { VirtualTime } from "./networkdb/virtual-time.ts";
 import { MemoryNetwork } from "./simulation/memory-network.ts";
 import { seededRandom } from "./simulation/seeded-random.ts";
-import { plainEnvelope } from "./wire/plain-envelope.ts";
 
 /** Returns a function that lets 150 ms pass without running a timer. */
 function slowStep(time: VirtualTime): () => void {
@@ -64,12 +63,12 @@ for (const way of ["packet", "stream"] as const)
     sender.start({ packet: () => {}, stream: () => {} });
     const pushPull = encodePushPull({ join: false, nodes: members, userState: Buffer.of() });
     if (way === "packet")
-      sender.send(at(1), wrapPacket(plainEnvelope, bodyOf(encodeCompound(members.map(encodeAlive))), false));
+      sender.send(at(1), wrapPacket(undefined, bodyOf(encodeCompound(members.map(encodeAlive))), false));
     else
       sender.dial(at(1), {
         opened: (stream) => {
           stream.listen({ data: () => {}, closed: () => {} });
-          stream.write(wrapStreamMessage(plainEnvelope, pushPull, true));
+          stream.write(wrapStreamMessage(undefined, pushPull));
         },
         failed: assert.fail,
       });

@@ -24,7 +24,6 @@ export interface GossipCounters {
 
 /**
  * Why data of another node was dropped:
- * - `label`: it carries the label of another cluster
  * - `undecryptable`: no key decrypts it
  * - `crc`: the checksum is wrong
  * - `malformed`: it cannot be decoded
@@ -34,12 +33,11 @@ export interface GossipCounters {
  * - `tooManyMembers`, `tooManyRequests`: a limit is reached
  * - `conflict`: another node has the same name
  * - `protocol`: the protocol versions are incompatible
- * - `rejected`: a hook refused the member or the merge
+ * - `rejected`: a hook refused the member
  */
 export type Refusal = (typeof refusals)[number];
 
 const refusals = [
-  "label",
   "undecryptable",
   "crc",
   "malformed",

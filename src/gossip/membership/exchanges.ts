@@ -1,7 +1,6 @@
 import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import { type SocketAddress, type Stream, socketAddressText, type Transport } from "../transport/index.ts";
 import {
-  type Envelope,
   encodeAck,
   encodeError,
   encodePing,
@@ -16,7 +15,7 @@ import {
 } from "../wire/index.ts";
 import type { Refusal } from "./counters.ts";
 import { IncomingStreams } from "./incoming-streams.ts";
-import { readAddress, stateNumber } from "./member-record.ts";
+import { stateNumber } from "./member-record.ts";
 import type { MemberStates } from "./member-states.ts";
 import type { NodeContext } from "./node-context.ts";
 import { areCompatible } from "./versions.ts";
@@ -25,7 +24,6 @@ import { areCompatible } from "./versions.ts";
 export interface ExchangesParts {
   readonly context: NodeContext;
   readonly transport: Transport;
-  readonly envelope: Envelope;
   readonly memberStates: MemberStates;
 }
 
@@ -42,7 +40,7 @@ export class Exchanges {
 
   constructor(parts: ExchangesParts) {
     this.#parts = parts;
-    this.#incoming = new IncomingStreams(parts.context, parts.envelope);
+    this.#incoming = new IncomingStreams(parts.context);
   }
 
   /** Sends this node's whole state to the node at `to` and merges the state that it answers with. */
@@ -90,8 +88,8 @@ export class Exchanges {
   }
 
   #answer(stream: Stream, message: StreamMessage): void {
-    const { context, envelope } = this.#parts;
-    const reply = (bytes: Uint8Array) => this.#write(stream, wrapStreamMessage(envelope, bytes, false));
+    const { context } = this.#parts;
+    const reply = (bytes: Uint8Array) => this.#write(stream, wrapStreamMessage(context.keyring, bytes));
     switch (message.kind) {
       case "pushPull": {
         reply(this.#localState(message.pushPull.join));
@@ -140,7 +138,7 @@ export class Exchanges {
     done: Done,
     handleAnswer?: (answer: StreamMessage) => void,
   ): void {
-    const { context, transport, envelope } = this.#parts;
+    const { context, transport } = this.#parts;
     let isOver = false;
     const finish = (failure?: WeftError) => {
       if (isOver) return;
@@ -151,7 +149,7 @@ export class Exchanges {
     };
     const opened = (stream: Stream) => {
       if (isOver) return stream.destroy();
-      const reader = new StreamReader(envelope, false);
+      const reader = new StreamReader(context.keyring);
       stream.listen({
         data: (chunk) => {
           if (isOver || handleAnswer === undefined) return;
@@ -164,7 +162,7 @@ export class Exchanges {
         },
         closed: () => finish(handleAnswer && unreachable(to, "the connection was closed")),
       });
-      this.#write(stream, wrapStreamMessage(envelope, encodeRequest(), true));
+      this.#write(stream, wrapStreamMessage(context.keyring, encodeRequest()));
     };
     const cancelTimeout = context.timers.after(timeout, () =>
       finish(unreachable(to, `no answer within ${timeout} ms`)),
@@ -222,7 +220,6 @@ export class Exchanges {
   #merge({ nodes, join, userState }: PushPull, from: string): void {
     const { context, memberStates } = this.#parts;
     this.#checkVersions(nodes);
-    if (join) this.#checkMerge(nodes);
     memberStates.merge(nodes, from);
     if (userState.length > 0) context.delegate.mergeState(userState, join);
   }
@@ -239,20 +236,6 @@ export class Exchanges {
       "GOSSIP_PROTOCOL",
       `node ${JSON.stringify(first.node)} has the gossip versions ${list}, which do not go with this node's ${ownList}`,
     );
-  }
-
-  #checkMerge(nodes: readonly PushNode[]): void {
-    const { hooks, counters } = this.#parts.context;
-    if (hooks.refuseMerge === undefined) return;
-    const members = nodes.flatMap(({ node: name, address, port, meta, state }) => {
-      const parsed = readAddress(address);
-      if (parsed === undefined || state > 1) return []; // 2 and more are dead and left
-      return [{ name, address: parsed.address, port, meta, state: "alive" as const }];
-    });
-    const why = hooks.refuseMerge(members);
-    if (why === undefined) return;
-    counters.refused.rejected++;
-    throw new WeftError("GOSSIP_PROTOCOL", `merge refused: ${why}`);
   }
 
   #refuse(why: Refusal, { remote }: Stream, detail = ""): void {

@@ -63,15 +63,11 @@ const silent: ClusterDelegate = {
   updated: () => {},
 };
 
-/** Wraps `hooks` so that their exceptions are caught. A `refuseAlive` or `refuseMerge` that throws refuses nothing. */
+/** Wraps `hooks` so that their exceptions are caught. A `refuseAlive` that throws refuses nothing. */
 export function guardedHooks(hooks: MembershipHooks, guard: Guard): MembershipHooks {
-  const { conflict, ackPayload, pinged, refuseAlive, refuseMerge, hasTimeFor, spent } = hooks;
+  const { refuseAlive, hasTimeFor, spent } = hooks;
   return {
-    ...(conflict && { conflict: (a, b) => guard.call("conflict", () => conflict(a, b), undefined) }),
-    ...(ackPayload && { ackPayload: () => guard.call("ackPayload", () => ackPayload(), nothing) }),
-    ...(pinged && { pinged: (m, t, p) => guard.call("pinged", () => pinged(m, t, p), undefined) }),
     ...(refuseAlive && { refuseAlive: (m) => guard.call("refuseAlive", () => refuseAlive(m), undefined) }),
-    ...(refuseMerge && { refuseMerge: (m) => guard.call("refuseMerge", () => refuseMerge(m), undefined) }),
     ...(hasTimeFor && { hasTimeFor: (a) => guard.call("hasTimeFor", () => hasTimeFor(a), true) }),
     ...(spent && { spent: (a, ms) => guard.call("spent", () => spent(a, ms), undefined) }),
   };

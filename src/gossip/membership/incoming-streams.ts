@@ -1,7 +1,7 @@
 import type { IpAddress } from "../../core/index.ts";
 import { RateLimit } from "../rate-limit.ts";
 import { type Stream, socketAddressText } from "../transport/index.ts";
-import { type Envelope, type StreamMessage, StreamReader, wireLimits } from "../wire/index.ts";
+import { type StreamMessage, StreamReader, wireLimits } from "../wire/index.ts";
 import { Breaks } from "./breaks.ts";
 import type { Refusal } from "./counters.ts";
 import type { NodeContext } from "./node-context.ts";
@@ -25,7 +25,6 @@ const mostProven = 4096;
  */
 export class IncomingStreams {
   readonly #context: NodeContext;
-  readonly #envelope: Envelope;
   readonly #members = new StreamPool(memberLimits);
   readonly #strangers = new StreamPool(strangerLimits);
   readonly #largeStreams: RateLimit;
@@ -33,9 +32,8 @@ export class IncomingStreams {
   /** A member's connections may come from another address than the one that it advertises. */
   readonly #proven = new Set<IpAddress>();
 
-  constructor(context: NodeContext, envelope: Envelope) {
+  constructor(context: NodeContext) {
     this.#context = context;
-    this.#envelope = envelope;
     this.#largeStreams = new RateLimit(context.timers, largeStreamsPerSecond);
     this.#breaks = new Breaks(context.timers);
   }
@@ -45,7 +43,7 @@ export class IncomingStreams {
     const { counters, timers, profile, peerLog, hooks } = this.#context;
     const { address } = stream.remote;
     const pool = this.#isStranger(address) ? this.#strangers : this.#members;
-    const reader = new StreamReader(this.#envelope, true);
+    const reader = new StreamReader(this.#context.keyring);
     let isOver = false;
     let received = 0;
     const finish = () => {
@@ -98,8 +96,7 @@ export class IncomingStreams {
 
   /** Where no key is needed, everybody may be a member. */
   #isStranger(address: IpAddress): boolean {
-    const { keyring, verifyIncoming } = this.#envelope;
-    if (keyring === undefined || !verifyIncoming || this.#proven.has(address)) return false;
+    if (this.#context.keyring === undefined || this.#proven.has(address)) return false;
     for (const member of this.#context.table.all()) if (member.address === address) return false;
     return true;
   }

@@ -6,7 +6,7 @@ export interface MemberRecord extends Member {
   readonly incarnation: number;
   /** `address` as 4 or 16 bytes. */
   readonly addressBytes: Uint8Array;
-  /** Six bytes, see {@link Versions}. Empty when the member never sent its versions. */
+  /** Six bytes, see {@link versionBytes}. Empty when the member never sent its versions. */
   readonly versions: Uint8Array;
   /** When the member entered its state, in ms of the monotonic clock. */
   readonly changedAt: number;

@@ -95,7 +95,7 @@ export class MemberStates {
       else this.#accept(known, alive, reporter);
     } else if (incarnation > known.incarnation + maxIncarnationJump)
       this.#refuse("outOfRange", node, reporter);
-    else if (hasMoved && !isGone(known)) this.#handleConflict(known, alive, reporter);
+    else if (hasMoved && !isGone(known)) this.#refuse("conflict", node, reporter);
     else if (node === self) this.#handleOwnAlive(known, alive);
     else if (incarnation > known.incarnation) this.#accept(known, alive, reporter);
   }
@@ -278,12 +278,6 @@ export class MemberStates {
     if (incarnation <= known.incarnation + maxIncarnationJump) return false;
     this.#refuse("outOfRange", node, from);
     return true;
-  }
-
-  #handleConflict(known: MemberRecord, alive: Alive, reporter: string): void {
-    this.#refuse("conflict", alive.node, reporter);
-    const parsed = readAddress(alive.address);
-    if (parsed !== undefined) this.#context.hooks.conflict?.(known, memberOf(alive, parsed.address));
   }
 
   #refuse(why: Refusal, node: string, reporter: string): void {

@@ -5,7 +5,7 @@ import type { GossipCounters } from "./counters.ts";
 import { Exchanges } from "./exchanges.ts";
 import { isGone, type MemberRecord } from "./member-record.ts";
 import { MemberStates } from "./member-states.ts";
-import { envelopeOf, type MembershipInit } from "./membership-init.ts";
+import type { MembershipInit } from "./membership-init.ts";
 import { createContext, type NodeContext } from "./node-context.ts";
 import { PacketReceiver } from "./packet-receiver.ts";
 import { PacketSender } from "./packet-sender.ts";
@@ -32,14 +32,13 @@ export class Membership implements Cluster {
   readonly #pendingOperations = new Set<() => void>();
   #state: "new" | "running" | "closed" = "new";
 
-  /** Creates a node that does nothing until {@link Membership.start}. Throws INVALID_NAME and INVALID_OPTION. */
+  /** Creates a node that does nothing until {@link Membership.start}. Throws INVALID_NAME. */
   constructor(init: MembershipInit) {
     const { name, transport } = init;
     const context = createContext(init, {
       joined: (member) => this.#reconnector.joined(member),
       gone: (member) => this.#reconnector.gone(member),
     });
-    const envelope = envelopeOf(init);
     const pendingPings = new PendingPings(context.timers);
     const source = {
       address: addressToBytes(transport.socketAddress.address),
@@ -50,10 +49,9 @@ export class Membership implements Cluster {
     this.#context = context;
     this.#transport = transport;
     this.#memberStates = new MemberStates(context, transport.socketAddress);
-    this.#packetSender = new PacketSender(context, transport, envelope);
+    this.#packetSender = new PacketSender(context, transport);
     const parts = {
       context,
-      envelope,
       transport,
       pendingPings,
       source,
@@ -169,7 +167,7 @@ export class Membership implements Cluster {
   /**
    * Joins a cluster through the nodes at `addresses`, which it contacts in parallel. Resolves with the number of nodes
    * that answered. Rejects when none did: with GOSSIP_UNREACHABLE, or with GOSSIP_PROTOCOL when the protocol versions
-   * are incompatible or the merge was refused.
+   * are incompatible.
    */
   async join(addresses: readonly SocketAddress[]): Promise<number> {
     const exchanges = addresses.map((address) =>

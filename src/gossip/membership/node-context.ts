@@ -3,12 +3,12 @@ import { BroadcastQueue } from "../broadcast-queue.ts";
 import type { ClusterDelegate, Member } from "../cluster.ts";
 import type { GossipLog } from "../environment.ts";
 import { TimerGroup } from "../timer-group.ts";
-import { wireLimits } from "../wire/index.ts";
+import { type Keyring, wireLimits } from "../wire/index.ts";
 import { Awareness } from "./awareness.ts";
 import { type GossipCounters, newGossipCounters } from "./counters.ts";
 import { Guard, guardedDelegate, guardedHooks } from "./guarded.ts";
 import { MemberTable } from "./member-table.ts";
-import { checkName, type MembershipHooks, type MembershipInit, versionsOf } from "./membership-init.ts";
+import { checkName, type MembershipHooks, type MembershipInit } from "./membership-init.ts";
 import { PeerLog } from "./peer-log.ts";
 import { type GossipProfile, lanProfile } from "./profile.ts";
 import { versionBytes } from "./versions.ts";
@@ -17,8 +17,10 @@ import { versionBytes } from "./versions.ts";
 export interface NodeContext {
   readonly self: string;
   readonly profile: GossipProfile;
-  /** This node's {@link Versions}, encoded for its alive messages. */
+  /** This node's protocol versions, encoded for its alive messages. */
   readonly versions: Uint8Array;
+  /** Undefined if the node does not encrypt. */
+  readonly keyring: Keyring | undefined;
   readonly timers: TimerGroup;
   readonly random: Random;
   readonly log: GossipLog;
@@ -41,7 +43,7 @@ export interface MemberObserver {
   gone(member: Member): void;
 }
 
-/** Creates the objects that the parts of a node share. Throws INVALID_NAME and INVALID_OPTION. */
+/** Creates the objects that the parts of a node share. Throws INVALID_NAME. */
 export function createContext(init: MembershipInit, observer: MemberObserver): NodeContext {
   checkName(init.name);
   const { log, random } = init.environment;
@@ -52,7 +54,8 @@ export function createContext(init: MembershipInit, observer: MemberObserver): N
   return {
     self: init.name,
     profile,
-    versions: versionBytes(versionsOf(init)),
+    versions: versionBytes(init.delegateVersions),
+    keyring: init.keyring,
     timers,
     random,
     log,

@@ -8,7 +8,6 @@ import {
   decodeIndirectPing,
   decodeNack,
   decodePing,
-  type Envelope,
   encodeAck,
   encodeNack,
   encodePing,
@@ -30,7 +29,6 @@ import type { Reconnector } from "./reconnector.ts";
 /** Dependencies of {@link PacketReceiver}. */
 export interface PacketReceiverParts {
   readonly context: NodeContext;
-  readonly envelope: Envelope;
   readonly pendingPings: PendingPings;
   readonly packetSender: PacketSender;
   readonly memberStates: MemberStates;
@@ -51,7 +49,7 @@ export class PacketReceiver {
   }
 
   receive(packet: Buffer, from: SocketAddress): void {
-    const { context, envelope } = this.#parts;
+    const { context } = this.#parts;
     context.counters.packetsReceived++;
     context.counters.bytesReceived += packet.length;
     if (context.hooks.hasTimeFor?.(from.address) === false) {
@@ -59,7 +57,7 @@ export class PacketReceiver {
       return;
     }
     const began = context.timers.monotonic();
-    const opened = openPacket(envelope, packet);
+    const opened = openPacket(context.keyring, packet);
     if (opened.refused !== undefined) {
       this.#refuse(opened.refused === "empty" ? "malformed" : opened.refused, from);
       return;
@@ -85,8 +83,7 @@ export class PacketReceiver {
         this.#handleIndirectPing(input, from);
         return;
       case messageType.ack: {
-        const { seqNo, payload } = decodeAck(input);
-        pendingPings.handleAck(seqNo, payload);
+        pendingPings.handleAck(decodeAck(input).seqNo);
         return;
       }
       case messageType.nack:
@@ -143,8 +140,7 @@ export class PacketReceiver {
       this.#refuse("wrongNode", from, node);
       return;
     }
-    const payload = context.hooks.ackPayload?.() ?? new Uint8Array(0);
-    packetSender.sendWithBroadcasts(replyTo, encodeAck({ seqNo, payload }), sender);
+    packetSender.sendWithBroadcasts(replyTo, encodeAck({ seqNo, payload: new Uint8Array(0) }), sender);
   }
 
   /** Pings a third node on behalf of the sender and relays the answer. This ping has its own sequence number. */

@@ -6,7 +6,6 @@ import {
   compoundHeaderOverhead,
   compoundOverhead,
   crcBytes,
-  type Envelope,
   encodeCompound,
   maxCompoundParts,
   messageType,
@@ -27,12 +26,10 @@ const userTypeBytes = 1;
 export class PacketSender {
   readonly #context: NodeContext;
   readonly #transport: Transport;
-  readonly #envelope: Envelope;
 
-  constructor(context: NodeContext, transport: Transport, envelope: Envelope) {
+  constructor(context: NodeContext, transport: Transport) {
     this.#context = context;
     this.#transport = transport;
-    this.#envelope = envelope;
   }
 
   /** Length of the longest user message that fits into a compound, in bytes. */
@@ -46,7 +43,7 @@ export class PacketSender {
     if (first === undefined) return;
     const body = messages.length === 1 ? bodyOf(first) : encodeCompound(messages, crcBytes);
     const withCrc = peer !== undefined && protocolMaxOf(peer.versions) >= crcSince;
-    const packet = wrapPacket(this.#envelope, body, withCrc);
+    const packet = wrapPacket(this.#context.keyring, body, withCrc);
     const { counters } = this.#context;
     counters.packetsSent++;
     counters.bytesSent += packet.length;
@@ -81,7 +78,7 @@ export class PacketSender {
   }
 
   #room(): number {
-    return packetRoom(this.#envelope, this.#context.profile.packetBudget);
+    return packetRoom(this.#context.keyring, this.#context.profile.packetBudget);
   }
 
   /** Takes the broadcasts of membership first, then those of the delegate. */

@@ -2,7 +2,7 @@ import type { Timers } from "../environment.ts";
 
 /** Callbacks of a ping that waits for its answer. */
 export interface PingCallbacks {
-  readonly ack: (payload: Uint8Array) => void;
+  readonly ack: () => void;
   readonly nack?: () => void;
   /** Called when no ack arrived in time. */
   readonly expired?: () => void;
@@ -62,12 +62,12 @@ export class PendingPings {
   }
 
   /** Handles an ack. An unknown sequence number is ignored: the ack is late or forged. */
-  handleAck(seqNo: number, payload: Uint8Array): void {
+  handleAck(seqNo: number): void {
     const ping = this.#pending.get(seqNo);
     if (ping === undefined) return;
     this.#pending.delete(seqNo);
     ping.cancel();
-    ping.ack(payload);
+    ping.ack();
   }
 
   handleNack(seqNo: number): void {

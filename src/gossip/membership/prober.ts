@@ -24,8 +24,6 @@ interface Probe {
   readonly seqNo: number;
   readonly deadline: number;
   isOver: boolean;
-  /** Whether the ping was sent more than once. */
-  isResent: boolean;
   hasTcpAnswer: boolean;
   expectedNacks: number;
   nacks: number;
@@ -78,7 +76,7 @@ export class Prober {
 
   #probe(target: MemberRecord): void {
     const { context, pendingPings } = this.#parts;
-    const { timers, awareness, profile, counters, hooks } = context;
+    const { timers, awareness, profile, counters } = context;
     counters.probes++;
     const interval = awareness.scale(profile.probeInterval);
     const sentAt = timers.monotonic();
@@ -88,7 +86,6 @@ export class Prober {
       seqNo,
       deadline: sentAt + interval,
       isOver: false,
-      isResent: false,
       hasTcpAnswer: false,
       expectedNacks: 0,
       nacks: 0,
@@ -98,18 +95,14 @@ export class Prober {
       if (!probe.isOver) this.#probeIndirectly(probe);
     });
     const callbacks = {
-      ack: (payload: Uint8Array) => {
+      ack: () => {
         cancelIndirect();
-        if (!probe.isResent) hooks.pinged?.(target, timers.monotonic() - sentAt, payload);
         this.#succeed(probe);
       },
       nack: () => {
         probe.nacks++;
       },
-      resend: () => {
-        probe.isResent = true;
-        this.#ping(target, seqNo);
-      },
+      resend: () => this.#ping(target, seqNo),
       expired: () => this.#expire(probe),
     };
     pendingPings.add(seqNo, interval, callbacks, profile.probeTimeout);

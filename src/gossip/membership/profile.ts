@@ -66,35 +66,6 @@ export const lanProfile: GossipProfile = {
   reconnectTimeout: 24 * 3600_000,
 };
 
-/** For nodes in several data centres. */
-export const wanProfile: GossipProfile = {
-  ...lanProfile,
-  probeInterval: 5000,
-  probeTimeout: 3000,
-  gossipInterval: 500,
-  gossipNodes: 4,
-  gossipToTheDead: 60_000,
-  suspicionMult: 6,
-  pushPullInterval: 60_000,
-  tcpTimeout: 30_000,
-};
-
-/** For nodes on one machine. */
-export const localProfile: GossipProfile = {
-  ...lanProfile,
-  probeTimeout: 200,
-  indirectChecks: 1,
-  gossipInterval: 100,
-  gossipToTheDead: 15_000,
-  retransmitMult: 2,
-  suspicionMult: 3,
-  pushPullInterval: 15_000,
-  tcpTimeout: 1000,
-};
-
-/** The profiles by the names that Serf gives them. */
-export const gossipProfiles = { lan: lanProfile, wan: wanProfile, local: localProfile } as const;
-
 const pushPullScaleThreshold = 32;
 
 /**

@@ -1,9 +1,3 @@
-/** The protocol versions of a node, for memberlist's protocol and for that of the delegate. */
-export interface Versions {
-  readonly protocol: VersionRange;
-  readonly delegate: VersionRange;
-}
-
 /** The versions of a protocol that a node understands, and the one that it speaks. */
 export interface VersionRange {
   readonly min: number;
@@ -11,21 +5,15 @@ export interface VersionRange {
   readonly current: number;
 }
 
-/**
- * The versions of memberlist's protocol that this implementation understands (memberlist: net.go, ProtocolVersionMin
- * and ProtocolVersionMax).
- */
-export const protocolMin = 1;
-export const protocolMax = 5;
-/** The version that a node speaks by default, as in memberlist. Newer features are used if the peer has them. */
-export const protocolDefault = 2;
+/** The versions of memberlist's protocol, as in memberlist (net.go). A node uses newer features if the peer has them. */
+const protocol: VersionRange = { min: 1, max: 5, current: 2 };
 /** The versions that a peer must understand for TCP pings, nacks of indirect pings, and packets with a CRC. */
 export const tcpPingSince = 3;
 export const nackSince = 4;
 export const crcSince = 5;
 
-/** Encodes versions as the six bytes that alive messages carry. */
-export function versionBytes({ protocol, delegate }: Versions): Uint8Array {
+/** Returns the six bytes that alive messages carry: the versions of memberlist's protocol, and those of the delegate's. */
+export function versionBytes(delegate: VersionRange = { min: 0, max: 0, current: 0 }): Uint8Array {
   return Uint8Array.of(
     protocol.min,
     protocol.max,

@@ -3,7 +3,7 @@
  * daemon/libnetwork/networkdb/networkdb.go, DefaultConfig, and cluster.go).
  */
 export interface NetworkDbOptions {
-  /** Largest message for one packet, in bytes: 1,400 minus the headers and the label of the membership layer. */
+  /** Largest message for one packet, in bytes: 1,400 minus the headers of the membership layer. */
   readonly packetBytes: number;
   /** Time between two gossip rounds. Each round sends waiting messages of every network. */
   readonly gossipInterval: number;

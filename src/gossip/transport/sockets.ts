@@ -4,10 +4,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { familyOf } from "../../core/index.ts";
 import type { SocketAddress } from "./transport.ts";
 
-/**
- * Opens the sockets of a node. {@link processSockets} opens them in the network namespace of the process,
- * {@link socketsWithin} in another one. Other implementations may return sockets that were bound before.
- */
+/** Opens the sockets of a node. {@link processSockets} opens them in the network namespace of the process. */
 export interface SocketSource {
   /** Returns a bound UDP socket. Rejects when it cannot be bound. */
   udp(socketAddress: SocketAddress): Promise<UdpSocket>;
@@ -17,12 +14,9 @@ export interface SocketSource {
   connect(socketAddress: SocketAddress): Socket;
 }
 
-/** Runs synchronous work elsewhere, for example in another network namespace, and returns its result. */
-export type Enter = <T>(work: () => T) => T;
-
 /** Opens sockets in the network namespace of the process. */
 export const processSockets: SocketSource = {
-  udp: (socketAddress) => bindUdp(socketAddress, (work) => work()),
+  udp: bindUdp,
   async tcp({ address, port }) {
     const server = createServer({ noDelay: true });
     server.listen({ host: address, port, exclusive: true });
@@ -32,45 +26,10 @@ export const processSockets: SocketSource = {
   connect: ({ address, port }) => connect({ host: address, port, noDelay: true }),
 };
 
-/**
- * Opens sockets in the network namespace that `enter` switches to. A socket stays in the namespace in which it was
- * created.
- *
- * Node creates a socket at once, and so inside `enter`, only if it need not wait for a name lookup. Therefore lookups
- * answer synchronously here, and the TCP server listens on all addresses. It closes connections to any other address
- * than the requested one.
- */
-export function socketsWithin(enter: Enter): SocketSource {
-  return {
-    udp: (socketAddress) => bindUdp(socketAddress, enter),
-    async tcp({ address, port }) {
-      const server = createServer({ noDelay: true });
-      const wanted = address === "0.0.0.0" || address === "::" ? undefined : address;
-      server.prependListener("connection", (socket) => {
-        const local = socket.localAddress?.replace(/^::ffff:(?=.*\.)/, "");
-        if (wanted !== undefined && local !== wanted) socket.destroy();
-      });
-      enter(() => server.listen({ port, exclusive: true }));
-      await once(server, "listening");
-      return server;
-    },
-    connect: ({ address, port }) =>
-      enter(() =>
-        connect({
-          host: "peer", // a name, because Node connects to an address only after `enter` has returned
-          port,
-          family: familyOf(address),
-          noDelay: true,
-          lookup: (_host, options, callback) => lookup(address, options, callback),
-        }),
-      ),
-  };
-}
-
-async function bindUdp({ address, port }: SocketAddress, enter: Enter): Promise<UdpSocket> {
+async function bindUdp({ address, port }: SocketAddress): Promise<UdpSocket> {
   const socket = createSocket({ type: familyOf(address) === 6 ? "udp6" : "udp4", lookup });
   const listening = once(socket, "listening"); // before bind(), which emits the event synchronously
-  enter(() => socket.bind({ address, port, exclusive: true }));
+  socket.bind({ address, port, exclusive: true });
   try {
     await listening;
     return socket;

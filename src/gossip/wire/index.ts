@@ -1,5 +1,4 @@
 export * from "./compound.ts";
-export * from "./envelope.ts";
 export * from "./keyring.ts";
 export * from "./malformed.ts";
 export * from "./message-type.ts";

@@ -14,27 +14,13 @@ import { WeftError } from "../../core/index.ts";
 const nonceBytes = 12;
 const tagBytes = 16;
 const headerBytes = 1 + nonceBytes;
-const blockBytes = 16;
+/** The version byte is not authenticated, so no other value is accepted. Version 0 has padding, and only very old peers send it. */
+const version = 1;
 
-/**
- * Version byte of encrypted data. Version 1 has no padding. Version 0, which peers of protocol version 1 send, is
- * padded to the AES block size as in PKCS#7 (RFC 5652 §6.3).
- */
-export type SealVersion = 0 | 1;
+/** How many bytes encryption adds. */
+export const sealOverhead = headerBytes + tagBytes;
 
-/** Returns how many bytes encryption adds at most. */
-export function sealOverhead(version: SealVersion): number {
-  return headerBytes + tagBytes + (version === 0 ? blockBytes : 0);
-}
-
-/** Returns the length of `plainBytes` bytes after {@link Keyring.seal} encrypted them. */
-export function sealedLength(plainBytes: number, version: SealVersion): number {
-  return headerBytes + plainBytes + paddingLength(plainBytes, version) + tagBytes;
-}
-
-function paddingLength(plainBytes: number, version: SealVersion): number {
-  return version === 0 ? blockBytes - (plainBytes % blockBytes) : 0;
-}
+const noHeader = new Uint8Array(0);
 
 type Cipher = "aes-128-gcm" | "aes-192-gcm" | "aes-256-gcm";
 
@@ -105,44 +91,33 @@ export class Keyring {
   }
 
   /**
-   * Encrypts `plain` with the primary key. `bound` is the additional authenticated data, which {@link Keyring.open}
-   * must get too. The result begins with the bytes of `before`, which are not encrypted.
+   * Encrypts `plain` with the primary key. The result begins with `header`, which is authenticated but not encrypted.
    */
-  seal(plain: Uint8Array, bound: Uint8Array, version: SealVersion, before: Uint8Array): Buffer {
+  seal(plain: Uint8Array, header: Uint8Array = noHeader): Buffer {
     const { cipher: name, object } = this.#primary();
     const nonce = this.#nonce();
     const cipher = createCipheriv(name, object, nonce);
-    if (bound.length > 0) cipher.setAAD(bound);
-    const padding = paddingLength(plain.length, version);
-    const sealed = Buffer.allocUnsafe(before.length + sealedLength(plain.length, version));
-    sealed.set(before, 0);
-    let at = before.length;
+    if (header.length > 0) cipher.setAAD(header);
+    const sealed = Buffer.allocUnsafe(header.length + plain.length + sealOverhead);
+    sealed.set(header, 0);
+    let at = header.length;
     sealed[at++] = version;
     sealed.set(nonce, at);
     at += nonceBytes;
     const ciphered = cipher.update(plain);
     sealed.set(ciphered, at);
     at += ciphered.length;
-    if (padding > 0) {
-      const end = cipher.update(Buffer.alloc(padding, padding));
-      sealed.set(end, at);
-      at += end.length;
-    }
     cipher.final();
     sealed.set(cipher.getAuthTag(), at);
     return sealed;
   }
 
-  /**
-   * Decrypts what {@link Keyring.seal} encrypted, without the bytes of `before`. Returns undefined when no key fits or
-   * the data was changed.
-   */
-  open(sealed: Buffer, bound: Uint8Array): Buffer | undefined {
-    const version = sealed[0];
-    if (version === undefined || version > 1 || sealed.length < headerBytes + tagBytes) return undefined;
+  /** Decrypts what follows the header in the result of {@link seal}. Returns undefined when no key fits or the data was changed. */
+  open(sealed: Buffer, header: Uint8Array = noHeader): Buffer | undefined {
+    if (sealed[0] !== version || sealed.length < sealOverhead) return undefined;
     for (const key of this.#keys) {
-      const plain = openWith(key, sealed, bound);
-      if (plain !== undefined) return version === 0 ? withoutPadding(plain) : plain;
+      const plain = openWith(key, sealed, header);
+      if (plain !== undefined) return plain;
     }
     return undefined;
   }
@@ -158,9 +133,9 @@ export class Keyring {
   }
 }
 
-function openWith({ cipher, object }: Key, sealed: Buffer, bound: Uint8Array): Buffer | undefined {
+function openWith({ cipher, object }: Key, sealed: Buffer, header: Uint8Array): Buffer | undefined {
   const decipher = createDecipheriv(cipher, object, sealed.subarray(1, headerBytes));
-  if (bound.length > 0) decipher.setAAD(bound);
+  if (header.length > 0) decipher.setAAD(header);
   decipher.setAuthTag(sealed.subarray(sealed.length - tagBytes));
   const plain = decipher.update(sealed.subarray(headerBytes, sealed.length - tagBytes));
   try {
@@ -169,19 +144,6 @@ function openWith({ cipher, object }: Key, sealed: Buffer, bound: Uint8Array): B
   } catch {
     return undefined; // encrypted with another key, or changed in transit
   }
-}
-
-/**
- * Removes the padding. Returns undefined when it is invalid. The version byte is not authenticated: an attacker could
- * change it from 1 to 0, to have the end of a message cut off. So every byte of the padding is checked, which few
- * messages without padding pass by chance.
- */
-function withoutPadding(plain: Buffer): Buffer | undefined {
-  const padding = plain[plain.length - 1] ?? 0;
-  if (padding === 0 || padding > blockBytes || plain.length % blockBytes !== 0) return undefined;
-  const end = plain.length - padding;
-  for (let at = end; at < plain.length; at++) if (plain[at] !== padding) return undefined;
-  return plain.subarray(0, end);
 }
 
 function cipherOf(key: Uint8Array): Cipher {

@@ -13,7 +13,6 @@ export const messageType = {
   nack: 11,
   hasCrc: 12,
   error: 13,
-  hasLabel: 244,
 } as const;
 
 /**

@@ -71,8 +71,6 @@ export interface PushPullHead {
 }
 
 const empty: Uint8Array = new Uint8Array(0);
-/** The source of pings that do not name one. */
-export const noSource: PingSource = { address: empty, port: 0, node: "" };
 const maxPort = 0xffff;
 
 // Names of the fields in memberlist's messages (net.go).

@@ -1,5 +1,4 @@
-import { type Envelope, labelFits, labelHeader, splitLabel } from "./envelope.ts";
-import { sealedLength } from "./keyring.ts";
+import { type Keyring, sealOverhead } from "./keyring.ts";
 import { MalformedMessage, truncated } from "./malformed.ts";
 import { messageType, wireLimits } from "./message-type.ts";
 import {
@@ -46,18 +45,13 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Buffer {
   return out.append(userState).written;
 }
 
-/**
- * Wraps a message for a stream: adds the encryption and the label (memberlist: net.go,
- * rawSendMsgStream). `first` is true for the request. Only the request carries the label.
- */
-export function wrapStreamMessage(envelope: Envelope, message: Uint8Array, first: boolean): Buffer {
-  const { keyring, verifyOutgoing, sealVersion, label } = envelope;
-  const header = first ? labelHeader(label) : Buffer.alloc(0);
-  if (keyring === undefined || !verifyOutgoing) return Buffer.concat([header, message]);
+/** Encrypts a message for a stream (memberlist: net.go, rawSendMsgStream). */
+export function wrapStreamMessage(keyring: Keyring | undefined, message: Uint8Array): Buffer {
+  if (keyring === undefined) return Buffer.from(message);
   const frame = Buffer.allocUnsafe(frameHeaderBytes);
   frame[0] = messageType.encrypt;
-  frame.writeUInt32BE(sealedLength(message.length, sealVersion), 1); // before the encryption, which authenticates it
-  return keyring.seal(message, Buffer.concat([frame, label]), sealVersion, Buffer.concat([header, frame]));
+  frame.writeUInt32BE(message.length + sealOverhead, 1);
+  return keyring.seal(message, frame);
 }
 
 /** What a {@link StreamReader} knows after a chunk: it needs more data, has the message, or refuses the stream. */
@@ -66,7 +60,7 @@ export type StreamProgress =
   | { readonly kind: "message"; readonly message: StreamMessage }
   | { readonly kind: "refused"; readonly why: StreamRefusal; readonly detail: string };
 
-type StreamRefusal = "label" | "undecryptable" | "malformed";
+type StreamRefusal = "undecryptable" | "malformed";
 
 const more: StreamProgress = { kind: "more" };
 
@@ -79,19 +73,15 @@ function refused(why: StreamRefusal, detail: string): StreamProgress {
  * complete node of a push/pull is decoded only once.
  */
 export class StreamReader {
-  readonly #envelope: Envelope;
-  readonly #expectLabel: boolean;
+  readonly #keyring: Keyring | undefined;
   #bytes: Buffer = Buffer.alloc(0);
   #length = 0;
   /** Nothing is decoded before this many bytes have arrived. */
   #wanted = 1;
-  #labelDone = false;
   #pushPull: PushPullReader | undefined;
 
-  /** `expectLabel` is true on the side that accepted the connection, because only requests carry a label. */
-  constructor(envelope: Envelope, expectLabel: boolean) {
-    this.#envelope = envelope;
-    this.#expectLabel = expectLabel;
+  constructor(keyring: Keyring | undefined) {
+    this.#keyring = keyring;
   }
 
   /** Adds the next chunk. After any result but "more", the reader must not be used again. */
@@ -120,35 +110,14 @@ export class StreamReader {
   }
 
   #read(): StreamProgress {
-    if (!this.#labelDone) {
-      const unfinished = this.#readLabel();
-      if (unfinished !== undefined) return unfinished;
-    }
     const bytes = this.#bytes.subarray(0, this.#length);
-    const { keyring, verifyIncoming } = this.#envelope;
     if (bytes[0] === messageType.encrypt) return this.#readEncrypted(bytes);
-    if (keyring !== undefined && verifyIncoming && bytes.length > 0)
-      return refused("undecryptable", "the stream is not encrypted");
+    if (this.#keyring !== undefined) return refused("undecryptable", "the stream is not encrypted");
     return this.#readPlain(bytes);
   }
 
-  /** Removes the label. Returns undefined when decoding can go on. */
-  #readLabel(): StreamProgress | undefined {
-    const bytes = this.#bytes.subarray(0, this.#length);
-    if (this.#expectLabel) {
-      if (bytes[0] === messageType.hasLabel && bytes.length < 2 + (bytes[1] ?? 255)) return more;
-      const split = splitLabel(bytes);
-      if (split === undefined || !labelFits(this.#envelope, split.label))
-        return refused("label", "the stream carries another label");
-      this.#bytes = split.rest;
-      this.#length = split.rest.length;
-    }
-    this.#labelDone = true;
-    return this.#length === 0 ? more : undefined;
-  }
-
   #readEncrypted(bytes: Buffer): StreamProgress {
-    const { keyring, label } = this.#envelope;
+    const keyring = this.#keyring;
     if (keyring === undefined)
       return refused("undecryptable", "the stream is encrypted, but this node has no keys");
     if (bytes.length < frameHeaderBytes) return more;
@@ -160,8 +129,8 @@ export class StreamReader {
       );
     this.#wanted = frameHeaderBytes + length;
     if (bytes.length < this.#wanted) return more;
-    const bound = Buffer.concat([bytes.subarray(0, frameHeaderBytes), label]);
-    const plain = keyring.open(bytes.subarray(frameHeaderBytes, this.#wanted), bound);
+    const frame = bytes.subarray(0, frameHeaderBytes);
+    const plain = keyring.open(bytes.subarray(frameHeaderBytes, this.#wanted), frame);
     if (plain === undefined) return refused("undecryptable", "no key decrypts the stream");
     return { kind: "message", message: readWhole(plain) };
   }

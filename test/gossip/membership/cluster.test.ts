@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../src/core/index.ts";
-import { Keyring, type Member, type MembershipInit } from "../../../src/gossip/index.ts";
+import type { Member, MembershipInit } from "../../../src/gossip/index.ts";
 import { TestCluster, type TestNode } from "../cluster-fixture.ts";
 
 const code = (wanted: Parameters<typeof isWeftError>[1]) => (error: unknown) => isWeftError(error, wanted);
@@ -143,20 +143,14 @@ test("pings over TCP keep nodes alive when all UDP packets are lost", () =>
     assert.ok(nodes.some(({ warnings }) => warnings.some((line) => line.includes("by TCP but not by UDP"))));
   }));
 
-test("a second node with the same name is reported as a conflict and ignored", async () => {
+test("a second node with the same name is counted as a conflict and ignored", async () => {
   const cluster = new TestCluster();
-  const conflicts: string[] = [];
-  const hooks = {
-    conflict: (one: { address: string }, other: { address: string }) =>
-      conflicts.push(`${one.address} ${other.address}`),
-  };
-  const [first] = await cluster.startMany(3, { hooks });
+  const [first] = await cluster.startMany(3);
   assert.ok(first !== undefined);
   const impostor = cluster.start("n2", {}, "10.0.5.5");
   await cluster.settle(impostor.membership.join([first.socketAddress]));
   cluster.timers.advance(5000);
   assert.equal(first.membership.member("n2")?.address, "10.0.0.2");
-  assert.ok(conflicts.includes("10.0.0.2 10.0.5.5"));
   assert.ok(first.membership.counters.refused.conflict > 0);
   cluster.close();
 });
@@ -203,7 +197,7 @@ test("user messages arrive by packet, by stream and by gossip, and too long ones
     );
   }));
 
-test("join rejects when no node answers, versions are incompatible or a hook refuses", async () => {
+test("join rejects when no node answers, or versions are incompatible", async () => {
   const cluster = new TestCluster();
   const node = cluster.start("n1");
   const nobody = { address: node.socketAddress.address, port: 1 };
@@ -211,70 +205,15 @@ test("join rejects when no node answers, versions are incompatible or a hook ref
   const other = cluster.start("n2", { delegateVersions: { min: 7, max: 9, current: 8 } });
   await assert.rejects(cluster.settle(other.membership.join([node.socketAddress])), code("GOSSIP_PROTOCOL"));
   assert.ok(node.sees(["n1"]) && other.sees(["n2"]));
-  const picky = cluster.start("n3", { hooks: { refuseMerge: () => "not today" } });
-  await assert.rejects(cluster.settle(picky.membership.join([node.socketAddress])), /not today/);
   cluster.close();
 });
 
-test("nodes of all protocol versions and both encryption versions understand each other", async () => {
+test("refuseAlive keeps a node out", async () => {
   const cluster = new TestCluster();
-  const keyring = () => new Keyring([Buffer.alloc(32, 3)]);
-  const first = cluster.start("v1", { protocol: 1, keyring: keyring() });
-  const all = [first];
-  for (const protocol of [2, 3, 4, 5]) {
-    const node = cluster.start(`v${protocol}`, {
-      protocol,
-      keyring: keyring(),
-    });
-    await cluster.settle(node.membership.join([first.socketAddress]));
-    all.push(node);
-  }
-  cluster.until("all see all", () => all.every((node) => node.sees(["v1", "v2", "v3", "v4", "v5"])), 10_000);
-  cluster.timers.advance(60_000);
-  assert.ok(all.every(({ membership }) => membership.counters.suspicions === 0));
-  for (const protocol of [0, 6, 1.5])
-    assert.throws(() => cluster.start("x", { protocol }), code("INVALID_OPTION"));
-  cluster.close();
-});
-
-test("clusters with different labels stay apart", async () => {
-  const cluster = new TestCluster();
-  const blue = cluster.start("blue", { label: "blue" });
-  const red = cluster.start("red", { label: "red" });
-  await assert.rejects(cluster.settle(red.membership.join([blue.socketAddress])), code("GOSSIP_UNREACHABLE"));
-  assert.ok(blue.membership.counters.refused.label > 0);
-  assert.ok(blue.sees(["blue"]));
-  cluster.close();
-});
-
-test("acks carry the payload of the hook, and refuseAlive keeps a node out", async () => {
-  const cluster = new TestCluster();
-  const pings: string[] = [];
-  const hooks = {
-    ackPayload: () => Buffer.from("here"),
-    pinged: (member: { name: string }, roundTrip: number, payload: Uint8Array) =>
-      pings.push(`${member.name} ${roundTrip > 0} ${Buffer.from(payload)}`),
-    refuseAlive: ({ name }: { name: string }) => (name === "n3" ? "no" : undefined),
-  };
+  const hooks = { refuseAlive: ({ name }: Member) => (name === "n3" ? "no" : undefined) };
   const [first] = await cluster.startMany(3, { hooks });
   cluster.timers.advance(5000);
-  assert.ok(pings.includes("n2 true here"));
   assert.ok(first?.sees(["n1", "n2"]));
-  cluster.close();
-});
-
-test("a repeated ping gives no round trip, because the answer may belong to either ping", async () => {
-  const cluster = new TestCluster(); // each packet takes at most 10 ms
-  const roundTrips: number[] = [];
-  const hooks = { pinged: (_member: Member, roundTrip: number) => roundTrips.push(roundTrip) };
-  const [first] = await cluster.startMany(2, { hooks });
-  const probes = first?.membership.counters.probes ?? 0;
-  cluster.network.partition(() => true);
-  cluster.until("a ping is lost", () => (first?.membership.counters.probes ?? 0) > probes, 5000);
-  cluster.network.heal();
-  cluster.timers.advance(5000);
-  assert.ok(roundTrips.length > 0);
-  assert.ok(Math.max(...roundTrips) <= 20, `${Math.max(...roundTrips)} ms`);
   cluster.close();
 });
 

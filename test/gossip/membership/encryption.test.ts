@@ -73,27 +73,3 @@ test("nodes without the key cannot join, and are logged at most once per second"
   assert.ok(first.sees(["n1", "n2", "n3"]));
   cluster.close();
 });
-
-test("a running cluster can be encrypted step by step without losing a member", async () => {
-  const cluster = new TestCluster();
-  let nodes = [...(await cluster.startMany(3))];
-  const names = ["n1", "n2", "n3"];
-  for (const step of [
-    { verifyIncoming: false, verifyOutgoing: false },
-    { verifyIncoming: false, verifyOutgoing: true },
-    { verifyIncoming: true, verifyOutgoing: true },
-  ]) {
-    for (const name of names) {
-      const old = cluster.node(name);
-      old.kill();
-      const node = cluster.start(name, { ...step, keyring: new Keyring([key(1)]) });
-      const seed = cluster.node(name === "n1" ? "n2" : "n1");
-      await cluster.settle(node.membership.join([seed.socketAddress]));
-      nodes = names.map((one) => cluster.node(one));
-      cluster.until("all see all", () => nodes.every((one) => one.sees(names)), 10_000);
-    }
-  }
-  cluster.timers.advance(30_000);
-  assert.ok(nodes.every((one) => one.sees(names)));
-  cluster.close();
-});

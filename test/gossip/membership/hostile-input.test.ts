@@ -15,11 +15,10 @@ import {
   wrapStreamMessage,
 } from "../../../src/gossip/wire/index.ts";
 import { TestCluster } from "../cluster-fixture.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
 import {
   alive,
   assertWell,
-  envelope,
+  clusterKeyring,
   key,
   maxMembers,
   refusedBy,
@@ -33,7 +32,7 @@ import {
 test("floods of invented nodes, ping requests and false reports are limited and counted", () =>
   withScene(4, (scene) => {
     const { cluster, target, packet } = scene;
-    const seal = (message: Buffer) => wrapPacket(envelope, bodyOf(message), false);
+    const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     for (let i = 0; i < 5000; i++) {
       packet(seal(alive(`flood-${i}`, 1, i & 0xff)));
       packet(
@@ -65,7 +64,7 @@ test("a node can refute again after forged reports have used up its incarnations
   withScene(10, ({ cluster, target, packet }) => {
     const suspect = (incarnation: number) => {
       const report = encodeFailureReport("suspect", { incarnation, node: "n1", from: "n3" });
-      packet(wrapPacket(envelope, bodyOf(report), false));
+      packet(wrapPacket(clusterKeyring, bodyOf(report), false));
       cluster.timers.advance(500);
     };
     for (let i = 1; i <= 256; i++) suspect(i * 2 ** 24 - 1);
@@ -86,7 +85,7 @@ test("an invented node with strange versions does not stop the exchanges of the 
       meta: Buffer.alloc(0),
     };
     const strange = encodeAlive({ ...phantom, versions: Uint8Array.of(5, 5, 5, 0, 0, 0) });
-    packet(wrapPacket(envelope, bodyOf(strange), false));
+    packet(wrapPacket(clusterKeyring, bodyOf(strange), false));
     cluster.timers.advance(100);
     assert.equal(target.membership.counters.refused.protocol, 1);
     const late = cluster.start("late", { keyring: new Keyring([key]) });
@@ -107,7 +106,7 @@ test("a member cannot have an address that stands for several hosts or for none"
     ];
     for (const address of addresses) {
       const invented = encodeAlive({ ...rest, node: address, address: Buffer.from(address, "hex") });
-      packet(wrapPacket(envelope, bodyOf(invented), false));
+      packet(wrapPacket(clusterKeyring, bodyOf(invented), false));
     }
     cluster.timers.advance(100);
     assert.equal(target.membership.counters.refused.malformed, addresses.length);
@@ -117,7 +116,7 @@ test("a member cannot have an address that stands for several hosts or for none"
 test("replayed packets change nothing", () =>
   withScene(5, (scene) => {
     const { cluster, target, packet } = scene;
-    const seal = (message: Buffer) => wrapPacket(envelope, bodyOf(message), false);
+    const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     const old = [
       alive("n2", 1, 2),
       encodeFailureReport("suspect", { incarnation: 1, node: "n2", from: "n3" }),
@@ -133,7 +132,7 @@ test("replayed packets change nothing", () =>
 
 test("nested packets and those with many malformed messages are refused", () =>
   withScene(6, ({ cluster, target, packet }) => {
-    const seal = (message: Buffer) => wrapPacket(envelope, bodyOf(message), false);
+    const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     packet(seal(encodeCompound(new Array<Buffer>(200).fill(Buffer.of(0, 0xc1)))));
     packet(seal(encodeCompound([encodeCompound([Buffer.from("\x08nested")])])));
     cluster.timers.advance(100);
@@ -152,7 +151,7 @@ test("names with control characters are refused and reach neither the log nor th
   assert.ok(target !== undefined);
   const attacker = cluster.network.transport(stranger);
   const name = "x\u001b[2J\nWARN all is lost";
-  const answer = wrapStreamMessage(plainEnvelope, encodeError(name), false);
+  const answer = wrapStreamMessage(undefined, encodeError(name));
   attacker.start({ packet: () => {}, stream: (stream) => stream.write(answer) });
   for (const message of [
     encodePing({ seqNo: 1, node: name, source }),
@@ -163,7 +162,7 @@ test("names with control characters are refused and reach neither the log nor th
     encodeFailureReport("dead", { incarnation: 1, node: name, from: name }),
     encodeFailureReport("suspect", { incarnation: 1, node: "n1", from: name }),
   ]) {
-    attacker.send(target.socketAddress, wrapPacket(plainEnvelope, bodyOf(message), false));
+    attacker.send(target.socketAddress, wrapPacket(undefined, bodyOf(message), false));
     cluster.timers.advance(1100); // a peer is logged at most once a second
   }
   await assert.rejects(cluster.settle(target.membership.join([stranger])), /control characters/);

@@ -1,9 +1,9 @@
 // A node under attack, and the messages that the attacker starts from. Seeds make the runs repeatable.
+
 import assert from "node:assert/strict";
 import { parseAddress } from "../../../src/core/index.ts";
 import { Keyring, type SocketAddress, type StreamEvents } from "../../../src/gossip/index.ts";
 import {
-  type Envelope,
   encodeAck,
   encodeAlive,
   encodeCompound,
@@ -13,19 +13,18 @@ import {
   encodePing,
   encodePushPull,
   encodeStreamUserMessage,
-  noSource,
 } from "../../../src/gossip/wire/index.ts";
 import { type RandomBelow, seededBelow } from "../../seeded-random.ts";
 import { TestCluster, type TestNode } from "../cluster-fixture.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
+import { noSource } from "../wire/no-source.ts";
 
 export const key = Buffer.alloc(32, 5);
 export const maxMembers = 300;
 export const stranger: SocketAddress = { address: parseAddress("10.9.9.9"), port: 7946 };
 export const versions = Uint8Array.of(1, 5, 2, 0, 0, 0);
 export const source = { address: Buffer.of(10, 9, 9, 9), port: 7946, node: "n2" };
-export const envelope: Envelope = { ...plainEnvelope, keyring: new Keyring([key]) };
-export const foreignEnvelope: Envelope = { ...envelope, keyring: new Keyring([Buffer.alloc(32, 6)]) };
+export const clusterKeyring = new Keyring([key]);
+export const foreignKeyring = new Keyring([Buffer.alloc(32, 6)]);
 
 export const alive = (node: string, incarnation: number, last = 3) =>
   encodeAlive({

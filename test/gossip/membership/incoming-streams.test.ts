@@ -5,7 +5,6 @@ import { Keyring } from "../../../src/gossip/index.ts";
 import type { Stream } from "../../../src/gossip/transport/index.ts";
 import { encodeStreamUserMessage, wrapStreamMessage } from "../../../src/gossip/wire/index.ts";
 import { TestCluster, type TestNode } from "../cluster-fixture.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
 
 const keyring = new Keyring([Buffer.alloc(32, 5)]);
 const memberAddress = "10.0.0.2";
@@ -13,8 +12,7 @@ const manyAddresses = Array.from({ length: 200 }, (_, i) => `10.9.9.${i + 1}`);
 
 /** Returns a request with the key. */
 function honest(bytes: number): Buffer {
-  const envelope = { ...plainEnvelope, keyring };
-  return wrapStreamMessage(envelope, encodeStreamUserMessage(Buffer.alloc(bytes, "x")), true);
+  return wrapStreamMessage(keyring, encodeStreamUserMessage(Buffer.alloc(bytes, "x")));
 }
 
 /** Returns the first `sent` bytes of an encrypted message, as anybody can make them without the key. */

@@ -11,7 +11,6 @@ import {
   wrapPacket,
 } from "../../../src/gossip/wire/index.ts";
 import { TestCluster } from "../cluster-fixture.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
 
 /** Sends each message in a packet from another address, within one second. Returns the number of warnings. */
 async function warningsAfter(messages: readonly Buffer[], delegate?: ClusterDelegate) {
@@ -21,7 +20,7 @@ async function warningsAfter(messages: readonly Buffer[], delegate?: ClusterDele
   const before = target.warnings.length;
   for (const [i, message] of messages.entries()) {
     const from = { address: parseAddress(`10.${1 + (i >> 16)}.${(i >> 8) & 255}.${i & 255}`), port: 7946 };
-    cluster.network.sendPacket(from, target.socketAddress, wrapPacket(plainEnvelope, bodyOf(message), false));
+    cluster.network.sendPacket(from, target.socketAddress, wrapPacket(undefined, bodyOf(message), false));
   }
   cluster.timers.advance(100);
   cluster.close();

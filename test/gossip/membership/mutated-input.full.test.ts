@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bodyOf, wrapPacket, wrapStreamMessage } from "../../../src/gossip/wire/index.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
 import {
   assertWell,
-  envelope,
-  foreignEnvelope,
+  clusterKeyring,
+  foreignKeyring,
   honest,
   honestStreams,
   mutated,
@@ -22,14 +21,14 @@ test("100,000 mutated packets without the key change nothing and are counted", (
     const count = 100_000;
     for (let i = 0; i < count; i++) {
       const body = bodyOf(mutated(one(honest, below), below));
-      const plain = wrapPacket(plainEnvelope, body, below(2) === 0);
+      const plain = wrapPacket(undefined, body, below(2) === 0);
       const sealed = wrapPacket(
-        below(2) === 0 ? envelope : foreignEnvelope,
+        below(2) === 0 ? clusterKeyring : foreignKeyring,
         bodyOf(one(honest, below)),
         false,
       );
       // One flipped bit makes an encrypted packet as invalid as another key does.
-      const at = 1 + below(sealed.length - 1); // the first byte, the version, is not authenticated
+      const at = below(sealed.length);
       sealed[at] = (sealed[at] ?? 0) ^ (1 << below(8));
       packet(i % 2 === 0 ? plain : sealed);
       if (i % 1000 === 0) cluster.timers.advance(20);
@@ -37,10 +36,7 @@ test("100,000 mutated packets without the key change nothing and are counted", (
     cluster.timers.advance(1000);
     assert.deepEqual(view(target), before);
     assert.deepEqual(target.received, []);
-    assert.equal(
-      target.membership.counters.refused.undecryptable,
-      count - target.membership.counters.refused.label,
-    );
+    assert.equal(target.membership.counters.refused.undecryptable, count);
     assertWell(scene);
   }));
 
@@ -48,7 +44,7 @@ test("100,000 mutated messages that are encrypted correctly do not crash a node 
   withScene(2, (scene) => {
     const { cluster, target, below, packet } = scene;
     for (let i = 0; i < 100_000; i++) {
-      packet(wrapPacket(envelope, bodyOf(mutated(one(honest, below), below)), below(2) === 0));
+      packet(wrapPacket(clusterKeyring, bodyOf(mutated(one(honest, below), below)), below(2) === 0));
       if (i % 500 === 0) cluster.timers.advance(20);
     }
     cluster.timers.advance(1000);
@@ -64,7 +60,7 @@ test("20,000 mutated streams do not crash a node or fill its memory", () =>
     for (let i = 0; i < 20_000; i++) {
       const message = mutated(one(honestStreams, below), below);
       const isSealed = i % 2 === 0;
-      const wrapped = wrapStreamMessage(isSealed ? envelope : plainEnvelope, message, true);
+      const wrapped = wrapStreamMessage(isSealed ? clusterKeyring : undefined, message);
       stream(isSealed && below(4) === 0 ? mutated(wrapped, below) : wrapped);
       if (i % 50 === 0) cluster.timers.advance(10);
       if (i % 2000 === 0) cluster.timers.advance(11_000); // lets incomplete streams time out

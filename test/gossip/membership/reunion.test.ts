@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
 import { bodyOf, encodeAlive, encodePing, wrapPacket } from "../../../src/gossip/wire/index.ts";
 import { TestCluster, type TestNode } from "../cluster-fixture.ts";
-import { plainEnvelope } from "../wire/plain-envelope.ts";
 
 const nameOf = ({ membership }: TestNode) => membership.self;
 
@@ -102,7 +101,7 @@ function strangerOf(cluster: TestCluster) {
     answers: [] as Buffer[],
     streams: 0,
     send: ({ socketAddress }: TestNode, message: Buffer) =>
-      transport.send(socketAddress, wrapPacket(plainEnvelope, bodyOf(message), false)),
+      transport.send(socketAddress, wrapPacket(undefined, bodyOf(message), false)),
   };
   transport.start({
     packet: (packet) => stranger.answers.push(packet),

@@ -1,12 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  lanProfile,
-  localProfile,
-  pushPullInterval,
-  wanProfile,
-} from "../../../src/gossip/membership/profile.ts";
+import { lanProfile, pushPullInterval } from "../../../src/gossip/membership/profile.ts";
 import { Suspicion, suspicionTimeout, suspicionTimes } from "../../../src/gossip/membership/suspicion.ts";
+import { localProfile, wanProfile } from "../simulation/profiles.ts";
 import { VirtualTimers } from "../simulation/virtual-timers.ts";
 
 test("suspicion times and push/pull intervals are those of memberlist", () => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../src/core/index.ts";
-import { maxAdvance } from "../../../src/gossip/lamport-clock.ts";
+import { highestHonestTime } from "../../../src/gossip/networkdb/bounded-clock.ts";
 import type { NetworkDb } from "../../../src/gossip/networkdb/index.ts";
 import type { Message } from "../../../src/gossip/networkdb/messages.ts";
 import { decodeMessage, encodeMessage } from "../../../src/gossip/networkdb/wire/codec.ts";
@@ -119,7 +119,7 @@ function absurd(below: RandomBelow): Message {
     5,
     1_000,
     2 ** 42,
-    maxAdvance * 3,
+    highestHonestTime * 3,
     2 ** 53,
     2 ** 63,
     2 ** 64 - 2048,

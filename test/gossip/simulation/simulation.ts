@@ -2,18 +2,18 @@ import { addressToBytes, type IpAddress, parseAddress, type Random } from "../..
 import {
   type ClusterDelegate,
   type Environment,
-  gossipProfiles,
   Keyring,
   type Member,
   type MemberRecord,
   Membership,
   type SocketAddress,
   type Transport,
-  versionBytes,
 } from "../../../src/gossip/index.ts";
+import { versionBytes } from "../../../src/gossip/membership/versions.ts";
 import { randomBelow } from "../../../src/gossip/random.ts";
 import { curveStep, type Figures, median, type SimulationInit, shares } from "./figures.ts";
 import { MemoryNetwork, type TrafficCounters } from "./memory-network.ts";
+import { gossipProfiles } from "./profiles.ts";
 import { seededRandom } from "./seeded-random.ts";
 import { VirtualTimers } from "./virtual-timers.ts";
 
@@ -203,10 +203,7 @@ const port = 7946;
 
 function recordOf(index: number): MemberRecord & SocketAddress {
   const address: IpAddress = parseAddress(`10.${index >> 16}.${(index >> 8) & 0xff}.${index & 0xff}`);
-  const versions = versionBytes({
-    protocol: { min: 1, max: 5, current: 2 },
-    delegate: { min: 0, max: 0, current: 0 },
-  });
+  const versions = versionBytes();
   return {
     name: `node-${index}`,
     address,

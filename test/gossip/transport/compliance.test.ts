@@ -1,4 +1,5 @@
 // Runs the same tests on each transport: the memory network, sockets, and sockets in another network namespace.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
@@ -9,13 +10,13 @@ import {
   openSocketTransport,
   type SocketAddress,
   type Stream,
-  socketsWithin,
   type Transport,
 } from "../../../src/gossip/index.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { MemoryNetwork } from "../simulation/memory-network.ts";
 import { seededRandom } from "../simulation/seeded-random.ts";
 import { VirtualTimers } from "../simulation/virtual-timers.ts";
+import { socketsWithin } from "./sockets-within.ts";
 
 /** Two transports that reach each other. `pass` lets some time pass for them. */
 interface Pair {

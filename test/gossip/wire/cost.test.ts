@@ -9,7 +9,6 @@ import {
   StreamReader,
   wrapStreamMessage,
 } from "../../../src/gossip/wire/index.ts";
-import { plainEnvelope as plain } from "./plain-envelope.ts";
 
 const node = (name: string, meta = Buffer.alloc(0)): PushNode => ({
   node: name,
@@ -33,7 +32,7 @@ const head = (nodes: number) =>
     .text("UserStateLen")
     .int(0).written;
 
-const read = (bytes: Buffer) => new StreamReader(plain, true).push(bytes);
+const read = (bytes: Buffer) => new StreamReader(undefined).push(bytes);
 
 test("a push/pull that announces a million nodes is refused", () => {
   assert.equal(read(head(1 << 20)).kind, "refused");
@@ -43,7 +42,7 @@ test("the state of a large cluster passes", () => {
   const meta = Buffer.alloc(512, "role=web,dc=eu");
   const nodes = Array.from({ length: 10_000 }, (_, i) => node(`host-${i}`, meta));
   const message = encodePushPull({ join: false, nodes, userState: Buffer.alloc(0) });
-  const progress = read(wrapStreamMessage(plain, message, true));
+  const progress = read(wrapStreamMessage(undefined, message));
   assert.ok(progress.kind === "message" && progress.message.kind === "pushPull");
   assert.equal(progress.message.pushPull.nodes.length, nodes.length);
 });
@@ -77,7 +76,7 @@ test("endless unknown fields are refused early, because each new chunk makes the
     head(1),
   ])
     for (const fields of [manyFields, oneField]) {
-      const reader = new StreamReader(plain, true);
+      const reader = new StreamReader(undefined);
       let progress = reader.push(Buffer.concat([start, fields]));
       for (let chunks = 0; chunks < 3 && progress.kind === "more"; chunks++) progress = reader.push(pairs);
       assert.equal(progress.kind, "refused", `${start.toString("hex")} ${fields.toString("hex")}`);

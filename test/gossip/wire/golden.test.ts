@@ -1,4 +1,5 @@
 // The expected bytes were generated with go-msgpack v2 and with Go's crypto/aes.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -10,7 +11,6 @@ import {
   decodeIndirectPing,
   decodeNack,
   decodePing,
-  type Envelope,
   encodeAck,
   encodeAlive,
   encodeCompound,
@@ -19,10 +19,8 @@ import {
   encodeNack,
   encodePing,
   Keyring,
-  labelOf,
   MsgpackReader,
   MsgpackWriter,
-  noSource,
   openPacket,
   readPushNode,
   readPushPullHead,
@@ -30,6 +28,7 @@ import {
   writePushNode,
   writePushPullHead,
 } from "../../../src/gossip/wire/index.ts";
+import { noSource } from "./no-source.ts";
 
 const bytes = (hex: string) => Buffer.from(hex.replaceAll(" ", ""), "hex");
 const none = new Uint8Array(0);
@@ -149,33 +148,19 @@ test("a compound is encoded and decoded as in Go", () => {
   assert.deepEqual([parts, cutOff], [[ping, alive], 0]);
 });
 
-const open: Envelope = {
-  label: labelOf(""),
-  skipInboundLabelCheck: false,
-  keyring: undefined,
-  verifyIncoming: true,
-  verifyOutgoing: true,
-  sealVersion: 1,
-};
 const keyring = new Keyring([Buffer.from("0123456789abcdef")], () => Buffer.from("NONCE-12byte"));
 const packets = [
-  { name: "a CRC", envelope: open, crc: true, hex: `0c752fdf22${ping}` },
+  { name: "a CRC", keyring: undefined, crc: true, hex: `0c752fdf22${ping}` },
   {
     name: "AES-GCM",
-    envelope: { ...open, keyring },
+    keyring,
     crc: false,
     hex: "014e4f4e43452d31326279746512b1691444b239c56017cee7656639b341bc93a72151acb768dba760a2b17f3a32",
   },
-  {
-    name: "AES-GCM and a label",
-    envelope: { ...open, keyring, label: labelOf("lab") },
-    crc: false,
-    hex: "f4036c6162014e4f4e43452d31326279746512b1691444b239c56017cee7656639b341135365835663b022bc36e288c6844912",
-  },
 ];
-for (const { name, envelope, crc, hex } of packets) {
+for (const { name, keyring, crc, hex } of packets) {
   test(`a packet with ${name} is encoded and decoded as in Go`, () => {
-    assert.equal(wrapPacket(envelope, bodyOf(bytes(ping)), crc).toString("hex"), hex);
-    assert.deepEqual(openPacket(envelope, bytes(hex)), { message: bytes(ping) });
+    assert.equal(wrapPacket(keyring, bodyOf(bytes(ping)), crc).toString("hex"), hex);
+    assert.deepEqual(openPacket(keyring, bytes(hex)), { message: bytes(ping) });
   });
 }

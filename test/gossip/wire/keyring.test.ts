@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { isWeftError } from "../../../src/core/index.ts";
-import { Keyring, type SealVersion, sealOverhead } from "../../../src/gossip/wire/index.ts";
+import { Keyring, sealOverhead } from "../../../src/gossip/wire/index.ts";
 
 const key = (length: number, fill: number) => Buffer.alloc(length, fill);
 const none = Buffer.alloc(0);
@@ -10,18 +10,16 @@ const refused = (error: unknown) => isWeftError(error, "GOSSIP_KEY");
 
 test("every keyring with the key decrypts, but only with the same authenticated data", () => {
   const sizes = fc.constantFrom(16, 24, 32);
-  const version = fc.constantFrom<SealVersion>(0, 1);
   fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 2000 }),
       fc.uint8Array({ maxLength: 40 }),
       sizes,
-      version,
-      (plain, bound, size, v) => {
+      (plain, bound, size) => {
         const sender = new Keyring([key(size, 1)]);
         const receiver = new Keyring([key(32, 9), key(16, 8), key(size, 1)]);
-        const sealed = sender.seal(plain, bound, v, none);
-        assert.ok(sealed.length - plain.length <= sealOverhead(v));
+        const sealed = sender.seal(plain, bound).subarray(bound.length);
+        assert.equal(sealed.length - plain.length, sealOverhead);
         assert.deepEqual(receiver.open(sealed, bound), Buffer.from(plain));
         assert.equal(receiver.open(sealed, Buffer.concat([bound, Buffer.of(1)])), undefined);
       },
@@ -31,8 +29,8 @@ test("every keyring with the key decrypts, but only with the same authenticated 
 
 test("changed data and data of an unknown key are refused", () => {
   const ring = new Keyring([key(16, 1)]);
-  const sealed = ring.seal(Buffer.from("hello"), none, 1, none);
-  for (let at = 1; at < sealed.length; at++) {
+  const sealed = ring.seal(Buffer.from("hello"));
+  for (let at = 0; at < sealed.length; at++) {
     const changed = Buffer.from(sealed);
     changed[at] = (changed[at] ?? 0) ^ 1;
     assert.equal(ring.open(changed, none), undefined, `byte ${at}`);
@@ -40,20 +38,6 @@ test("changed data and data of an unknown key are refused", () => {
   assert.equal(new Keyring([key(16, 2)]).open(sealed, none), undefined);
   for (let end = 0; end < sealed.length; end++)
     assert.equal(ring.open(sealed.subarray(0, end), none), undefined);
-});
-
-test("a changed version byte is detected unless the message ends like padding", () => {
-  const ring = new Keyring([key(16, 1)]);
-  const asVersion0 = (plain: string) => {
-    const sealed = ring.seal(Buffer.from(plain, "latin1"), none, 1, none);
-    sealed[0] = 0;
-    return ring.open(sealed, none)?.toString("latin1");
-  };
-  assert.equal(asVersion0("fourteen bytes"), undefined);
-  assert.equal(asVersion0("fourteen bytes\x02\x01"), "fourteen bytes\x02"); // the protocol cannot detect this
-  assert.equal(asVersion0("fourteen bytes\x03\x03"), undefined);
-  assert.equal(asVersion0("fifteen bytes..\x00"), undefined);
-  assert.equal(asVersion0("\x11".repeat(16)), undefined);
 });
 
 test("keys are installed, used and removed, but not the primary key", () => {
@@ -65,7 +49,7 @@ test("keys are installed, used and removed, but not the primary key", () => {
   assert.throws(() => ring.remove(key(16, 1)), refused);
   ring.use(key(16, 2));
   assert.deepEqual(Buffer.from(ring.primary), key(16, 2));
-  const sealedBefore = new Keyring([key(16, 1)]).seal(Buffer.from("late"), none, 1, none);
+  const sealedBefore = new Keyring([key(16, 1)]).seal(Buffer.from("late"));
   assert.equal(ring.open(sealedBefore, none)?.toString(), "late"); // the old key still decrypts
   ring.remove(key(16, 1));
   ring.remove(key(16, 1));
@@ -80,6 +64,6 @@ test("a keyring refuses keys of a wrong length, and needs one", () => {
 test("nonces do not repeat", () => {
   const ring = new Keyring([key(16, 1)]);
   const nonces = new Set<string>();
-  for (let i = 0; i < 1000; i++) nonces.add(ring.seal(none, none, 1, none).subarray(1, 13).toString("hex"));
+  for (let i = 0; i < 1000; i++) nonces.add(ring.seal(none).subarray(1, 13).toString("hex"));
   assert.equal(nonces.size, 1000);
 });

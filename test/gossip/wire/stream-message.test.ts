@@ -2,31 +2,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import {
-  type Envelope,
   encodePing,
   encodePushPull,
   encodeStreamUserMessage,
   Keyring,
-  labelOf,
-  noSource,
   type StreamProgress,
   StreamReader,
   wrapStreamMessage,
 } from "../../../src/gossip/wire/index.ts";
-import { plainEnvelope as plain } from "./plain-envelope.ts";
+import { noSource } from "./no-source.ts";
 
 const ring = new Keyring([Buffer.alloc(16, 1)]);
-const envelopes = fc.record({
-  label: fc.constantFrom(labelOf(""), labelOf("lab")),
-  skipInboundLabelCheck: fc.constant(false),
-  keyring: fc.constantFrom(undefined, ring),
-  verifyIncoming: fc.boolean(),
-  verifyOutgoing: fc.constant(true),
-  sealVersion: fc.constantFrom<0 | 1>(0, 1),
-});
 
-function feed(envelope: Envelope, bytes: Buffer, cuts: readonly number[]): StreamProgress {
-  const reader = new StreamReader(envelope, true);
+function feed(keyring: Keyring | undefined, bytes: Uint8Array, cuts: readonly number[]): StreamProgress {
+  const reader = new StreamReader(keyring);
   let at = 0;
   for (const cut of [...cuts, bytes.length]) {
     if (at === bytes.length) break;
@@ -54,14 +43,14 @@ test("a push/pull survives every wrapping and every division into chunks", () =>
   const cuts = fc.array(fc.integer({ min: 1, max: 60 }), { maxLength: 60 });
   fc.assert(
     fc.property(
-      envelopes,
+      fc.constantFrom(undefined, ring),
       nodes,
       fc.uint8Array({ maxLength: 3000 }),
       fc.boolean(),
       cuts,
-      (envelope, list, userState, join, at) => {
-        const sent = wrapStreamMessage(envelope, encodePushPull({ join, nodes: list, userState }), true);
-        const got = feed(envelope, sent, at);
+      (keyring, list, userState, join, at) => {
+        const sent = wrapStreamMessage(keyring, encodePushPull({ join, nodes: list, userState }));
+        const got = feed(keyring, sent, at);
         assert.ok(got.kind === "message" && got.message.kind === "pushPull", JSON.stringify(got));
         const { pushPull } = got.message;
         assert.equal(pushPull.join, join);
@@ -90,34 +79,32 @@ test("a push/pull survives every wrapping and every division into chunks", () =>
 
 test("user messages and pings can arrive byte by byte", () => {
   const bytewise = new Array<number>(200).fill(1);
-  const user = feed(plain, encodeStreamUserMessage(Buffer.from("hello")), bytewise);
+  const user = feed(undefined, encodeStreamUserMessage(Buffer.from("hello")), bytewise);
   assert.ok(user.kind === "message" && user.message.kind === "user");
   assert.equal(Buffer.from(user.message.message).toString(), "hello");
-  const ping = feed(plain, encodePing({ seqNo: 7, node: "n1", source: noSource }), bytewise);
+  const ping = feed(undefined, encodePing({ seqNo: 7, node: "n1", source: noSource }), bytewise);
   assert.ok(ping.kind === "message" && ping.message.kind === "ping" && ping.message.ping.seqNo === 7);
 });
 
-test("plain, foreign, wrongly labelled and too long streams are refused", () => {
-  const secure = { ...plain, keyring: ring };
+test("plain, foreign and too long streams are refused", () => {
   const user = encodeStreamUserMessage(Buffer.from("hello"));
-  const why = (envelope: Envelope, bytes: Buffer) => {
-    const got = feed(envelope, bytes, []);
+  const why = (keyring: Keyring | undefined, bytes: Uint8Array) => {
+    const got = feed(keyring, bytes, []);
     return got.kind === "refused" ? got.why : got.kind;
   };
-  assert.equal(why(secure, user), "undecryptable");
-  const foreign = { ...plain, keyring: new Keyring([Buffer.alloc(16, 2)]) };
-  assert.equal(why(secure, wrapStreamMessage(foreign, user, true)), "undecryptable");
-  assert.equal(why(plain, wrapStreamMessage(secure, user, true)), "undecryptable");
-  assert.equal(why({ ...plain, label: labelOf("lab") }, user), "label");
-  assert.equal(why(secure, Buffer.of(10, 0xff, 0xff, 0xff, 0xff)), "malformed");
-  assert.equal(why(plain, Buffer.from("0681a54e6f646573ce7fffffff", "hex")), "malformed");
-  assert.equal(why(plain, Buffer.of(77, 1)), "malformed");
+  assert.equal(why(ring, user), "undecryptable");
+  const foreign = new Keyring([Buffer.alloc(16, 2)]);
+  assert.equal(why(ring, wrapStreamMessage(foreign, user)), "undecryptable");
+  assert.equal(why(undefined, wrapStreamMessage(ring, user)), "undecryptable");
+  assert.equal(why(ring, Buffer.of(10, 0xff, 0xff, 0xff, 0xff)), "malformed");
+  assert.equal(why(undefined, Buffer.from("0681a54e6f646573ce7fffffff", "hex")), "malformed");
+  assert.equal(why(undefined, Buffer.of(77, 1)), "malformed");
 });
 
 test("a stream may carry 20 MiB and not more", () => {
   const user = encodeStreamUserMessage(Buffer.alloc(20 << 20));
-  assert.equal(feed(plain, user, []).kind, "message");
-  const tooLong = feed(plain, Buffer.concat([user, Buffer.alloc(2048)]), []);
+  assert.equal(feed(undefined, user, []).kind, "message");
+  const tooLong = feed(undefined, Buffer.concat([user, Buffer.alloc(2048)]), []);
   assert.ok(tooLong.kind === "refused" && tooLong.why === "malformed");
   assert.match(tooLong.detail, /more than 20972544 bytes/);
 });

@@ -3,7 +3,7 @@ import type { Id } from "../../../../src/core/index.ts";
 import { Keyring } from "../../../../src/gossip/index.ts";
 import type { TableEvent } from "../../../../src/gossip/networkdb/messages.ts";
 import { encodeMessage } from "../../../../src/gossip/networkdb/wire/codec.ts";
-import { encodeFailureReport, labelOf, messageType } from "../../../../src/gossip/wire/index.ts";
+import { encodeFailureReport, messageType } from "../../../../src/gossip/wire/index.ts";
 import type { Scene } from "./scene.ts";
 
 /** An entry of gossip as the liar wants it. `node` is the author that it names. */
@@ -34,7 +34,7 @@ function send({ cluster, liar, hosts }: Scene, message: Buffer): void {
   if (fabric === undefined) return;
   const secret = Buffer.from(fabric.keyring.keys[0], "base64");
   const keyring = new Keyring([new Uint8Array(hkdfSync("sha256", secret, "", "weft gossip", 32))]);
-  const packet = keyring.seal(message, labelOf(""), 1, Buffer.alloc(0));
+  const packet = keyring.seal(message);
   const port = fabric.gossipPort;
   // The liar's own daemon would take back what is said in its name.
   for (const { address } of hosts.filter((host) => host !== liar))
