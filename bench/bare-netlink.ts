@@ -1,6 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { resolverTable } from "../src/cnm/names/resolver-table.ts";
+import { parseAddress, parseInterfaceAddress, parsePrefix } from "../src/core/index.ts";
 import { element, hostTable } from "../src/drivers/firewall/table.ts";
 import { inNetns, openNetns, removeNetns } from "../src/kernel/index.ts";
 import {
@@ -10,9 +11,6 @@ import {
   NETLINK_ROUTE,
   NetlinkSocket,
   nftables,
-  parseAddress,
-  parseInterfaceAddress,
-  parsePrefix,
   rtnetlink,
 } from "../src/kernel/netlink/index.ts";
 import { close } from "../src/kernel/syscalls.ts";

@@ -2,7 +2,7 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type Network } from "../src/index.ts";
-import { unmountPrivateFolder } from "../src/kernel/netlink/index.ts";
+import { unmountPrivateFolder } from "../src/kernel/index.ts";
 import { WireDriver } from "../test/cnm/wire-driver.ts";
 import { type TestNetns, withNetns } from "../test/netns-fixture.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";

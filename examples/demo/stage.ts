@@ -2,19 +2,17 @@
 import { closeSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type InterfaceAddress, parseInterfaceAddress } from "../../src/core/index.ts";
+import { mountPrivateFolder, unmountPrivateFolder } from "../../src/kernel/index.ts";
 import {
   createNetns,
-  type InterfaceAddress,
   inNetnsAt,
-  mountPrivateFolder,
   NETLINK_ROUTE,
   type NetlinkRequest,
   NetlinkSocket,
   openNetns,
-  parseInterfaceAddress,
   removeNetns,
   rtnetlink,
-  unmountPrivateFolder,
 } from "../../src/kernel/netlink/index.ts";
 
 const { addAddress, changeLink, createLink, IFA_F_NODAD } = rtnetlink;

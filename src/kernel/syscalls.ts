@@ -127,7 +127,6 @@ export const EPOLL_CTL_MOD = 3;
 export const epollEventBytes = process.arch === "x64" ? 12 : 16;
 export const epollDataOffset = process.arch === "x64" ? 4 : 8;
 export const O_RDONLY = 0;
-export const O_WRONLY = 1;
 export const O_RDWR = 2;
 export const O_CREAT = 0o100;
 export const O_EXCL = 0o200;

@@ -3,18 +3,10 @@
  * them. Message layouts are declared as data. This module does not depend on weft's networks.
  */
 export {
-  type InterfaceAddress,
-  parseAddress,
-  parseInterfaceAddress,
-  parsePrefix,
-} from "../../core/index.ts";
-export {
   createNetns,
   inNetnsAt,
-  mountPrivateFolder,
   openNetns,
   removeNetns,
-  unmountPrivateFolder,
 } from "../netns.ts";
 export * from "./attributes.ts";
 export * as conntrack from "./conntrack/index.ts";

@@ -32,12 +32,6 @@ export function createFlags(options: CreateOptions | undefined): number {
   return options?.exclusive ? NLM_F_CREATE | NLM_F_EXCL : NLM_F_CREATE;
 }
 
-/**
- * The kernel's answer to a batch with an outdated generation (Linux: net/netfilter/nfnetlink.c,
- * nfnetlink_rcv_batch). From include/uapi/asm-generic/errno.h.
- */
-const ERESTART = 85;
-
 /** Codec for the NFNL_BATCH_* attributes. */
 const batchAttributes = attributes({ generation: attribute(1, u32be) });
 
@@ -98,11 +92,6 @@ export function tryCommit(
   }
   const [first = begin ?? outcomes[changes.length]] = refused.values();
   return first === undefined ? undefined : { changes: refused, first };
-}
-
-/** Whether a transaction failed because its `generation` was outdated. */
-export function isGenerationConflict(error: unknown): boolean {
-  return error instanceof KernelError && error.errno === ERESTART;
 }
 
 /** Adds the name of the refused element to an error, if the kernel reported the element's offset. */

@@ -20,7 +20,6 @@ export {
   type Change,
   type CommitRefusals,
   commit,
-  isGenerationConflict,
   tryCommit,
 } from "./commit.ts";
 export type { Verdict } from "./data.ts";
@@ -43,10 +42,8 @@ export {
   addRule,
   deleteRule,
   flushChain,
-  flushTable,
   type Rule,
   type RuleStep,
-  replaceRule,
 } from "./rule.ts";
 export * from "./rules/index.ts";
 export { addSet, deleteSet, type SetType } from "./set.ts";
@@ -54,7 +51,6 @@ export { addTable, deleteTable } from "./table.ts";
 export {
   type ChainDefinition,
   createTable,
-  readTable,
   readTables,
   rebuildTable,
   type TableDefinition,

@@ -1,6 +1,6 @@
 import { compact } from "../../../core/index.ts";
 import { attribute, attributes, nested } from "../attributes.ts";
-import { NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE } from "../message.ts";
+import { NLM_F_APPEND, NLM_F_CREATE } from "../message.ts";
 import { bytes, type Codec, text, u32be, u64be } from "../wire.ts";
 import type { ChainName } from "./chain.ts";
 import type { Register } from "./codecs.ts";
@@ -82,17 +82,18 @@ const describeRule = (name: RuleName) => describe("rule", name, name.chain, `han
 export function addRule(chain: ChainName, rule: RuleDefinition, place?: RulePlace): readonly Change[] {
   const position = typeof place === "object" ? ("after" in place ? place.after : place.before) : undefined;
   const appends = place === undefined || (typeof place === "object" && "after" in place);
-  return ruleChanges(chain, rule, {
+  const sets: Change[] = [];
+  const expressions = rule.steps.map((step) => withoutAnonymous(chain, step, sets));
+  const userdata = commentUserdata(rule.comment);
+  const change = request({
+    call: "NFT_MSG_NEWRULE",
+    family: chain.family,
     flags: appends ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE,
-    value: compact({ position }),
     object: describeRules(chain),
+    codec: ruleAttributes,
+    value: { ...compact({ position }), table: chain.table, chain: chain.chain, expressions, userdata },
   });
-}
-
-/** Returns the changes that replace a rule. The new rule has a new handle. */
-export function replaceRule(name: RuleName, rule: RuleDefinition): readonly Change[] {
-  const value = { handle: name.handle };
-  return ruleChanges(name, rule, { flags: NLM_F_REPLACE, value, object: describeRule(name) });
+  return [...sets, change];
 }
 
 /** Returns the change that deletes a rule. */
@@ -107,11 +108,6 @@ export function flushChain(name: ChainName): readonly Change[] {
   return [ruleRequest("NFT_MSG_DELRULE", name, describeRules(name), { chain: name.chain })];
 }
 
-/** Returns the change that deletes the rules of all chains in a table. The chains and sets stay. */
-export function flushTable(name: TableName): readonly Change[] {
-  return [ruleRequest("NFT_MSG_DELRULE", name, describe("rules of table", name), {})];
-}
-
 function ruleRequest(
   call: MessageName,
   table: TableName,
@@ -120,34 +116,6 @@ function ruleRequest(
 ): Change {
   const { family } = table;
   return request({ call, family, object, codec: ruleAttributes, value: { table: table.table, ...value } });
-}
-
-function ruleChanges(
-  chain: ChainName,
-  rule: RuleDefinition,
-  init: {
-    readonly flags: number;
-    readonly object: string;
-    readonly value: { readonly handle?: bigint; readonly position?: bigint };
-  },
-): readonly Change[] {
-  const sets: Change[] = [];
-  const expressions = rule.steps.map((step) => withoutAnonymous(chain, step, sets));
-  const change = request({
-    call: "NFT_MSG_NEWRULE",
-    family: chain.family,
-    flags: init.flags,
-    object: init.object,
-    codec: ruleAttributes,
-    value: {
-      ...init.value,
-      table: chain.table,
-      chain: chain.chain,
-      expressions,
-      userdata: commentUserdata(rule.comment),
-    },
-  });
-  return [...sets, change];
 }
 
 /** Id of the last anonymous set. Ids must be unique only within a batch, so they may start again after 32 bits. */

@@ -7,7 +7,7 @@ import { listChains, listElements, listRules, listSets, listTables } from "./dum
 import { flushSet, sortElements } from "./element.ts";
 import type { Expression } from "./expressions/index.ts";
 import { getGeneration } from "./generation.ts";
-import { describe, type TableName } from "./protocol.ts";
+import type { TableName } from "./protocol.ts";
 import { addRule, flushChain, type Rule, type RuleDefinition, type RuleStep } from "./rule.ts";
 import { addSet, deleteSet, type NftSet, type SetType } from "./set.ts";
 import { addTable, deleteTable, type Table, type TableFlag } from "./table.ts";
@@ -59,18 +59,6 @@ export function createTable(definition: TableDefinition, options?: CreateOptions
 /** How often a table is read again because the rule set changed during the read. */
 const readAttempts = 50;
 
-/**
- * Reads a table. Returns undefined if it does not exist. Unless somebody changed the table, the result is
- * deeply equal to the definition that {@link createTable} received, apart from `kept`. Throws KernelError,
- * EAGAIN if the rule set kept changing during the read.
- */
-export function readTable(socket: NetlinkSocket, name: TableName): TableDefinition | undefined {
-  return whileUnchanged(socket, describe("table", name), () => {
-    const found = listTables(socket, name.family).find(({ table }) => table === name.table);
-    return found === undefined ? undefined : definitionOf(socket, found);
-  });
-}
-
 /** Result of {@link readTables}. */
 export interface TablesRead {
   readonly definitions: readonly TableDefinition[];
@@ -78,7 +66,10 @@ export interface TablesRead {
   readonly others: number;
 }
 
-/** Reads the tables of all families whose name `isWanted`. Throws the errors of {@link readTable}. */
+/**
+ * Reads the tables of all families whose name `isWanted`. Unless somebody changed a table, the result is deeply equal to the
+ * definition that {@link createTable} received, apart from `kept`. Throws KernelError, EAGAIN if the rule set kept changing.
+ */
 export function readTables(socket: NetlinkSocket, isWanted: (name: string) => boolean): TablesRead {
   return whileUnchanged(socket, "tables", () => {
     const tables = listTables(socket);

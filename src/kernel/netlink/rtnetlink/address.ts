@@ -7,13 +7,7 @@ import {
   lengthOf,
 } from "../../../core/index.ts";
 import { type Attributes, attribute, attributes } from "../attributes.ts";
-import {
-  type NetlinkMessage,
-  type NetlinkRequest,
-  NLM_F_CREATE,
-  NLM_F_EXCL,
-  NLM_F_REPLACE,
-} from "../message.ts";
+import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { ipAddress, struct, text, u8, u32, type Value } from "../wire.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
@@ -44,13 +38,8 @@ const addressAttributes = attributes({
   protocol: attribute(11, u8),
 });
 
-/** Flags of an address, IFA_F_* of include/uapi/linux/if_addr.h. */
-export const IFA_F_SECONDARY = 0x01;
-/** Skip duplicate address detection. The address is usable at once. */
+/** A flag of include/uapi/linux/if_addr.h: skip duplicate address detection. The address is usable at once. */
 export const IFA_F_NODAD = 0x02;
-export const IFA_F_PERMANENT = 0x80;
-/** Do not create a route to the address's prefix. */
-export const IFA_F_NOPREFIXROUTE = 0x200;
 
 /** A lifetime without end. */
 const INFINITY_LIFE_TIME = 0xffffffff;
@@ -119,11 +108,6 @@ function lifetimeOf({ validSeconds, preferredSeconds }: LinkAddress) {
 /** Builds the RTM_NEWADDR request that adds an address. Fails with EEXIST when the link has the address. */
 export function addAddress(address: LinkAddress): NetlinkRequest {
   return addressRequest("RTM_NEWADDR", RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, address);
-}
-
-/** Builds the RTM_NEWADDR request that adds an address or changes its flags, lifetimes and metric. */
-export function replaceAddress(address: LinkAddress): NetlinkRequest {
-  return addressRequest("RTM_NEWADDR", RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, address);
 }
 
 /** Builds the RTM_DELADDR request. Fails with EADDRNOTAVAIL when the link does not have the address. */

@@ -1,22 +1,9 @@
 import { compact, type IpAddress, type MacAddress } from "../../../core/index.ts";
-import {
-  type NetlinkMessage,
-  type NetlinkRequest,
-  NLM_F_APPEND,
-  NLM_F_CREATE,
-  NLM_F_EXCL,
-  NLM_F_REPLACE,
-} from "../message.ts";
+import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_REPLACE } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
 import { NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT, ndmsg, neighbourAttributes } from "./neighbour.ts";
 import { AF_BRIDGE, RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH } from "./protocol.ts";
-
-/**
- * MAC address of a VXLAN link's default FDB entry. Its destinations receive broadcast, multicast and unknown unicast
- * frames.
- */
-export const defaultFdbMac = "00:00:00:00:00:00" as MacAddress; // already in canonical form
 
 /** An entry in the forwarding table (FDB) of a VXLAN link or of a bridge. */
 export interface FdbEntry {
@@ -81,25 +68,12 @@ function defaultState(owner: FdbEntry["owner"]): number {
   return owner === "master" ? NUD_NOARP : NUD_PERMANENT;
 }
 
-/** Builds the RTM_NEWNEIGH request that creates an entry. Fails with EEXIST when the MAC address has an entry. */
-export function addFdbEntry(entry: FdbEntry): NetlinkRequest {
-  return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_EXCL, entry);
-}
-
 /**
  * Builds the RTM_NEWNEIGH request that creates an entry or changes its destination. A VXLAN link refuses it for
- * {@link defaultFdbMac}.
+ * its default entry, whose MAC address is all zeros.
  */
 export function replaceFdbEntry(entry: FdbEntry): NetlinkRequest {
   return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, entry);
-}
-
-/**
- * Builds the RTM_NEWNEIGH request that adds a destination to {@link defaultFdbMac}. Fails with EEXIST when the entry
- * has this destination.
- */
-export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
-  return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_APPEND, entry);
 }
 
 /**

@@ -3,7 +3,6 @@ export * from "./fdb.ts";
 export * from "./link.ts";
 export {
   IFF_LOOPBACK,
-  IFF_LOWER_UP,
   IFF_RUNNING,
   IFF_UP,
   type Ipv6Conf,

@@ -57,7 +57,6 @@ export const IFF_UP = 0x1;
 export const IFF_LOOPBACK = 0x8;
 export const IFF_RUNNING = 0x40;
 export const IFF_PROMISC = 0x100;
-export const IFF_LOWER_UP = 0x10000;
 
 /** Operational status of a link (RFC 2863), IF_OPER_* of include/uapi/linux/if.h. */
 export const operState = enumerated(u8, {

@@ -115,9 +115,6 @@ const peerCodec: Codec<VethPeer> = {
 /** VETH_INFO_PEER of include/uapi/linux/veth.h. */
 const vethOptions: Codec<VethOptions> = attributes({ peer: attribute(1, peerCodec) });
 
-/** enum vlan_flags of include/uapi/linux/if_vlan.h. */
-export const VLAN_FLAG_REORDER_HDR = 0x1;
-
 /** IFLA_VLAN_* of include/uapi/linux/if_link.h. */
 export const vlanOptions = attributes({
   /** VLAN id, 0 to 4094. */
@@ -132,9 +129,6 @@ export type VlanOptions = Attributes<typeof vlanOptions>;
 
 /** Mode of a macvlan link, enum macvlan_mode of include/uapi/linux/if_link.h. */
 const macvlanMode = enumerated(u32, { private: 1, vepa: 2, bridge: 4, passthru: 8, source: 16 });
-
-/** In passthru mode, do not make the parent link promiscuous. */
-export const MACVLAN_FLAG_NOPROMISC = 1;
 
 /** IFLA_MACVLAN_* of include/uapi/linux/if_link.h. */
 export const macvlanOptions = attributes({

@@ -1,12 +1,6 @@
 import { compact, type Family, type IpAddress, type MacAddress } from "../../../core/index.ts";
 import { attribute, attributes } from "../attributes.ts";
-import {
-  type NetlinkMessage,
-  type NetlinkRequest,
-  NLM_F_CREATE,
-  NLM_F_EXCL,
-  NLM_F_REPLACE,
-} from "../message.ts";
+import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_REPLACE } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { i32, ipAddress, linkLayerAddress, padding, struct, u8, u16, u16be, u32 } from "../wire.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
@@ -43,7 +37,6 @@ export const neighbourAttributes = attributes({
 });
 
 /** States of an entry, include/uapi/linux/neighbour.h. */
-export const NUD_REACHABLE = 0x02;
 export const NUD_NOARP = 0x40;
 export const NUD_PERMANENT = 0x80;
 
@@ -52,7 +45,6 @@ export const NTF_SELF = 0x02;
 /** The entry belongs to the bridge that has the link as a port. */
 export const NTF_MASTER = 0x04;
 export const NTF_PROXY = 0x08;
-export const NTF_EXT_LEARNED = 0x10;
 export const NTF_STICKY = 0x40;
 
 /** An entry of the ARP or neighbour discovery table. */
@@ -64,7 +56,7 @@ export interface Neighbour {
   readonly mac?: MacAddress | undefined;
   /** NUD_*. NUD_PERMANENT when absent in a request that creates an entry. */
   readonly state?: number | undefined;
-  /** NTF_*: NTF_PROXY, NTF_EXT_LEARNED. From include/uapi/linux/neighbour.h. */
+  /** NTF_*: NTF_PROXY and others, from include/uapi/linux/neighbour.h. */
   readonly flags?: number | undefined;
   /** NDA_PROTOCOL: the origin of the entry, RTPROT_*. */
   readonly protocol?: number | undefined;
@@ -87,11 +79,6 @@ function neighbourRequest(call: string, type: number, flags: number, one: Neighb
       neighbourAttributes.write(writer, { destination: one.address, mac: one.mac, protocol: one.protocol });
     },
   };
-}
-
-/** Builds the RTM_NEWNEIGH request that creates an entry. Fails with EEXIST when the address has an entry. */
-export function addNeighbour(neighbour: Neighbour): NetlinkRequest {
-  return neighbourRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_EXCL, neighbour);
 }
 
 /** Builds the RTM_NEWNEIGH request that creates or changes an entry. */

@@ -155,10 +155,8 @@ const routeAttributes = attributes({
 
 /** Routing tables, enum rt_class_t of include/uapi/linux/rtnetlink.h. */
 export const RT_TABLE_MAIN = 254;
-export const RT_TABLE_LOCAL = 255;
 /** Origin of a route. The kernel does not interpret values from RTPROT_STATIC up. */
 export const RTPROT_KERNEL = 2;
-export const RTPROT_BOOT = 3;
 const RTPROT_STATIC = 4;
 export const RTPROT_RA = 9;
 export const RTPROT_DHCP = 16;
@@ -167,10 +165,6 @@ const RT_SCOPE_UNIVERSE = 0;
 export const RT_SCOPE_LINK = 253;
 const RT_SCOPE_HOST = 254;
 const RT_SCOPE_NOWHERE = 255;
-/** Route flag: treat the gateway as reachable on the link, even if no address of the link covers it. */
-export const RTNH_F_ONLINK = 4;
-/** Route flag, only in answers: the link has no carrier. */
-export const RTNH_F_LINKDOWN = 16;
 /** Route flag, only in answers: the route is a cached copy and not an entry of a table. */
 const RTM_F_CLONED = 0x200;
 

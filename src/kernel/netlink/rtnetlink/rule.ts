@@ -1,14 +1,6 @@
-import {
-  addressPart,
-  compact,
-  type Family,
-  type IpAddress,
-  lengthOf,
-  type Prefix,
-  prefixOf,
-} from "../../../core/index.ts";
+import { compact, type Family, type IpAddress, type Prefix, prefixOf } from "../../../core/index.ts";
 import { type Attributes, attribute, attributes } from "../attributes.ts";
-import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
+import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { enumerated, ipAddress, padding, struct, text, u8, u16, u32, type Value } from "../wire.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
@@ -20,7 +12,6 @@ import {
   RTM_NEWRULE,
   unspecifiedAddress,
 } from "./protocol.ts";
-import { RT_TABLE_MAIN } from "./route.ts";
 
 /** FR_ACT_* of include/uapi/linux/fib_rules.h. */
 const ruleAction = enumerated(u8, {
@@ -34,7 +25,7 @@ const ruleAction = enumerated(u8, {
 });
 
 /** struct fib_rule_hdr of include/uapi/linux/fib_rules.h. */
-const fibRuleHeader = struct({
+export const fibRuleHeader = struct({
   family: u8,
   destinationLength: u8,
   sourceLength: u8,
@@ -48,7 +39,7 @@ const fibRuleHeader = struct({
 const portRange = struct({ first: u16, last: u16 });
 
 /** FRA_* of include/uapi/linux/fib_rules.h. */
-const ruleAttributes = attributes({
+export const ruleAttributes = attributes({
   to: attribute(1, ipAddress),
   from: attribute(2, ipAddress),
   iif: attribute(3, text),
@@ -66,9 +57,6 @@ const ruleAttributes = attributes({
   destinationPorts: attribute(24, portRange),
 });
 
-/** Rule flag: the rule applies to the packets that do not match. */
-export const FIB_RULE_INVERT = 0x2;
-
 /**
  * The value of FRA_SUPPRESS_PREFIXLEN that suppresses nothing. The kernel reports it for every rule without this
  * option.
@@ -78,13 +66,9 @@ const suppressNothing = 0xffffffff;
 /** A rule of policy routing: it selects packets and the routing table for them. */
 export interface Rule {
   readonly family: Family;
-  /** The kernel evaluates rules in ascending order of priority. It chooses the priority when absent in a request. */
+  /** The kernel evaluates rules in ascending order of priority. */
   readonly priority?: number | undefined;
-  /** `lookup` when absent. */
   readonly action?: Value<typeof ruleAction> | undefined;
-  /**
-   * When absent: RT_TABLE_MAIN in a request that creates a `lookup` rule, any table in a request that deletes a rule.
-   */
   readonly table?: number | undefined;
   /** Prefix of the packet's source address. */
   readonly from?: Prefix | undefined;
@@ -112,49 +96,6 @@ export interface Rule {
   readonly protocol?: number | undefined;
   /** FIB_RULE_*. */
   readonly flags?: number | undefined;
-}
-
-function ruleRequest(call: string, type: number, flags: number, rule: Rule): NetlinkRequest {
-  const makes = type === RTM_NEWRULE;
-  const { family, action, table, from, to, tos, flags: ruleFlags, ...rest } = rule;
-  const looksUp = action === undefined || action === "lookup";
-  const number = table ?? (makes && looksUp && rest.l3mdev !== 1 ? RT_TABLE_MAIN : 0);
-  return {
-    type,
-    flags,
-    call,
-    object: `rule ${rule.priority ?? ""} of IPv${family}`,
-    body(writer) {
-      fibRuleHeader.write(writer, {
-        family: familyNumber(family),
-        destinationLength: to === undefined ? 0 : lengthOf(to),
-        sourceLength: from === undefined ? 0 : lengthOf(from),
-        tos: tos ?? 0,
-        table: number < 256 ? number : 0,
-        action: action ?? (makes ? "lookup" : "unspecified"),
-        flags: ruleFlags ?? 0,
-      });
-      ruleAttributes.write(writer, {
-        ...rest,
-        from: from === undefined ? undefined : addressPart(from),
-        to: to === undefined ? undefined : addressPart(to),
-        table: number < 256 ? undefined : number,
-      });
-    },
-  };
-}
-
-/** Builds the RTM_NEWRULE request that creates a rule. Fails with EEXIST when the same rule exists. */
-export function addRule(rule: Rule): NetlinkRequest {
-  return ruleRequest("RTM_NEWRULE", RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, rule);
-}
-
-/**
- * Builds the RTM_DELRULE request for the first rule that matches all given members. Fails with ENOENT when none
- * matches.
- */
-export function deleteRule(rule: Rule): NetlinkRequest {
-  return ruleRequest("RTM_DELRULE", RTM_DELRULE, 0, rule);
 }
 
 /** Decodes RTM_NEWRULE or RTM_DELRULE for IPv4 and IPv6; returns undefined for other messages. */

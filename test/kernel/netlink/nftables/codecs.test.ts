@@ -6,7 +6,7 @@ import { register } from "../../../../src/kernel/netlink/nftables/codecs.ts";
 import { data } from "../../../../src/kernel/netlink/nftables/data.ts";
 import { inetProtocols } from "../../../../src/kernel/netlink/nftables/datatypes.ts";
 import { elementsFromWire, elementToWire } from "../../../../src/kernel/netlink/nftables/element.ts";
-import { expression } from "../../../../src/kernel/netlink/nftables/expressions/index.ts";
+import { expression } from "../../../../src/kernel/netlink/nftables/expressions/expression.ts";
 import { decodeFields, encodeFields } from "../../../../src/kernel/netlink/nftables/fields.ts";
 import {
   type Expression,
@@ -145,9 +145,6 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
     },
     ["kind"],
   ),
-  optional({ kind: fc.constant("redirect" as const), port: fc.constant(0), portEnd: fc.constant(4) }, [
-    "kind",
-  ]),
   optional(
     {
       kind: fc.constant("nat" as const),
@@ -218,26 +215,6 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
     with: fc.constantFrom("icmp", "tcp-reset", "icmpx"),
     code: fc.nat(13),
   }),
-  optional(
-    {
-      kind: fc.constant("queue" as const),
-      number: fc.nat(65535),
-      total: fc.integer({ min: 2, max: 9 }),
-      flags: fc.subarray(["bypass", "fanout"] as const, { minLength: 1 }),
-    },
-    ["kind"],
-  ),
-  optional(
-    {
-      kind: fc.constant("dynset" as const),
-      operation: fc.constantFrom("add" as const, "update" as const, "delete" as const),
-      set: name,
-      key: slot,
-      data: slot,
-      timeoutMs: fc.integer({ min: 1, max: 1e9 }),
-    },
-    ["kind", "operation", "set", "key"],
-  ),
   record({ kind: fc.constant("rt" as const), key: fc.constantFrom("tcp-mss", "ipsec"), into: slot }),
   record({
     kind: fc.constant("xfrm" as const),
@@ -245,8 +222,6 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
     direction: fc.constantFrom("in", "out"),
     into: slot,
   }),
-  record({ kind: fc.constant("socket" as const), key: fc.constantFrom("transparent", "mark"), into: slot }),
-  record({ kind: fc.constant("tproxy" as const), family: fc.constantFrom("ip", "ip6", "inet"), port: slot }),
   record({
     kind: fc.constant("exthdr-set" as const),
     of: fc.constant("tcpopt" as const),

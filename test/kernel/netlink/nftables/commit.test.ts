@@ -18,19 +18,17 @@ import {
   deleteTable,
   flushChain,
   flushSet,
-  flushTable,
   getGeneration,
-  isGenerationConflict,
   jump,
   listElements,
   listRules,
-  readTable,
   rule,
   type SetElement,
   type SetType,
 } from "../../../../src/kernel/netlink/nftables/index.ts";
 import { NETLINK_NETFILTER, type NetlinkSocket } from "../../../../src/kernel/netlink/socket.ts";
 import { withNetns } from "../../../netns-fixture.ts";
+import { readTable } from "./read-table.ts";
 import { fabric } from "./rule-sets.ts";
 
 const table = { family: "inet", table: "t" } as const;
@@ -244,9 +242,6 @@ test("chains, sets and tables can be flushed", () =>
     commit(socket, [...flushChain(one), ...flushSet(ports)]);
     assert.equal(listRules(socket, table, "one").length, 0);
     assert.deepEqual(listElements(socket, ports, portsType), []);
-    commit(socket, addRule(one, jumps));
-    commit(socket, flushTable(table));
-    assert.equal(listRules(socket, table).length, 0);
   }));
 
 test("a transaction for an old generation is refused", () =>
@@ -255,7 +250,8 @@ test("a transaction for an old generation is refused", () =>
     const generation = getGeneration(socket);
     commit(socket, addChain(one), { generation });
     assert.equal(getGeneration(socket), generation + 1);
-    assert.throws(() => commit(socket, addChain(two), { generation }), isGenerationConflict);
+    const ERESTART = 85;
+    assert.throws(() => commit(socket, addChain(two), { generation }), { errno: ERESTART });
     assert.deepEqual(Object.keys(readTable(socket, table)?.chains ?? {}), ["one"]);
   }));
 

@@ -73,9 +73,12 @@ test("elements sent by nft are decoded", () => {
   });
 });
 
-test("every expression sent by nft is known and encoded in the same way", () => {
+test("every expression sent by nft is encoded in the same way, and only those that weft never sends are unknown", () => {
   const { definition } = understand(readCapture("language").messages);
-  for (const chain of Object.values(definition.chains))
-    for (const { steps } of chain.rules) for (const step of steps) assert.notEqual(step.kind, "unknown");
+  const steps = Object.values(definition.chains).flatMap(({ rules }) => rules.flatMap((rule) => rule.steps));
+  assert.deepEqual(
+    steps.flatMap((step) => (step.kind === "unknown" ? [step.name] : [])),
+    ["redir", "dynset", "socket", "tproxy"],
+  );
   assert.deepEqual(understand(written(createTable(definition))).definition, definition);
 });

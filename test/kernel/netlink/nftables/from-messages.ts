@@ -108,10 +108,6 @@ class Reader {
   #readRule(family: TableFamily, attributes: Buffer): void {
     const { chain, expressions, comment } = ruleFromWire(family, ruleAttributes.read(attributes));
     const steps = expressions.map((expression): RuleStep => {
-      if (expression.kind === "dynset") {
-        const { setId: _, ...rest } = expression;
-        return rest;
-      }
       if (expression.kind !== "lookup") return expression;
       const { setId, set, ...lookup } = expression;
       const seen = setId === undefined ? undefined : this.#sets.get(setId);

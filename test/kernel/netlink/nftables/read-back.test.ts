@@ -21,8 +21,6 @@ import {
   listTables,
   match,
   meta,
-  readTable,
-  replaceRule,
   rule,
   type SetElement,
   type SetType,
@@ -33,6 +31,7 @@ import { NETLINK_NETFILTER, type NetlinkSocket } from "../../../../src/kernel/ne
 import { type TestNetns, withNetns } from "../../../netns-fixture.ts";
 import { fixtureFolder, readCapture } from "./captures.ts";
 import { understand } from "./from-messages.ts";
+import { readTable } from "./read-table.ts";
 import { dns, fabric, slots, vni } from "./rule-sets.ts";
 
 function inNamespace(work: (socket: NetlinkSocket, host: TestNetns) => void): Promise<void> {
@@ -102,7 +101,7 @@ const drifts: readonly (readonly [string, (socket: NetlinkSocket) => readonly Ch
   ["a rule at the end", () => addRule(forward, extra)],
   ["a rule at the beginning", () => addRule(forward, extra, "first")],
   ["a rule in between", (socket) => addRule(forward, extra, { after: handleOf(socket, 1) })],
-  ["a rule in place of another", (socket) => replaceRule({ ...forward, handle: handleOf(socket, 1) }, extra)],
+  ["a rule in place of another", (socket) => replaceRule(handleOf(socket, 1), extra)],
   ["a rule less", (socket) => deleteRule({ ...forward, handle: handleOf(socket, 2) })],
   ["a comment", (socket) => replaceFirst(socket, "other words")],
   ["a chain more", () => addChain({ ...forward, chain: "more" })],
@@ -113,10 +112,14 @@ function handleOf(socket: NetlinkSocket, index: number): bigint {
   return listRules(socket, forward, "forward")[index]?.handle ?? 0n;
 }
 
+function replaceRule(handle: bigint, other: typeof extra): readonly Change[] {
+  return [...addRule(forward, other, { after: handle }), ...deleteRule({ ...forward, handle })];
+}
+
 function replaceFirst(socket: NetlinkSocket, comment: string): readonly Change[] {
   const first = fabric.chains.forward?.rules[0];
   assert.ok(first);
-  return replaceRule({ ...forward, handle: handleOf(socket, 0) }, { ...first, comment });
+  return replaceRule(handleOf(socket, 0), { ...first, comment });
 }
 
 for (const [what, change] of drifts) {

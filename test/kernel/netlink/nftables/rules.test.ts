@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   accept,
-  addToSet,
   type Clause,
   concat,
   counter,
@@ -22,10 +21,8 @@ import {
   meta,
   payload,
   payloadBits,
-  redirect,
   reject,
   rule,
-  setCt,
   setMeta,
   snat,
   type TableFamily,
@@ -54,13 +51,7 @@ const sameAsNft: readonly (readonly [number, string, readonly Clause[]])[] = [
   ],
   [5, "some bits of a mark", [match(masked(meta("mark"), 0x1000000), "==", 0x1000000), accept]],
   [6, "a mark with a bit more", [setMeta("mark", withBits(meta("mark"), 0x1000000))]],
-  [7, "a mark for the flow", [setCt("mark", meta("mark"))]],
   [8, "the mark of the flow", [setMeta("mark", ct("mark"))]],
-  [
-    9,
-    "a redirection",
-    [match(payload("ip daddr"), "==", "1.2.3.4"), match(payload("tcp dport"), "==", 1), redirect(80)],
-  ],
   [10, "a verdict map of the table", [verdictMap(meta("nfproto"), "v")]],
   [
     11,
@@ -72,7 +63,6 @@ const sameAsNft: readonly (readonly [number, string, readonly Clause[]])[] = [
       ]),
     ],
   ],
-  [12, "a set that grows", [addToSet("t", payload("ip saddr"), { timeoutMs: 10_000 })]],
   [13, "a reset", [match(payload("ip protocol"), "==", "tcp"), reject("tcp-reset")]],
   [
     14,
@@ -163,7 +153,7 @@ const nonsense: readonly (readonly [string, TableFamily, () => readonly Clause[]
   ["one value for two", "inet", () => [match(concat(meta("iif"), meta("oif")), "==", 1)]],
   ["a key that is too long", "inet", () => [match(long, "in", { set: "s" })]],
   ["half a byte", "inet", () => [match(payloadBits("network", 4, 4), "==", 1)]],
-  ["a range the wrong way round", "inet", () => [redirect({ from: 2, to: 1 })]],
+  ["a range the wrong way round", "inet", () => [snat("ip", { port: { from: 2, to: 1 } })]],
   ["a mark from a map of who knows what", "inet", () => [match(map(meta("iif"), "m"), "==", 1)]],
 ];
 

@@ -4,6 +4,17 @@ import { parseAddress, parseInterfaceAddress, parseMac, parsePrefix } from "../.
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
 import type { NetlinkSocket, RequestOutcome } from "../../../../src/kernel/netlink/socket.ts";
 import { withNetns } from "../../../netns-fixture.ts";
+import {
+  addFdbEntry,
+  addNeighbour,
+  addRule,
+  appendFdbEntry,
+  defaultFdbMac,
+  deleteRule,
+  IFA_F_NOPREFIXROUTE,
+  IFA_F_PERMANENT,
+  replaceAddress,
+} from "./more-requests.ts";
 
 const br0 = 100;
 const vx4 = 101;
@@ -53,15 +64,15 @@ test("addresses are added, replaced, listed by link, and deleted", async () => {
     const v6 = {
       link: br0,
       address: parseInterfaceAddress("fd00:1::1/64"),
-      flags: rt.IFA_F_NODAD | rt.IFA_F_NOPREFIXROUTE,
+      flags: rt.IFA_F_NODAD | IFA_F_NOPREFIXROUTE,
     };
     taken(socket.request([rt.addAddress(v4), rt.addAddress(v6)]));
     assert.deepEqual(names(socket.request([rt.addAddress(v4)])), ["EEXIST"]);
     const of = (address: string) =>
       rt.listAddresses(socket, { link: br0 }).find((one) => one.address === address);
     assert.equal(of("10.0.1.1/24")?.protocol, weftProtocol);
-    assert.equal(of("fd00:1::1/64")?.flags, v6.flags | rt.IFA_F_PERMANENT);
-    taken(socket.request([rt.replaceAddress({ ...v4, validSeconds: 1000 })]));
+    assert.equal(of("fd00:1::1/64")?.flags, v6.flags | IFA_F_PERMANENT);
+    taken(socket.request([replaceAddress({ ...v4, validSeconds: 1000 })]));
     assert.ok((of("10.0.1.1/24")?.validSeconds ?? 0) > 900);
     taken(socket.request([rt.deleteAddress(v4), rt.deleteAddress(v6)]));
     assert.deepEqual(names(socket.request([rt.deleteAddress(v4)])), ["EADDRNOTAVAIL"]);
@@ -157,8 +168,8 @@ test("neighbours are added, replaced, listed by link, and deleted; proxy entries
     const mac = parseMac("02:42:00:00:00:50");
     for (const address of [parseAddress("10.0.0.50"), parseAddress("fd00::50")]) {
       const one = { link: br0, address, mac, protocol: weftProtocol };
-      taken(socket.request([rt.addNeighbour(one)]));
-      assert.deepEqual(names(socket.request([rt.addNeighbour(one)])), ["EEXIST"]);
+      taken(socket.request([addNeighbour(one)]));
+      assert.deepEqual(names(socket.request([addNeighbour(one)])), ["EEXIST"]);
       taken(socket.request([rt.replaceNeighbour({ ...one, mac: parseMac("02:42:00:00:00:51") })]));
       const found = rt.listNeighbours(socket, { link: br0 }).find((other) => other.address === address);
       assert.deepEqual(found, { ...one, mac: "02:42:00:00:00:51", state: rt.NUD_PERMANENT, flags: 0 });
@@ -166,7 +177,7 @@ test("neighbours are added, replaced, listed by link, and deleted; proxy entries
       taken(socket.request([rt.deleteNeighbour(one)]));
     }
     const proxy = { link: br0, address: parseAddress("10.0.0.60"), flags: rt.NTF_PROXY };
-    taken(socket.request([rt.addNeighbour(proxy)]));
+    taken(socket.request([addNeighbour(proxy)]));
     const proxies = rt.listNeighbours(socket, { family: 4, proxy: true });
     assert.deepEqual(
       proxies.map((one) => one.address),
@@ -183,19 +194,19 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
       [vx6, parseAddress("2001:db8::1"), parseAddress("2001:db8::2")],
     ] as const) {
       const entry = { link, mac: parseMac("02:42:00:00:00:60"), owner: "self" } as const;
-      taken(socket.request([rt.addFdbEntry({ ...entry, destination: first })]));
-      assert.deepEqual(names(socket.request([rt.addFdbEntry({ ...entry, destination: first })])), ["EEXIST"]);
+      taken(socket.request([addFdbEntry({ ...entry, destination: first })]));
+      assert.deepEqual(names(socket.request([addFdbEntry({ ...entry, destination: first })])), ["EEXIST"]);
       taken(socket.request([rt.replaceFdbEntry({ ...entry, destination: second, port: 4444, vni: 9 })]));
       const listed = () => rt.listFdb(socket, { link });
       assert.deepEqual(listed(), [
         { ...entry, destination: second, port: 4444, vni: 9, state: rt.NUD_PERMANENT, flags: 0 },
       ]);
       taken(socket.request([rt.deleteFdbEntry(entry)]));
-      const flood = { link, mac: rt.defaultFdbMac, owner: "self" } as const;
+      const flood = { link, mac: defaultFdbMac, owner: "self" } as const;
       taken(
         socket.request([
-          rt.appendFdbEntry({ ...flood, destination: first }),
-          rt.appendFdbEntry({ ...flood, destination: second }),
+          appendFdbEntry({ ...flood, destination: first }),
+          appendFdbEntry({ ...flood, destination: second }),
         ]),
       );
       taken(socket.request([rt.deleteFdbEntry({ ...flood, destination: first })]));
@@ -205,7 +216,7 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
       );
     }
     const ofBridge = { link: 110, mac: parseMac("02:42:00:00:00:61"), owner: "master" } as const;
-    taken(socket.request([rt.addFdbEntry(ofBridge)]));
+    taken(socket.request([addFdbEntry(ofBridge)]));
     // A kernel that filters VLANs has one more for each VLAN of the port.
     const found = rt
       .listFdb(socket, { master: br0 })
@@ -237,15 +248,15 @@ test("rules are added, listed by protocol, and deleted", async () => {
         protocol: weftProtocol,
       },
     ];
-    taken(socket.request(rules.map(rt.addRule)));
+    taken(socket.request(rules.map(addRule)));
     for (const rule of rules) {
       const listed = rt.listRules(socket, { family: rule.family, protocol: weftProtocol });
       const found = listed.find((one) => one.priority === rule.priority);
       assert.deepEqual({ ...found, ...rule }, found);
     }
-    taken(socket.request(rules.map(rt.deleteRule)));
+    taken(socket.request(rules.map(deleteRule)));
     assert.equal(rt.listRules(socket, { protocol: weftProtocol }).length, 0);
-    assert.deepEqual(names(socket.request([rt.deleteRule({ family: 4, priority: 100 })])), ["ENOENT"]);
+    assert.deepEqual(names(socket.request([deleteRule({ family: 4, priority: 100 })])), ["ENOENT"]);
   });
 });
 

@@ -3,6 +3,19 @@ import { test } from "node:test";
 import { type NetlinkMessage, readMessages } from "../../../../src/kernel/netlink/message.ts";
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
 import { dumpFixtures } from "./canonical.ts";
+import {
+  defaultFdbMac,
+  FIB_RULE_INVERT,
+  IFA_F_NOPREFIXROUTE,
+  IFA_F_PERMANENT,
+  IFA_F_SECONDARY,
+  IFF_LOWER_UP,
+  NUD_REACHABLE,
+  RT_TABLE_LOCAL,
+  RTNH_F_LINKDOWN,
+  RTNH_F_ONLINK,
+  RTPROT_BOOT,
+} from "./more-requests.ts";
 
 /** What `decode` makes of all that the kernel answered to a command. */
 function decoded<T>(command: string, decode: (message: NetlinkMessage) => T | undefined): T[] {
@@ -23,7 +36,7 @@ test("a loopback link has no kind", () => {
     index: 1,
     name: "lo",
     type: 772,
-    flags: rt.IFF_UP | rt.IFF_LOOPBACK | rt.IFF_RUNNING | rt.IFF_LOWER_UP,
+    flags: rt.IFF_UP | rt.IFF_LOOPBACK | rt.IFF_RUNNING | IFF_LOWER_UP,
     up: true,
     mtu: 65536,
     group: 0,
@@ -92,7 +105,7 @@ test("a macvlan's mode and lower link are read", () => {
 test("addresses of both families are read", () => {
   const found = decoded("ip addr show", rt.decodeAddress).filter((one) => one.link === 100);
   const byAddress = new Map<string, rt.LinkAddress>(found.map((one) => [one.address, one]));
-  const permanent = rt.IFA_F_PERMANENT;
+  const permanent = IFA_F_PERMANENT;
   const link = 100;
   assert.deepEqual(byAddress.get("10.0.0.2/24"), {
     link,
@@ -100,7 +113,7 @@ test("addresses of both families are read", () => {
     broadcast: "10.0.0.255",
     label: "br0:x",
     scope: 0,
-    flags: permanent | rt.IFA_F_SECONDARY,
+    flags: permanent | IFA_F_SECONDARY,
   });
   assert.deepEqual(byAddress.get("10.0.0.3/30"), {
     link,
@@ -114,7 +127,7 @@ test("addresses of both families are read", () => {
     link,
     address: "fd00::2/64",
     scope: 0,
-    flags: permanent | rt.IFA_F_NODAD | rt.IFA_F_NOPREFIXROUTE,
+    flags: permanent | rt.IFA_F_NODAD | IFA_F_NOPREFIXROUTE,
   });
   assert.equal(byAddress.get("10.0.0.4/32")?.routePriority, 7);
 });
@@ -124,10 +137,10 @@ test("routes of every sort are read", () => {
   const of = (destination: string) => routes.find((one) => one.destination === destination);
   const common = {
     priority: 0,
-    protocol: rt.RTPROT_BOOT,
+    protocol: RTPROT_BOOT,
     scope: 0,
     type: "unicast",
-    flags: rt.RTNH_F_LINKDOWN,
+    flags: RTNH_F_LINKDOWN,
   };
   assert.deepEqual(of("10.3.0.0/24"), {
     ...common,
@@ -147,12 +160,12 @@ test("routes of every sort are read", () => {
     table: rt.RT_TABLE_MAIN,
   });
   assert.equal(of("10.4.0.0/24")?.via, "fd00::9");
-  assert.equal(of("10.5.0.0/24")?.flags, rt.RTNH_F_ONLINK | rt.RTNH_F_LINKDOWN);
+  assert.equal(of("10.5.0.0/24")?.flags, RTNH_F_ONLINK | RTNH_F_LINKDOWN);
   assert.equal(of("10.6.0.0/24")?.type, "blackhole");
   assert.equal(of("10.8.0.0/24")?.table, 200);
   assert.deepEqual(of("10.7.0.0/24")?.nextHops, [
-    { gateway: "10.0.0.9", link: 100, weight: 2, flags: rt.RTNH_F_LINKDOWN },
-    { gateway: "10.0.0.8", link: 100, weight: 1, flags: rt.RTNH_F_LINKDOWN },
+    { gateway: "10.0.0.9", link: 100, weight: 2, flags: RTNH_F_LINKDOWN },
+    { gateway: "10.0.0.8", link: 100, weight: 1, flags: RTNH_F_LINKDOWN },
   ]);
 });
 
@@ -168,7 +181,7 @@ test("IPv6 routes are read, including the default route", () => {
 test("neighbours are read", () => {
   assert.deepEqual(
     decoded("ip neigh show nud all", rt.decodeNeighbour).find((one) => one.address === "fd00::50"),
-    { link: 100, address: "fd00::50", mac: "02:42:00:00:00:50", state: rt.NUD_REACHABLE, flags: 0 },
+    { link: 100, address: "fd00::50", mac: "02:42:00:00:00:50", state: NUD_REACHABLE, flags: 0 },
   );
 });
 
@@ -188,7 +201,7 @@ test("FDB entries of a VXLAN link and of a bridge are read", () => {
       flags: 0,
     },
   ]);
-  const unknown = of(rt.defaultFdbMac).filter((one) => one.link === 103);
+  const unknown = of(defaultFdbMac).filter((one) => one.link === 103);
   assert.deepEqual(
     unknown.map((one) => one.destination),
     ["192.0.2.2"],
@@ -211,7 +224,7 @@ test("rules are read", () => {
     family: 4,
     priority: 0,
     action: "lookup",
-    table: rt.RT_TABLE_LOCAL,
+    table: RT_TABLE_LOCAL,
     flags: 0,
     protocol: rt.RTPROT_KERNEL,
   });
@@ -223,7 +236,7 @@ test("rules are read", () => {
   assert.deepEqual(of(103)?.destinationPorts, { first: 80, last: 90 });
   assert.equal(of(103)?.action, "blackhole");
   assert.equal(of(104)?.suppressPrefixLength, 0);
-  assert.equal(of(104)?.flags, rt.FIB_RULE_INVERT);
+  assert.equal(of(104)?.flags, FIB_RULE_INVERT);
   assert.equal(
     decoded("ip -6 rule show", rt.decodeRule).find((one) => one.priority === 100)?.from,
     "fd00::/64",

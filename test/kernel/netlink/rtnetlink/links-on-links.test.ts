@@ -5,6 +5,7 @@ import { type NetlinkRequest, readMessages } from "../../../../src/kernel/netlin
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
 import { readFixture } from "../../../fixture-file.ts";
 import { canonical, type DumpFixture, type RequestFixture, requestBytes } from "./canonical.ts";
+import { VLAN_FLAG_REORDER_HDR } from "./more-requests.ts";
 
 // Written by capture-full-kernel.mjs.
 const { requests, dumps } = JSON.parse(readFixture("rtnetlink/full-kernel.json")) as {
@@ -55,7 +56,7 @@ test("requests for links on a parent are those of ip, also for another namespace
 });
 
 test("a VLAN link is read with its parent, tag and protocol", () => {
-  const flags = { flags: rt.VLAN_FLAG_REORDER_HDR, mask: 0xffffffff };
+  const flags = { flags: VLAN_FLAG_REORDER_HDR, mask: 0xffffffff };
   const links = linksOf("ip -d link show").filter(({ lower }) => lower !== undefined);
   assert.deepEqual(links.map(told), [
     {

@@ -10,6 +10,21 @@ import {
 import type { NetlinkRequest } from "../../../../src/kernel/netlink/message.ts";
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
 import { type CanonicalRequest, canonical, requestBytes, requestFixtures } from "./canonical.ts";
+import {
+  addFdbEntry,
+  addNeighbour,
+  addRule,
+  appendFdbEntry,
+  defaultFdbMac,
+  deleteRule,
+  FIB_RULE_INVERT,
+  IFA_F_NOPREFIXROUTE,
+  MACVLAN_FLAG_NOPROMISC,
+  NUD_REACHABLE,
+  RTNH_F_ONLINK,
+  RTPROT_BOOT,
+  replaceAddress,
+} from "./more-requests.ts";
 
 const br0 = 100;
 const v0 = 101;
@@ -17,7 +32,7 @@ const vx0 = 103;
 const w0 = 105;
 const ip = (text: string): IpAddress => parseAddress(text);
 const on = (address: string) => ({ link: br0, address: parseInterfaceAddress(address) });
-const to = (destination: string) => ({ destination: parsePrefix(destination), protocol: rt.RTPROT_BOOT });
+const to = (destination: string) => ({ destination: parsePrefix(destination), protocol: RTPROT_BOOT });
 const mac = parseMac;
 
 /** Our request for each captured command, by file and command. */
@@ -83,7 +98,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
     "ip link add mv1 link br0 type macvlan mode passthru nopromisc": rt.createLink({
       name: "mv1",
       lower: br0,
-      kind: { kind: "macvlan", mode: "passthru", flags: rt.MACVLAN_FLAG_NOPROMISC },
+      kind: { kind: "macvlan", mode: "passthru", flags: MACVLAN_FLAG_NOPROMISC },
     }),
     "ip link add iv0 link br0 type ipvlan mode l3": rt.createLink({
       name: "iv0",
@@ -160,7 +175,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
     "ip addr add fd00::1/64 nodad dev br0": rt.addAddress({ ...on("fd00::1/64"), flags: rt.IFA_F_NODAD }),
     "ip addr add fd00::2/64 nodad noprefixroute dev br0": rt.addAddress({
       ...on("fd00::2/64"),
-      flags: rt.IFA_F_NODAD | rt.IFA_F_NOPREFIXROUTE,
+      flags: rt.IFA_F_NODAD | IFA_F_NOPREFIXROUTE,
     }),
     "ip addr add fd00::3/64 valid_lft 100 preferred_lft 50 dev br0": rt.addAddress({
       ...on("fd00::3/64"),
@@ -172,7 +187,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
       scope: rt.RT_SCOPE_LINK,
       routePriority: 7,
     }),
-    "ip addr replace fd00::1/64 nodad dev br0": rt.replaceAddress({
+    "ip addr replace fd00::1/64 nodad dev br0": replaceAddress({
       ...on("fd00::1/64"),
       flags: rt.IFA_F_NODAD,
     }),
@@ -208,7 +223,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
       ...to("10.5.0.0/24"),
       gateway: ip("10.99.0.1"),
       link: br0,
-      flags: rt.RTNH_F_ONLINK,
+      flags: RTNH_F_ONLINK,
     }),
     "ip route add blackhole 10.6.0.0/24": rt.addRoute({ ...to("10.6.0.0/24"), type: "blackhole" }),
     "ip route add 10.7.0.0/24 nexthop via 10.0.0.9 dev br0 weight 2 nexthop via 10.0.0.8 dev br0":
@@ -249,7 +264,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
     "ip -6 route del fd01::/64 dev br0": rt.deleteRoute({ destination: parsePrefix("fd01::/64"), link: br0 }),
   },
   neighbours: {
-    "ip neigh add 10.0.0.50 lladdr 02:42:00:00:00:50 dev br0": rt.addNeighbour({
+    "ip neigh add 10.0.0.50 lladdr 02:42:00:00:00:50 dev br0": addNeighbour({
       link: br0,
       address: ip("10.0.0.50"),
       mac: mac("02:42:00:00:00:50"),
@@ -258,9 +273,9 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
       link: br0,
       address: ip("fd00::50"),
       mac: mac("02:42:00:00:00:50"),
-      state: rt.NUD_REACHABLE,
+      state: NUD_REACHABLE,
     }),
-    "ip neigh add proxy 10.0.0.51 dev br0": rt.addNeighbour({
+    "ip neigh add proxy 10.0.0.51 dev br0": addNeighbour({
       link: br0,
       address: ip("10.0.0.51"),
       flags: rt.NTF_PROXY,
@@ -269,19 +284,19 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
     ...fdb(),
   },
   rules: {
-    "ip rule add from 10.1.0.0/24 table 1000 priority 100": rt.addRule({
+    "ip rule add from 10.1.0.0/24 table 1000 priority 100": addRule({
       family: 4,
       from: parsePrefix("10.1.0.0/24"),
       table: 1000,
       priority: 100,
     }),
-    "ip rule add to 10.2.0.0/16 iif br0 lookup main priority 101": rt.addRule({
+    "ip rule add to 10.2.0.0/16 iif br0 lookup main priority 101": addRule({
       family: 4,
       to: parsePrefix("10.2.0.0/16"),
       iif: "br0",
       priority: 101,
     }),
-    "ip rule add fwmark 0x1000000/0xff000000 table 100 priority 102 protocol 99": rt.addRule({
+    "ip rule add fwmark 0x1000000/0xff000000 table 100 priority 102 protocol 99": addRule({
       family: 4,
       mark: 0x1000000,
       mask: 0xff000000,
@@ -289,7 +304,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
       priority: 102,
       protocol: 99,
     }),
-    "ip rule add oif br0 ipproto tcp dport 80-90 blackhole priority 103": rt.addRule({
+    "ip rule add oif br0 ipproto tcp dport 80-90 blackhole priority 103": addRule({
       family: 4,
       oif: "br0",
       ipProtocol: 6,
@@ -297,19 +312,19 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
       action: "blackhole",
       priority: 103,
     }),
-    "ip rule add not from all table main suppress_prefixlength 0 priority 104": rt.addRule({
+    "ip rule add not from all table main suppress_prefixlength 0 priority 104": addRule({
       family: 4,
-      flags: rt.FIB_RULE_INVERT,
+      flags: FIB_RULE_INVERT,
       suppressPrefixLength: 0,
       priority: 104,
     }),
-    "ip -6 rule add from fd00::/64 table 1000 priority 100": rt.addRule({
+    "ip -6 rule add from fd00::/64 table 1000 priority 100": addRule({
       family: 6,
       from: parsePrefix("fd00::/64"),
       table: 1000,
       priority: 100,
     }),
-    "ip rule del priority 100": rt.deleteRule({ family: 4, priority: 100 }),
+    "ip rule del priority 100": deleteRule({ family: 4, priority: 100 }),
     "ip netns set weft-capture-peer 7": rt.assignNamespaceId(6, 7),
   },
 };
@@ -321,17 +336,17 @@ function fdb(): Record<string, NetlinkRequest> {
     owner,
     ...(destination === undefined ? {} : { destination: ip(destination) }),
     // bridge(8) sets a second bit that the kernel does not need.
-    state: rt.NUD_NOARP | (owner === "self" ? rt.NUD_PERMANENT : rt.NUD_REACHABLE),
+    state: rt.NUD_NOARP | (owner === "self" ? rt.NUD_PERMANENT : NUD_REACHABLE),
   });
   return {
-    "bridge fdb add 02:42:00:00:00:60 dev vx0 dst 192.0.2.1 self permanent": rt.addFdbEntry(
+    "bridge fdb add 02:42:00:00:00:60 dev vx0 dst 192.0.2.1 self permanent": addFdbEntry(
       of("02:42:00:00:00:60", vx0, "self", "192.0.2.1"),
     ),
     "bridge fdb add 02:42:00:00:00:61 dev vx0 dst 192.0.2.9 vni 9 port 4790 via br0 self permanent":
-      rt.addFdbEntry({ ...of("02:42:00:00:00:61", vx0, "self", "192.0.2.9"), vni: 9, port: 4790, via: br0 }),
-    "bridge fdb append 00:00:00:00:00:00 dev vx0 dst 192.0.2.2 self permanent": rt.appendFdbEntry({
+      addFdbEntry({ ...of("02:42:00:00:00:61", vx0, "self", "192.0.2.9"), vni: 9, port: 4790, via: br0 }),
+    "bridge fdb append 00:00:00:00:00:00 dev vx0 dst 192.0.2.2 self permanent": appendFdbEntry({
       ...of("02:42:00:00:00:60", vx0, "self", "192.0.2.2"),
-      mac: rt.defaultFdbMac,
+      mac: defaultFdbMac,
     }),
     "bridge fdb replace 02:42:00:00:00:60 dev vx0 dst 192.0.2.3 self permanent": rt.replaceFdbEntry(
       of("02:42:00:00:00:60", vx0, "self", "192.0.2.3"),
@@ -339,10 +354,10 @@ function fdb(): Record<string, NetlinkRequest> {
     "bridge fdb del 02:42:00:00:00:60 dev vx0 dst 192.0.2.3 self": rt.deleteFdbEntry(
       of("02:42:00:00:00:60", vx0, "self", "192.0.2.3"),
     ),
-    "bridge fdb add 02:42:00:00:00:62 dev w0 master static": rt.addFdbEntry(
+    "bridge fdb add 02:42:00:00:00:62 dev w0 master static": addFdbEntry(
       of("02:42:00:00:00:62", w0, "master"),
     ),
-    "bridge fdb add 02:42:00:00:00:63 dev w0 master static vlan 5": rt.addFdbEntry({
+    "bridge fdb add 02:42:00:00:00:63 dev w0 master static vlan 5": addFdbEntry({
       ...of("02:42:00:00:00:63", w0, "master"),
       vlan: 5,
     }),

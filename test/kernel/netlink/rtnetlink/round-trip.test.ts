@@ -24,6 +24,7 @@ import {
 } from "../../../../src/kernel/netlink/rtnetlink/link-kinds.ts";
 import { type Codec, encode } from "../../../../src/kernel/netlink/wire.ts";
 import { requestBytes } from "./canonical.ts";
+import { addFdbEntry, addNeighbour, addRule, NTF_EXT_LEARNED } from "./more-requests.ts";
 
 // Small arbitraries for what stands on the wire.
 const u8 = fc.integer({ min: 0, max: 0xff });
@@ -264,7 +265,7 @@ test("neighbours and FDB entries survive encoding and decoding", () => {
       mac,
       owner: fc.constantFrom("self", "master"),
       state: u16,
-      flags: fc.constantFrom(0, rt.NTF_EXT_LEARNED, rt.NTF_STICKY),
+      flags: fc.constantFrom(0, NTF_EXT_LEARNED, rt.NTF_STICKY),
       destination: ip,
       port: u16,
       vni: u32,
@@ -276,8 +277,8 @@ test("neighbours and FDB entries survive encoding and decoding", () => {
   );
   fc.assert(
     fc.property(neighbours, entries, (neighbour, entry) => {
-      assert.deepEqual(echoed(rt.addNeighbour(neighbour), rt.decodeNeighbour), neighbour);
-      assert.deepEqual(echoed(rt.addFdbEntry(entry), rt.decodeFdbEntry), entry);
+      assert.deepEqual(echoed(addNeighbour(neighbour), rt.decodeNeighbour), neighbour);
+      assert.deepEqual(echoed(addFdbEntry(entry), rt.decodeFdbEntry), entry);
     }),
   );
 });
@@ -310,7 +311,7 @@ test("a rule survives encoding and decoding", () => {
   );
   fc.assert(
     fc.property(rules, (rule) => {
-      assert.deepEqual(echoed(rt.addRule(rule), rt.decodeRule), rule);
+      assert.deepEqual(echoed(addRule(rule), rt.decodeRule), rule);
     }),
   );
 });

@@ -17,7 +17,7 @@ import {
 import { type Compare, compareCodec, type Range, rangeCodec } from "./compare.ts";
 import { type CtLoad, type CtSet, conntrackCodec } from "./conntrack.ts";
 import { type MetaLoad, type MetaSet, metaCodec } from "./meta.ts";
-import { type Masquerade, masqueradeCodec, type Nat, natCodec, type Redirect, redirectCodec } from "./nat.ts";
+import { type Masquerade, masqueradeCodec, type Nat, natCodec } from "./nat.ts";
 import {
   type ExtensionHeaderLoad,
   type ExtensionHeaderSet,
@@ -27,17 +27,8 @@ import {
   payloadCodec,
 } from "./payload.ts";
 import { type Fib, fibCodec, type Route, routeCodec, type Xfrm, xfrmCodec } from "./routing.ts";
-import { type DynamicSet, dynsetCodec, type Lookup, lookupCodec } from "./sets.ts";
-import { type Socket, socketCodec, type TransparentProxy, transparentProxyCodec } from "./sockets.ts";
-import {
-  type Decide,
-  type Immediate,
-  immediateCodec,
-  type Queue,
-  queueCodec,
-  type Reject,
-  rejectCodec,
-} from "./verdicts.ts";
+import { type Lookup, lookupCodec } from "./sets.ts";
+import { type Decide, type Immediate, immediateCodec, type Reject, rejectCodec } from "./verdicts.ts";
 
 /** An expression that this library does not know, or that has unknown attributes. Its attributes are kept as bytes. */
 export interface UnknownExpression {
@@ -56,7 +47,6 @@ export type Expression =
   | CtLoad
   | CtSet
   | Decide
-  | DynamicSet
   | ExtensionHeaderLoad
   | ExtensionHeaderSet
   | Fib
@@ -73,15 +63,11 @@ export type Expression =
   | Numgen
   | PayloadLoad
   | PayloadSet
-  | Queue
   | Range
-  | Redirect
   | Reject
   | Route
   | Shift
-  | Socket
   | SymmetricHash
-  | TransparentProxy
   | UnknownExpression
   | Xfrm;
 
@@ -94,7 +80,6 @@ const codecs = {
   counter: counterCodec,
   ct: conntrackCodec,
   "ct-set": conntrackCodec,
-  dynset: dynsetCodec,
   exthdr: extensionHeaderCodec,
   "exthdr-set": extensionHeaderCodec,
   fib: fibCodec,
@@ -111,15 +96,11 @@ const codecs = {
   numgen: numgenCodec,
   payload: payloadCodec,
   "payload-set": payloadCodec,
-  queue: queueCodec,
   range: rangeCodec,
-  redirect: redirectCodec,
   reject: rejectCodec,
   rt: routeCodec,
   shift: bitwiseCodec,
-  socket: socketCodec,
   symhash: hashCodec,
-  tproxy: transparentProxyCodec,
   verdict: immediateCodec,
   xfrm: xfrmCodec,
 } as const satisfies Readonly<Record<KnownKind, { readonly name: string }>>;

@@ -50,14 +50,6 @@ export interface Masquerade {
   readonly flags?: readonly NatFlag[];
 }
 
-/** Rewrites the destination address to an address of this host. */
-export interface Redirect {
-  readonly kind: "redirect";
-  readonly port?: Register;
-  readonly portEnd?: Register;
-  readonly flags?: readonly NatFlag[];
-}
-
 /** Returns the end of a range. Returns undefined for a single value, which the kernel dumps as start and end. */
 function end(from: Register | undefined, to: Register | undefined): Register | undefined {
   return to === from ? undefined : to;
@@ -101,17 +93,6 @@ export const masqueradeCodec = expressionCodec(
   (e: Masquerade) => e,
   (wire): Masquerade => ({
     kind: "masquerade",
-    ...compact({ port: wire.port, portEnd: end(wire.port, wire.portEnd), flags: some(wire.flags) }),
-  }),
-);
-
-/** Codec for the NFTA_REDIR_* attributes. */
-export const redirectCodec = expressionCodec(
-  "redir",
-  exactly({ port: attribute(1, register), portEnd: attribute(2, register), flags: attribute(3, flagsCodec) }),
-  (e: Redirect) => e,
-  (wire): Redirect => ({
-    kind: "redirect",
     ...compact({ port: wire.port, portEnd: end(wire.port, wire.portEnd), flags: some(wire.flags) }),
   }),
 );

@@ -2,7 +2,7 @@ import { compact } from "../../../../core/index.ts";
 import type { Verdict } from "../data.ts";
 import type { FieldValue } from "../datatypes.ts";
 import type { SetElement } from "../element.ts";
-import type { Comparison, CtKey, Expression, MetaKey, NatFlag } from "../expressions/index.ts";
+import type { Comparison, Expression, MetaKey, NatFlag } from "../expressions/index.ts";
 import type { KeyPart } from "../interval.ts";
 import type { MapTerm, Term } from "./term.ts";
 
@@ -33,18 +33,9 @@ export interface NatLiteral {
 export type Clause =
   | { readonly clause: "match"; readonly left: Term; readonly op: MatchOperator; readonly right: Operand }
   | { readonly clause: "set-meta"; readonly key: MetaKey; readonly value: FieldValue | Term }
-  | { readonly clause: "set-ct"; readonly key: CtKey; readonly value: FieldValue | Term }
   | NatClause
   | { readonly clause: "masquerade"; readonly flags: readonly NatFlag[] }
-  | { readonly clause: "redirect"; readonly port?: KeyPart; readonly flags: readonly NatFlag[] }
   | { readonly clause: "verdict-map"; readonly of: Term; readonly map: string | readonly SetElement[] }
-  | {
-      readonly clause: "dynset";
-      readonly operation: "add" | "update" | "delete";
-      readonly set: string;
-      readonly key: Term;
-      readonly timeoutMs?: number;
-    }
   | { readonly clause: "expression"; readonly expression: Expression }
   | Verdict;
 
@@ -81,11 +72,6 @@ export function setMeta(key: MetaKey, value: FieldValue | Term): Clause {
   return { clause: "set-meta", key, value };
 }
 
-/** Sets a property of the packet's connection: `setCt("mark", meta("mark"))`. */
-export function setCt(key: CtKey, value: FieldValue | Term): Clause {
-  return { clause: "set-ct", key, value };
-}
-
 /** Rewrites the destination: `dnat("ip", map(concat(...), "ports4"))`, `dnat("ip", { address, port })`. */
 export function dnat(family: "ip" | "ip6", to: NatLiteral | MapTerm, options: NatOptions = {}): Clause {
   const { data = "address-and-port", flags = [] } = options;
@@ -103,22 +89,12 @@ export function masquerade(...flags: readonly NatFlag[]): Clause {
   return { clause: "masquerade", flags };
 }
 
-/** Rewrites the destination address to an address of this host and, if `port` is given, the destination port. */
-export function redirect(port?: KeyPart, ...flags: readonly NatFlag[]): Clause {
-  return { clause: "redirect", flags, ...compact({ port }) };
-}
-
 /**
  * Applies the verdict that a verdict map has for `of`. `map` is the name of a map in the table, or the
  * elements of an anonymous map.
  */
 export function verdictMap(of: Term, map: string | readonly SetElement[]): Clause {
   return { clause: "verdict-map", of, map };
-}
-
-/** Adds the value of `key` to a dynamic set of the table. */
-export function addToSet(name: string, key: Term, options: { readonly timeoutMs?: number } = {}): Clause {
-  return { clause: "dynset", operation: "add", set: name, key, ...options };
 }
 
 /** Adds an expression unchanged. The caller must choose registers that do not conflict. */

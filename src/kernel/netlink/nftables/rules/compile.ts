@@ -9,7 +9,7 @@ import type { TableFamily } from "../protocol.ts";
 import type { RuleDefinition, RuleStep } from "../rule.ts";
 import type { Clause, NatClause } from "./clause.ts";
 import { compileMatch } from "./compile-match.ts";
-import { ctTypes, type FieldNeeds, headerFields, metaTypes } from "./field-types.ts";
+import { type FieldNeeds, headerFields, metaTypes } from "./field-types.ts";
 import { load } from "./load.ts";
 import { fieldsOfTerm, type MapTerm, type Term } from "./term.ts";
 
@@ -43,26 +43,12 @@ function compile(clause: Clause, known: KnownProtocols): readonly RuleStep[] {
         ...loadValue(clause.value, metaTypes[clause.key], known),
         { kind: "meta-set", key: clause.key, from: 0 },
       ];
-    case "set-ct":
-      return [
-        ...loadValue(clause.value, ctTypes[clause.key], known),
-        { kind: "ct-set", key: clause.key, from: 0 },
-      ];
     case "nat":
       return [...(isMap(clause.to) ? natByMap(clause, clause.to, known) : natLiteral(clause, clause.to))];
     case "masquerade":
       return [{ kind: "masquerade", ...someFlags(clause.flags) }];
-    case "redirect": {
-      const { loads, slots } = inetPort(clause.port, 0);
-      return [...loads, { kind: "redirect", ...slots, ...someFlags(clause.flags) }];
-    }
     case "verdict-map":
       return verdicts(clause.of, clause.map, known);
-    case "dynset": {
-      const { operation, set, key, timeoutMs } = clause;
-      const step: Expression = { kind: "dynset", operation, set, key: 0, ...compact({ timeoutMs }) };
-      return [...known.require(key), ...load(key), step];
-    }
     case "expression":
       return [clause.expression];
   }

@@ -1,0 +1,105 @@
+// Requests and flags that weft does not use. Tests need them to compare with captures of iproute2, and to fill the kernel's tables.
+import { addressPart, lengthOf, type MacAddress } from "../../../../src/core/index.ts";
+import {
+  type NetlinkRequest,
+  NLM_F_APPEND,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
+  NLM_F_REPLACE,
+} from "../../../../src/kernel/netlink/index.ts";
+import {
+  addAddress,
+  type FdbEntry,
+  fibRuleHeader,
+  type LinkAddress,
+  type Neighbour,
+  RT_TABLE_MAIN,
+  RTM_DELRULE,
+  RTM_NEWRULE,
+  type Rule,
+  replaceFdbEntry,
+  replaceNeighbour,
+  ruleAttributes,
+} from "../../../../src/kernel/netlink/rtnetlink/index.ts";
+import { familyNumber } from "../../../../src/kernel/netlink/rtnetlink/protocol.ts";
+
+/** Constants of include/uapi/linux. */
+export const FIB_RULE_INVERT = 0x2;
+export const IFA_F_SECONDARY = 0x01;
+export const IFA_F_PERMANENT = 0x80;
+export const IFA_F_NOPREFIXROUTE = 0x200;
+export const IFF_LOWER_UP = 0x10000;
+export const VLAN_FLAG_REORDER_HDR = 0x1;
+export const MACVLAN_FLAG_NOPROMISC = 1;
+export const NUD_REACHABLE = 0x02;
+export const NTF_EXT_LEARNED = 0x10;
+export const RT_TABLE_LOCAL = 255;
+export const RTPROT_BOOT = 3;
+export const RTNH_F_ONLINK = 4;
+export const RTNH_F_LINKDOWN = 16;
+
+/** The MAC address of a VXLAN link's default entry. */
+export const defaultFdbMac = "00:00:00:00:00:00" as MacAddress; // parseMac refuses it, because no link can have it
+
+/** Adds an address, or changes its flags, lifetimes and metric. */
+export function replaceAddress(address: LinkAddress): NetlinkRequest {
+  return { ...addAddress(address), flags: NLM_F_CREATE | NLM_F_REPLACE };
+}
+
+/** Fails with EEXIST when the address has an entry. */
+export function addNeighbour(neighbour: Neighbour): NetlinkRequest {
+  return { ...replaceNeighbour(neighbour), flags: NLM_F_CREATE | NLM_F_EXCL };
+}
+
+/** Fails with EEXIST when the MAC address has an entry. */
+export function addFdbEntry(entry: FdbEntry): NetlinkRequest {
+  return { ...replaceFdbEntry(entry), flags: NLM_F_CREATE | NLM_F_EXCL };
+}
+
+/** Adds a destination to {@link defaultFdbMac}. */
+export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
+  return { ...replaceFdbEntry(entry), flags: NLM_F_CREATE | NLM_F_APPEND };
+}
+
+function ruleRequest(call: string, type: number, flags: number, rule: Rule): NetlinkRequest {
+  const makes = type === RTM_NEWRULE;
+  const { family, action, table, from, to, tos, flags: ruleFlags, ...rest } = rule;
+  const looksUp = action === undefined || action === "lookup";
+  const number = table ?? (makes && looksUp && rest.l3mdev !== 1 ? RT_TABLE_MAIN : 0);
+  return {
+    type,
+    flags,
+    call,
+    object: `rule ${rule.priority ?? ""} of IPv${family}`,
+    body(writer) {
+      fibRuleHeader.write(writer, {
+        family: familyNumber(family),
+        destinationLength: to === undefined ? 0 : lengthOf(to),
+        sourceLength: from === undefined ? 0 : lengthOf(from),
+        tos: tos ?? 0,
+        table: number < 256 ? number : 0,
+        action: action ?? (makes ? "lookup" : "unspecified"),
+        flags: ruleFlags ?? 0,
+      });
+      ruleAttributes.write(writer, {
+        ...rest,
+        from: from === undefined ? undefined : addressPart(from),
+        to: to === undefined ? undefined : addressPart(to),
+        table: number < 256 ? undefined : number,
+      });
+    },
+  };
+}
+
+/** Builds the RTM_NEWRULE request that creates a rule. Fails with EEXIST when the same rule exists. */
+export function addRule(rule: Rule): NetlinkRequest {
+  return ruleRequest("RTM_NEWRULE", RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, rule);
+}
+
+/**
+ * Builds the RTM_DELRULE request for the first rule that matches all given members. Fails with ENOENT when none
+ * matches.
+ */
+export function deleteRule(rule: Rule): NetlinkRequest {
+  return ruleRequest("RTM_DELRULE", RTM_DELRULE, 0, rule);
+}
