@@ -21,11 +21,11 @@ import type { Background, Operations } from "./operations.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 import type { LazyStore } from "./records/lazy-store.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
-import type { Paths } from "./records/root-folder.ts";
+import type { RootPaths } from "./records/root-folder.ts";
 import type { Tables } from "./records/tables.ts";
 
 /** Everything that the operations on networks, endpoints and sandboxes need. */
-export interface Context {
+export interface CnmContext {
   readonly store: LazyStore;
   readonly tables: Tables;
   readonly reconciler: Reconciler;
@@ -35,7 +35,7 @@ export interface Context {
   /** Returns how many addresses of a pool are in use, or undefined if the IPAM driver does not report it. */
   readonly poolUsage: (ipamDriver: string, poolId: PoolId) => PoolStatus | undefined;
   readonly facts: HostFacts;
-  readonly paths: Paths;
+  readonly paths: RootPaths;
   readonly clock: Clock;
   readonly random: Random;
   /** Replaces owners in {@link ControllerEvent} by their names. */
@@ -121,7 +121,7 @@ export type ControllerEvent =
   | { readonly event: "proxies-crashed"; readonly error: unknown };
 
 /** A connected endpoint with its network. */
-export interface Attachment {
+export interface EndpointAttachment {
   readonly endpoint: EndpointRecord;
   readonly network: NetworkRecord;
 }
@@ -160,7 +160,7 @@ export function driverOwner(name: string, part: HostPart): OwnerId {
  * Names the record of an owner for people: `network front`, `sandbox web`, or `web on front` for an endpoint. Returns
  * any other text unchanged.
  */
-export function nameOfOwner({ tables }: Pick<Context, "tables">, owner: OwnerId): string {
+export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: OwnerId): string {
   const [kind, id] = owner.split(":") as [string, Id]; // an owner's id comes from its record
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
   if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;
@@ -181,17 +181,22 @@ export function nameOfOwner({ tables }: Pick<Context, "tables">, owner: OwnerId)
  * Runs `work` with the locks of a network and a sandbox. All code that needs both takes them in this order, to avoid a
  * deadlock.
  */
-export function withLocks<T>(context: Context, network: Id, sandbox: Id, work: () => Promise<T>): Promise<T> {
+export function withLocks<T>(
+  context: CnmContext,
+  network: Id,
+  sandbox: Id,
+  work: () => Promise<T>,
+): Promise<T> {
   return context.locks.run(networkOwner(network), () => context.locks.run(sandboxOwner(sandbox), work));
 }
 
 /** Returns the driver with this name. Throws DRIVER_NOT_FOUND. */
-export function driverOf({ drivers }: Pick<Context, "drivers">, name: string): Driver {
+export function driverOf({ drivers }: Pick<CnmContext, "drivers">, name: string): Driver {
   return drivers.get(name) ?? throwUnknown("driver", name, drivers);
 }
 
 /** Returns the IPAM driver with this name. Throws DRIVER_NOT_FOUND. */
-export function ipamDriverOf({ ipamDrivers }: Pick<Context, "ipamDrivers">, name: string): IpamDriver {
+export function ipamDriverOf({ ipamDrivers }: Pick<CnmContext, "ipamDrivers">, name: string): IpamDriver {
   return ipamDrivers.get(name) ?? throwUnknown("IPAM driver", name, ipamDrivers);
 }
 
@@ -212,7 +217,7 @@ export function throwUnknown(
 }
 
 /** Returns the network with this id. Throws NETWORK_NOT_FOUND if it does not exist or is being deleted. */
-export function networkOf(context: Context, id: Id): NetworkRecord {
+export function networkOf(context: CnmContext, id: Id): NetworkRecord {
   const network = context.tables.networks.get(id);
   if (network === undefined || network.state === "deleting")
     throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
@@ -220,7 +225,7 @@ export function networkOf(context: Context, id: Id): NetworkRecord {
 }
 
 /** Returns the endpoint with this id. Throws ENDPOINT_NOT_FOUND if it does not exist or is being deleted. */
-export function endpointOf({ tables }: Context, id: Id): EndpointRecord {
+export function endpointOf({ tables }: CnmContext, id: Id): EndpointRecord {
   const endpoint = tables.endpoints.get(id);
   if (endpoint === undefined || endpoint.state === "deleting")
     throw new WeftError("ENDPOINT_NOT_FOUND", `endpoint ${id} not found`);
@@ -228,7 +233,7 @@ export function endpointOf({ tables }: Context, id: Id): EndpointRecord {
 }
 
 /** Returns the sandbox with this id. Throws SANDBOX_NOT_FOUND if it does not exist or is being deleted. */
-export function sandboxOf({ tables }: Context, id: Id): SandboxRecord {
+export function sandboxOf({ tables }: CnmContext, id: Id): SandboxRecord {
   const sandbox = tables.sandboxes.get(id);
   if (sandbox === undefined || sandbox.state === "deleting")
     throw new WeftError("SANDBOX_NOT_FOUND", `sandbox ${id} not found`);
@@ -241,7 +246,7 @@ export function awaitsNetns({ handover, externalIdentity }: SandboxRecord): bool
 }
 
 /** Whether a sandbox of this host is connected to the network, or the host itself for the routing mesh. */
-export function isOnHost({ tables }: Pick<Context, "tables">, network: Id): boolean {
+export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): boolean {
   if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {
     const join = tables.endpoints.get(id)?.join;
@@ -250,17 +255,17 @@ export function isOnHost({ tables }: Pick<Context, "tables">, network: Id): bool
   return false;
 }
 
-/** Reports the event "states-lost" if `unmended` has an IPsec state. */
+/** Reports the event "states-lost" if `unrepaired` has an IPsec state. */
 export function reportLostStates(
-  { reconciler, events }: Pick<Context, "reconciler" | "events">,
-  unmended: readonly Identity[],
+  { reconciler, events }: Pick<CnmContext, "reconciler" | "events">,
+  unrepaired: readonly Identity[],
 ): void {
-  if (unmended.some((one) => reconciler.desired.get(one)?.object.kind === "ipsec-state"))
+  if (unrepaired.some((one) => reconciler.desired.get(one)?.object.kind === "ipsec-state"))
     events.emit({ event: "states-lost" });
 }
 
 /** Returns the attachments of a sandbox in the order in which its endpoints joined. */
-export function attachmentsOf({ tables }: Context, sandbox: Id): readonly Attachment[] {
+export function attachmentsOf({ tables }: CnmContext, sandbox: Id): readonly EndpointAttachment[] {
   return tables.endpointsIn(sandbox).flatMap((endpoint) => {
     const network = tables.networks.get(endpoint.network);
     return network === undefined ? [] : [{ endpoint, network }];
@@ -271,7 +276,7 @@ export function attachmentsOf({ tables }: Context, sandbox: Id): readonly Attach
  * Calls `allocate`. If it fails because something is in use while deletions are still running, waits for them and tries
  * once more.
  */
-export async function allocateOrWait<T>(context: Context, allocate: () => Promise<T>): Promise<T> {
+export async function allocateOrWait<T>(context: CnmContext, allocate: () => Promise<T>): Promise<T> {
   try {
     return await allocate();
   } catch (error) {
@@ -286,7 +291,7 @@ export async function allocateOrWait<T>(context: Context, allocate: () => Promis
  * failure. It resolves when the objects are gone from the kernel.
  */
 export async function takeDown(
-  context: Context,
+  context: CnmContext,
   changes: Changes,
 ): Promise<{ readonly removed: Promise<void> }> {
   try {

@@ -38,7 +38,7 @@ import { resolverTableHandler } from "./names/held-resolver-table.ts";
 import { nameHandlers } from "./names/resolver.ts";
 import { engineFileHandler } from "./networks/engine-files.ts";
 import { portHandler } from "./published-ports/port-holder.ts";
-import { lockController, Paths } from "./records/root-folder.ts";
+import { lockController, RootPaths } from "./records/root-folder.ts";
 import { schema } from "./records/schema.ts";
 
 /** The network namespace of this process. */
@@ -59,7 +59,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
   const hostGatewayAddresses = (options.hostGatewayAddresses ?? []).map(parseAddress);
   const hostNetnsPath = options.hostNetns ?? ownNetns;
   const pathOf = (netns: NetnsRef) => (netns === hostNetns ? hostNetnsPath : netns);
-  const paths = new Paths(options.root);
+  const paths = new RootPaths(options.root);
   const undo: (() => unknown)[] = [];
   const onFailure: (() => unknown)[] = [];
   const opened = <T extends { close(): unknown }>(part: T): T => {
@@ -131,7 +131,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
   }
 }
 
-function prepareRunFolder(paths: Paths): void {
+function prepareRunFolder(paths: RootPaths): void {
   mountPrivateFolder(paths.run);
   mkdirSync(paths.netnsFolder, { recursive: true, mode: 0o700 });
   mkdirSync(paths.fileFolder, { recursive: true, mode: 0o755 });
@@ -150,7 +150,7 @@ function hostId(): string {
 }
 
 /** Deletes the store, the files and the lock, and the root folder if it is then empty. */
-function removeRoot(paths: Paths): void {
+function removeRoot(paths: RootPaths): void {
   for (const folder of [paths.store, paths.fileFolder]) rmSync(folder, { recursive: true, force: true });
   rmSync(paths.lock, { force: true });
   try {

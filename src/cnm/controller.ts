@@ -6,7 +6,7 @@ import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts"
 import { type Journal, Reconciler, StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
 import { StaleFlows } from "./balancing/stale-flows.ts";
-import { type Context, type ControllerEvent, nameOfOwner } from "./context.ts";
+import { type CnmContext, type ControllerEvent, nameOfOwner } from "./context.ts";
 import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
 import { openParts } from "./controller-parts.ts";
 import { driversOf } from "./drivers.ts";
@@ -25,10 +25,16 @@ import { takeLostPorts } from "./published-ports/port-recovery.ts";
 import { LazyStore } from "./records/lazy-store.ts";
 import { OwnRecords } from "./records/own-records.ts";
 import type { NetworkRecord, RemoteRecord } from "./records/records.ts";
-import { Paths } from "./records/root-folder.ts";
+import { RootPaths } from "./records/root-folder.ts";
 import { Tables } from "./records/tables.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
-import { type HostDrift, hostDrifts, listUnmended, lostPortDrifts, type Unmended } from "./recovery/drift.ts";
+import {
+  type HostDrift,
+  hostDrifts,
+  listUnrepaired,
+  lostPortDrifts,
+  type Unrepaired,
+} from "./recovery/drift.ts";
 import { hostLock, resume } from "./recovery/interrupted-removals.ts";
 import { applyFirewallChange, detectFirewalls } from "./recovery/other-firewalls.ts";
 import { restore } from "./recovery/restore.ts";
@@ -65,7 +71,7 @@ export interface Twin {
 export class Controller {
   /** Events that no caller is waiting for, such as failures in the background. */
   readonly events = new Events<ControllerEvent>();
-  readonly #context: Context;
+  readonly #context: CnmContext;
   readonly #parts: ControllerParts;
   readonly #allocator: BuiltinAllocator;
   readonly #kernel: CountedKernel;
@@ -245,7 +251,7 @@ export class Controller {
   }
 
   /** Makes the host match the records, and retries deletions that failed. Returns everything that is still wrong. */
-  async repair(): Promise<readonly Unmended[]> {
+  async repair(): Promise<readonly Unrepaired[]> {
     const { background, locks } = this.#context;
     const [lost, synced] = await this.#run(async () => {
       await stageChangedFacts(this.#context);
@@ -267,7 +273,7 @@ export class Controller {
       return error === undefined ? [] : [{ what, error }];
     });
     return [
-      ...listUnmended(synced, this.#context.reconciler),
+      ...listUnrepaired(synced, this.#context.reconciler),
       ...[...lost, ...leftovers, ...failedRemovals].map((one) => ({
         ...one,
         what: nameOfOwner(this.#context, one.what),
@@ -419,8 +425,8 @@ function contextOf(
   journal: Journal,
   allocator: BuiltinAllocator,
   listeners: Events<ControllerEvent>,
-): Context {
-  const paths = new Paths(parts.root);
+): CnmContext {
+  const paths = new RootPaths(parts.root);
   const { netnsFolder, fileFolder } = paths;
   const reconciler = new Reconciler({
     kernel: parts.kernel,
@@ -430,7 +436,7 @@ function contextOf(
     fileFolder,
   });
   const tables = new Tables();
-  const events: Context["events"] = {
+  const events: CnmContext["events"] = {
     emit: (event) =>
       listeners.emit(
         "what" in event && event.event !== "repaired"

@@ -22,7 +22,7 @@ import type {
 } from "../drivers/index.ts";
 import { hostNetns, type NetnsRef } from "../kernel/index.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
-import type { Paths } from "./records/root-folder.ts";
+import type { RootPaths } from "./records/root-folder.ts";
 
 /** A cache. Records are immutable, and every new network needs the views of all other networks. */
 const views = new WeakMap<NetworkRecord, DriverNetwork>();
@@ -45,13 +45,13 @@ export function driverEndpoint(record: EndpointRecord, ports?: SandboxRecord["po
 }
 
 /** Returns the network namespace of a sandbox. */
-export function sandboxNetns(paths: Paths, sandbox: Pick<SandboxRecord, "id" | "hostNetns">): NetnsRef {
+export function sandboxNetns(paths: RootPaths, sandbox: Pick<SandboxRecord, "id" | "hostNetns">): NetnsRef {
   return sandbox.hostNetns ? hostNetns : paths.netns(sandbox.id);
 }
 
 /** Returns the part of a sandbox's record that drivers see, with the name of the endpoint's interface. */
 export function driverJoin(
-  paths: Paths,
+  paths: RootPaths,
   sandbox: Pick<SandboxRecord, "id" | "hostNetns" | "ports">,
   { ifname, backend }: JoinRecord,
 ): DriverJoin {

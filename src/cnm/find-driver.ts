@@ -1,14 +1,14 @@
 import { isWeftError } from "../core/index.ts";
 import type { Driver } from "../drivers/index.ts";
 import type { IpamDriver } from "../ipam/index.ts";
-import { type Context, throwUnknown } from "./context.ts";
+import { type CnmContext, throwUnknown } from "./context.ts";
 import { replayLeases } from "./recovery/replay-leases.ts";
 
 /**
  * Returns the driver for a new network, which may be a plugin that weft does not know yet. Throws DRIVER_NOT_FOUND and
  * PLUGIN_UNREACHABLE.
  */
-export function findDriver({ drivers, plugins }: Context, name: string): Promise<Driver> {
+export function findDriver({ drivers, plugins }: CnmContext, name: string): Promise<Driver> {
   return found("driver", name, drivers, (one) => plugins?.driver(one));
 }
 
@@ -16,7 +16,7 @@ export function findDriver({ drivers, plugins }: Context, name: string): Promise
 const reminded = new WeakMap<IpamDriver, Promise<void>>();
 
 /** Like {@link findDriver}, for the IPAM driver of a new network or endpoint. */
-export async function findIpamDriver(context: Context, name: string): Promise<IpamDriver> {
+export async function findIpamDriver(context: CnmContext, name: string): Promise<IpamDriver> {
   const { ipamDrivers, plugins } = context;
   const driver = await found("IPAM driver", name, ipamDrivers, (one) => plugins?.ipamDriver(one));
   if (driver.activate === undefined || !driver.capabilities.requiresRequestReplay) return driver;

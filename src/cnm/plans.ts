@@ -26,12 +26,12 @@ import {
 } from "../ports/index.ts";
 import type { Changes, HeldObject, Wanted } from "../reconciler/index.ts";
 import {
-  type Attachment,
   attachmentsOf,
   awaitsNetns,
-  type Context,
+  type CnmContext,
   driverOf,
   driverOwner,
+  type EndpointAttachment,
   type LostPorts,
   sandboxOwner,
 } from "./context.ts";
@@ -47,7 +47,7 @@ import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-fil
 import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
 
 /** Returns what each driver needs for all its networks together: all parts, or the given ones. */
-export function driverPlans({ drivers }: Context, parts: readonly HostPart[] = hostParts): Changes {
+export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] = hostParts): Changes {
   return new Map(
     [...drivers.values()].flatMap((driver) =>
       parts.map((part) => [driverOwner(driver.name, part), driver.cluster?.planHost(part) ?? []] as const),
@@ -56,14 +56,14 @@ export function driverPlans({ drivers }: Context, parts: readonly HostPart[] = h
 }
 
 /** Removes what the drivers need for all their networks together. Throws the kernel's errors. */
-export async function removeDriverPlans({ drivers, reconciler }: Context): Promise<void> {
+export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
   const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
   const { removed } = await reconciler.takeDown(new Map(owners.map((owner) => [owner, []])));
   await removed;
 }
 
 /** Returns the kernel objects that a network needs, computed from its record. Throws the driver's errors. */
-export function networkPlan(context: Context, network: NetworkRecord): readonly Wanted[] {
+export function networkPlan(context: CnmContext, network: NetworkRecord): readonly Wanted[] {
   const driver = driverOf(context, network.driver);
   const mesh =
     network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
@@ -78,7 +78,7 @@ export function networkPlan(context: Context, network: NetworkRecord): readonly 
  * Throws INTERNAL if a record is missing, and the driver's errors.
  */
 export function endpointPlan(
-  context: Context,
+  context: CnmContext,
   endpoint: EndpointRecord,
   sandbox = sandboxOfEndpoint(context, endpoint),
 ): readonly Wanted[] {
@@ -134,7 +134,7 @@ function publishedNames(
   ];
 }
 
-function sandboxOfEndpoint({ tables }: Context, { join }: EndpointRecord): SandboxRecord | undefined {
+function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): SandboxRecord | undefined {
   return join === undefined ? undefined : tables.sandboxes.get(join.sandbox);
 }
 
@@ -168,7 +168,7 @@ function staticRoutes(netns: string, link: string, answer: JoinAnswer): readonly
 }
 
 /** Makes the host match a sandbox's record and attachments. Throws the kernel's errors. */
-export async function applySandbox(context: Context, sandbox: SandboxRecord): Promise<void> {
+export async function applySandbox(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   const plan = sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
   await context.reconciler.change(new Map([[sandboxOwner(sandbox.id), plan]]));
 }
@@ -178,9 +178,9 @@ export async function applySandbox(context: Context, sandbox: SandboxRecord): Pr
  * routes, the resolver and the published ports. `attachments` are in the order in which the endpoints joined.
  */
 export function sandboxPlan(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
-  attachments: readonly Attachment[],
+  attachments: readonly EndpointAttachment[],
 ): readonly Wanted[] {
   const { paths, drivers, lostPorts } = context;
   const netns = sandboxNetns(paths, sandbox);
@@ -224,7 +224,11 @@ export function sandboxPlan(
  */
 const externalMetric = 2048;
 
-function defaultRoutes(netns: string, ordered: readonly Attachment[], metric: number): KernelObject[] {
+function defaultRoutes(
+  netns: string,
+  ordered: readonly EndpointAttachment[],
+  metric: number,
+): KernelObject[] {
   const routes: KernelObject[] = [];
   for (const family of [4, 6] as const) {
     const way = gatewayFor(ordered, family);
@@ -259,7 +263,7 @@ function activeBindings(
  */
 interface IngressPath {
   readonly mode: Publishing["mode"][Family];
-  readonly attachment?: Attachment;
+  readonly attachment?: EndpointAttachment;
   readonly hostAddress?: IpAddress | undefined;
 }
 
@@ -269,7 +273,7 @@ export type IngressPaths = Readonly<Record<Family, IngressPath>>;
 /**
  * Returns how published ports reach a sandbox, for each address family. `ordered` are its attachments in gateway order.
  */
-export function ingressPaths({ drivers }: Context, ordered: readonly Attachment[]): IngressPaths {
+export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
   const pathFor = (family: Family): IngressPath => {
     const attachment = gatewayFor(ordered, family)?.attachment;
     if (attachment === undefined) return { mode: "none" };
@@ -302,10 +306,10 @@ export function targetFamily(
  * networks' drivers. `bindings` are the host ports; `ordered` are the attachments in gateway order.
  */
 export function portsPlan(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
   bindings: readonly PortBinding[],
-  ordered: readonly Attachment[],
+  ordered: readonly EndpointAttachment[],
 ): readonly Wanted[] {
   if (sandbox.ports.length === 0) return [];
   const published = publicationsOf(sandbox, bindings, ingressPaths(context, ordered));
@@ -327,7 +331,7 @@ export function portsPlan(
 
 /** The ports that are published through one endpoint. */
 interface EndpointPublication {
-  readonly attachment: Attachment;
+  readonly attachment: EndpointAttachment;
   readonly publication: Publication;
 }
 
@@ -380,7 +384,7 @@ function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: Ingres
  * Returns where a sandbox's published ports are open: on the host, and on networks with gateway
  * mode `routed` at the sandbox's own address.
  */
-export function reachablePorts(context: Context, sandbox: SandboxRecord): readonly PortBinding[] {
+export function reachablePorts(context: CnmContext, sandbox: SandboxRecord): readonly PortBinding[] {
   if (sandbox.ports.length === 0) return [];
   const paths = ingressPaths(context, inGatewayOrder(attachmentsOf(context, sandbox.id)));
   const open = publicationsOf(sandbox, [], paths).flatMap(({ publication }) => publication.open);

@@ -23,7 +23,7 @@ interface NameRecord {
 }
 
 /** A published endpoint. It lists the endpoint's table entries, so that {@link NameTable.withdraw} need not search. */
-interface EndpointRecord {
+interface PublishedEndpoint {
   /** The map that has the keys: the network's `names` or its `services`. */
   readonly names: Map<NameKey, NameRecord>;
   readonly keys: readonly NameKey[];
@@ -37,7 +37,7 @@ interface NetworkRecord {
   readonly services: Map<NameKey, NameRecord>;
   /** The endpoints with each address, oldest first. PTR answers name the first endpoint. */
   readonly reverse: Map<IpAddress, Set<Id>>;
-  readonly endpoints: Map<Id, EndpointRecord>;
+  readonly endpoints: Map<Id, PublishedEndpoint>;
 }
 
 /**

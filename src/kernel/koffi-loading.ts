@@ -16,7 +16,7 @@ const ending = 1;
  * Maximum time that the exit waits for the threads, ms. A thread that was terminated while it loaded koffi never
  * reports its end.
  */
-const patienceMs = 2000;
+const loadTimeoutMs = 2000;
 
 const shared = sharedNumbers();
 let isCounted = false;
@@ -48,7 +48,7 @@ function begin(numbers: Int32Array): void {
   if (Atomics.load(numbers, ending) === 0) return;
   // The process is already exiting. This thread does not load koffi, but waits to be stopped.
   end(numbers);
-  Atomics.wait(numbers, ending, 1, patienceMs);
+  Atomics.wait(numbers, ending, 1, loadTimeoutMs);
 }
 
 function end(numbers: Int32Array): void {
@@ -60,7 +60,7 @@ function end(numbers: Int32Array): void {
 
 function waitForThreads(numbers: Int32Array): void {
   Atomics.store(numbers, ending, 1);
-  const deadline = performance.now() + patienceMs;
+  const deadline = performance.now() + loadTimeoutMs;
   for (let threads = Atomics.load(numbers, loading); threads > 0; threads = Atomics.load(numbers, loading)) {
     const left = deadline - performance.now();
     if (left <= 0 || Atomics.wait(numbers, loading, threads, left) === "timed-out") return;

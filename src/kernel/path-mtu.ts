@@ -24,7 +24,7 @@ const tries = 10;
 /** Time between two tries, in ms. */
 const intervalMs = 50;
 /** How long the last answer may take, in ms. */
-const patienceMs = 500;
+const lastAnswerTimeoutMs = 500;
 /** Time between two reads of the answers, in ms. */
 const stepMs = 10;
 /** How many sizes are tried at the same time. */
@@ -50,7 +50,7 @@ export async function findPathMtu(
 }
 
 /** The size of an echo that only asks whether a host is there, in bytes, and how long its answer may take, in ms. */
-const ping = { bytes: 84, patienceMs: 1000 };
+const ping = { bytes: 84, timeoutMs: 1000 };
 
 /** Whether a host answers one ICMP echo request. Throws KernelError if this host cannot ask. */
 export async function answersEcho(
@@ -60,7 +60,7 @@ export async function answersEcho(
   const echoes = new EchoSocket({ to, linkMtu: ping.bytes }, random);
   try {
     echoes.request(ping.bytes);
-    await clock.sleep(ping.patienceMs);
+    await clock.sleep(ping.timeoutMs);
     return echoes.answered().includes(ping.bytes);
   } finally {
     echoes.close();
@@ -103,7 +103,7 @@ async function largestOf(
     const missing = sizes.filter((size) => size > (largest ?? 0));
     if (missing.length === 0) return largest;
     for (const size of missing) echoes.request(size);
-    const end = clock.monotonic() + (sent < tries ? intervalMs : patienceMs);
+    const end = clock.monotonic() + (sent < tries ? intervalMs : lastAnswerTimeoutMs);
     for (let isOver = false; !isOver && largest !== sizes.at(-1); ) {
       await clock.sleep(stepMs, signal);
       isOver = clock.monotonic() >= end; // before the read: after a pause of this process, the answers wait in the socket

@@ -69,7 +69,7 @@ export interface Synced extends Applied {
    * Wanted objects that are still missing or different. `failures` lacks those whose container failed. Also all unwanted
    * objects, if some of them could not be removed.
    */
-  readonly unmended: readonly Identity[];
+  readonly unrepaired: readonly Identity[];
   /** The results of the interrupted removals, in the order of {@link SyncOptions.interrupted}. */
   readonly takenDown: readonly Applied[];
 }
@@ -200,7 +200,7 @@ export class Reconciler {
         () => [],
         () => [...identitiesOfSteps(background), ...steps.implied].filter((one) => !wantedOf(one)),
       );
-      return { failures, unmended: [...this.#unmended(), ...leftovers], removed, takenDown };
+      return { failures, unrepaired: [...this.#unrepaired(), ...leftovers], removed, takenDown };
     });
   }
 
@@ -208,7 +208,7 @@ export class Reconciler {
    * Like {@link sync}, but only for the nftables rules in the host's namespace, so its cost does not depend on the
    * number of sandboxes. Returns the differences that were repaired. Throws KernelError when the rules cannot be read.
    */
-  syncRules(): Promise<{ readonly mended: readonly Drift[]; readonly failures: readonly Failure[] }> {
+  syncRules(): Promise<{ readonly repaired: readonly Drift[]; readonly failures: readonly Failure[] }> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
       const found = await this.#kernel.read({ namespaces: [hostNetns], lookUp: [], only: "rules" });
@@ -223,8 +223,8 @@ export class Reconciler {
       const { deletions, creations } = diff(identities, wantedOf, this.#belief, this.#ranks);
       const { failures, effects } = await this.#executor.run([...deletions, ...creations], "continue");
       await this.#removals.runEffects(effects);
-      const left = new Set([...failures.map(({ step }) => step.identity), ...this.#unmended()]);
-      return { mended: drifts.filter(({ identity }) => !left.has(identity)), failures };
+      const left = new Set([...failures.map(({ step }) => step.identity), ...this.#unrepaired()]);
+      return { repaired: drifts.filter(({ identity }) => !left.has(identity)), failures };
     });
   }
 
@@ -372,7 +372,7 @@ export class Reconciler {
   }
 
   /** Returns the wanted objects that are missing or different, as far as the reconciler knows. */
-  #unmended(): readonly Identity[] {
+  #unrepaired(): readonly Identity[] {
     return [...this.#desired.identities()].filter((identity) => {
       const wanted = this.#desired.get(identity)?.object;
       const existing = this.#belief.get(identity);

@@ -7,7 +7,7 @@ import { Controller, type ControllerEvent } from "../../src/cnm/index.ts";
 import { resolverTableHandler } from "../../src/cnm/names/held-resolver-table.ts";
 import { nameHandlers } from "../../src/cnm/names/resolver.ts";
 import { portHandler } from "../../src/cnm/published-ports/port-holder.ts";
-import { Paths } from "../../src/cnm/records/root-folder.ts";
+import { RootPaths } from "../../src/cnm/records/root-folder.ts";
 import { schema } from "../../src/cnm/records/schema.ts";
 import { parseIpv4, runAll } from "../../src/core/index.ts";
 import { RestartingResolver } from "../../src/dns/index.ts";
@@ -61,7 +61,7 @@ export class World {
   readonly events: ControllerEvent[] = [];
   readonly held = new HeldLedger();
   readonly clock = new TestClock();
-  readonly paths: Paths;
+  readonly paths: RootPaths;
   readonly hand: HostHand;
   readonly #options: WorldOptions;
   readonly #base: WorldBase;
@@ -73,7 +73,7 @@ export class World {
     this.#base = base;
     this.#options = options;
     this.#random = seededRandom(options.seed ?? "weft");
-    this.paths = new Paths(base.root);
+    this.paths = new RootPaths(base.root);
     this.hand = base.hand;
   }
 
@@ -250,7 +250,7 @@ export async function withLinux(
 ): Promise<void> {
   await withNetns(1, async ([host]) => {
     const root = mkdtempSync(join(realpathSync(tmpdir()), "weft-world-"));
-    const paths = new Paths(root);
+    const paths = new RootPaths(root);
     const resolvConfPath = join(root, "host-resolv.conf");
     writeFileSync(resolvConfPath, resolvConf);
     // A new namespace inherits the machine's forwarding setting.
@@ -281,7 +281,7 @@ export async function withLinux(
 async function openLinux(
   netnsPath: string,
   resolvConfPath: string,
-  paths: Paths,
+  paths: RootPaths,
   store: LmdbStore,
   closed: () => void,
 ): Promise<OpenParts> {

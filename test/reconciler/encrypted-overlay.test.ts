@@ -132,8 +132,8 @@ test("after a program deleted all states, the host receives again, and sends onc
     } finally {
       await watch.close();
     }
-    const { failures, unmended } = await reconciler.sync();
-    assert.deepEqual([failures, unmended], [[], [sending]]);
+    const { failures, unrepaired } = await reconciler.sync();
+    assert.deepEqual([failures, unrepaired], [[], [sending]]);
     assert.throws(() => host.exec("busybox", "ping", "-c", "1", "-W", "1", "10.88.0.2"));
     const next = wanted(...ipsecOn(2, "192.0.2.", { send: 1, receive: [1, 2] }));
     await two.reconciler.change(new Map([["ipsec", next]]));

@@ -35,8 +35,8 @@ test("deleted IPsec objects are created again, except for the state that this ho
     if (world !== before) world.reconciler.stage(new Map([["pair", pair(0x1000)]]));
     world.kernel.removeForeign([sending(0x1000), receiving(0x1000), ipsecPolicy()]);
     operations(world);
-    const { failures, unmended } = await world.reconciler.sync();
-    assert.deepEqual([failures, unmended], [[], [lost]]);
+    const { failures, unrepaired } = await world.reconciler.sync();
+    assert.deepEqual([failures, unrepaired], [[], [lost]]);
     const again = [receiving(0x1000), ipsecPolicy()].map((one) => `create ${identityOf(one)}`);
     assert.deepEqual(operations(world), again);
     const drifts = await world.reconciler.drift();

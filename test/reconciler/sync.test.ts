@@ -76,8 +76,8 @@ test("a start does not touch objects that already match", async () => {
 test("a changed rule is reported once", async () => {
   const world = await running();
   await world.kernel.apply([{ op: "change", object: table(undefined, "tampered"), former: table() }]);
-  const { mended } = await world.reconciler.syncRules();
-  const changed = mended.filter(({ drift }) => drift === "changed");
+  const { repaired } = await world.reconciler.syncRules();
+  const changed = repaired.filter(({ drift }) => drift === "changed");
   assert.deepEqual(
     changed.map(({ identity }) => identity),
     [identityOf(table())],
@@ -87,9 +87,9 @@ test("a changed rule is reported once", async () => {
 test("a repair of the rules leaves those alone that are deleted after the links", async () => {
   const world = await running();
   const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
-  const { mended } = await world.reconciler.syncRules();
+  const { repaired } = await world.reconciler.syncRules();
   await removed;
-  assert.deepEqual(mended, []);
+  assert.deepEqual(repaired, []);
   const deleted = operations(world);
   const place = (object: KernelObject) => deleted.indexOf(`delete ${identityOf(object)}`);
   assert.ok(place(bridge()) >= 0 && place(bridge()) < place(table()), deleted.join("\n"));

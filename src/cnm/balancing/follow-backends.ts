@@ -1,7 +1,7 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
-import { awaitsNetns, type Context, takeDown } from "../context.ts";
+import { awaitsNetns, type CnmContext, takeDown } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import {
   backendsOn,
@@ -24,7 +24,7 @@ const pairsPerSlice = 100;
  * Gives a backend's own sandbox its rules. Call it in the same tick in which the endpoint's record changes, so that it comes before
  * every rule that leads to the backend. A task resets a connection of the mesh that is older than its rules for answers. Never rejects.
  */
-export async function prepareBackend(context: Context, endpoint: EndpointRecord): Promise<void> {
+export async function prepareBackend(context: CnmContext, endpoint: EndpointRecord): Promise<void> {
   const service = endpoint.join?.backend?.service;
   if (service === undefined) return;
   await apply(context, sandboxPlans(context, { network: endpoint.network, ids: [service] }, [endpoint]));
@@ -34,7 +34,10 @@ export async function prepareBackend(context: Context, endpoint: EndpointRecord)
  * Makes the services of `changed` endpoints match the records. `changed` has each endpoint as it was before the change, as it is
  * now, or both. Never rejects: failures are reported as events.
  */
-export async function followBackends(context: Context, changed: readonly ServingEndpoint[]): Promise<void> {
+export async function followBackends(
+  context: CnmContext,
+  changed: readonly ServingEndpoint[],
+): Promise<void> {
   const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
   const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
   for (const group of byNetwork(services)) await applyBackends(context, group, changed.length);
@@ -57,7 +60,7 @@ export async function followBackends(context: Context, changed: readonly Serving
  * Forgets the flows to dead tasks in the background, because the kernel searches the flows of each sandbox for some ms. Successors
  * with the same addresses get their connections afterwards, by one change for all of them.
  */
-function forgetFlows(context: Context, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
+function forgetFlows(context: CnmContext, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
   const { background, reconciler, staleFlows } = context;
   const { id, network } = service;
   const keyOf = (address: IpAddress) => `flows of ${id} to ${address}`;
@@ -83,7 +86,7 @@ function forgetFlows(context: Context, service: VirtualService, dead: ReadonlySe
  * Leads services to their present backends, of which `changes` have come or gone. Each sandbox has rules for each task, and any node
  * can change its tasks. So the sandboxes change in slices, and each slice is planned from the records as they are then.
  */
-async function applyBackends(context: Context, group: ServiceGroup, changes: number): Promise<void> {
+async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   await apply(context, hostPlans(context, group));
   const backends = backendsOn(context, group.network);
   const tasks = group.ids.reduce((sum, id) => sum + (backends.get(id)?.length ?? 0), changes);
@@ -94,7 +97,7 @@ async function applyBackends(context: Context, group: ServiceGroup, changes: num
 }
 
 /** Makes the host and its sandboxes match the records of services. Never rejects. */
-export async function applyServices(context: Context, services: readonly VirtualService[]): Promise<void> {
+export async function applyServices(context: CnmContext, services: readonly VirtualService[]): Promise<void> {
   if (services.length > 0) await apply(context, servicePlans(context, services));
 }
 
@@ -102,13 +105,13 @@ export async function applyServices(context: Context, services: readonly Virtual
  * Creates and removes objects. It uses takeDown() for both, because that does not undo the whole change after a failure: a sandbox
  * that has deleted weft's rules must not keep the change from the other sandboxes. Failures are reported as events.
  */
-async function apply(context: Context, changes: readonly Change[]): Promise<void> {
+async function apply(context: CnmContext, changes: readonly Change[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
 }
 
 /** Returns the effects that forget the flows to a dead task. A client's next packet then reaches a living task, which resets TCP. */
-function flowsTo(context: Context, { network, vips, ports }: VirtualService, task: IpAddress): Effect[] {
+function flowsTo(context: CnmContext, { network, vips, ports }: VirtualService, task: IpAddress): Effect[] {
   const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;
   const vip = vips.find((one) => familyOf(one) === flows.family);
   if (vip === undefined) return [];

@@ -4,11 +4,11 @@ import { reservedPort } from "../../drivers/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import { type Context, serviceOwner } from "../context.ts";
+import { type CnmContext, serviceOwner } from "../context.ts";
 import { isLostByAnother } from "../published-ports/port-bindings.ts";
 import { heldPorts } from "../published-ports/port-holder.ts";
 import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
-import type { ServiceRecord } from "../records/records.ts";
+import type { HostServiceRecord } from "../records/records.ts";
 
 /**
  * Returns the sockets that reserve a port of the mesh. NAT cannot lead a client with IPv6 to a task without IPv6, so the proxy
@@ -23,7 +23,7 @@ function forwardsOf({ protocol, hostPort }: MeshPort): readonly PublishedPort[] 
   ];
 }
 
-function isEntry({ tables }: Context, network: Id): boolean {
+function isEntry({ tables }: CnmContext, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
 }
 
@@ -33,7 +33,7 @@ export function isSameHostPort(one: MeshPort, other: MeshPort): boolean {
 }
 
 /** Changes a service's record. A crash may lose the change, which the cluster then tells again. */
-export function putService({ tables, store }: Context, service: ServiceRecord): void {
+export function putService({ tables, store }: CnmContext, service: HostServiceRecord): void {
   tables.services.set(service);
   store.transactLater((transaction) => tables.services.save(transaction, service.id));
 }
@@ -50,7 +50,7 @@ export interface MeshReservation {
  * Reserves a service's ports on this host, unless they are reserved already. A port that somebody else had first stays with its
  * holder. A port that was open before counts as lost instead, and keeps its rules.
  */
-export function reserveMeshPorts(context: Context, service: ServiceRecord): MeshReservation {
+export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord): MeshReservation {
   const { lostPorts, events } = context;
   const { id, network } = service;
   const ports = isEntry(context, network) ? service.ports : [];
@@ -80,7 +80,7 @@ export function reserveMeshPorts(context: Context, service: ServiceRecord): Mesh
 
 /** Returns those sockets of the ports that a service has reserved. */
 function reservedForwards(
-  { hostPorts }: Context,
+  { hostPorts }: CnmContext,
   id: Id,
   ports: readonly MeshPort[],
 ): readonly PublishedPort[] {
@@ -89,7 +89,7 @@ function reservedForwards(
 
 /** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
 function reserve(
-  { hostPorts, lostPorts }: Context,
+  { hostPorts, lostPorts }: CnmContext,
   id: Id,
   port: MeshPort,
   wasOpen: boolean,
@@ -114,8 +114,8 @@ function takenError({ binding, reason }: TakenPort): WeftError {
 
 /** Returns the objects that lead a service's open ports from this host to the targets. */
 export function meshPlan(
-  context: Context,
-  { id, network, vips, balance, open }: ServiceRecord,
+  context: CnmContext,
+  { id, network, vips, balance, open }: HostServiceRecord,
   targets: readonly Target[],
 ): readonly Wanted[] {
   if (open.length === 0 || !isEntry(context, network)) return [];

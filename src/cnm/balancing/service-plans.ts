@@ -8,7 +8,7 @@ import {
 import { addressPart, type Id, type IpAddress } from "../../core/index.ts";
 import type { KernelObject } from "../../kernel/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
-import { awaitsNetns, type Context, serviceOwner } from "../context.ts";
+import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { meshPlan } from "./mesh.ts";
@@ -25,7 +25,7 @@ export interface ServingEndpoint {
 export type Change = readonly [OwnerId, readonly Wanted[]];
 
 /** Returns what services need on the host and in each sandbox of their networks. A service without a record needs nothing. */
-export function servicePlans(context: Context, services: readonly VirtualService[]): Change[] {
+export function servicePlans(context: CnmContext, services: readonly VirtualService[]): Change[] {
   return byNetwork(services).flatMap((group) => [
     ...hostPlans(context, group),
     ...sandboxPlans(context, group, endpointsOn(context, group.network)),
@@ -47,7 +47,7 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
 }
 
 /** Returns the services' names and their ports in the routing mesh. */
-export function hostPlans(context: Context, { network, ids }: ServiceGroup): Change[] {
+export function hostPlans(context: CnmContext, { network, ids }: ServiceGroup): Change[] {
   const backends = backendsOn(context, network);
   return ids.map((id) => {
     const service = context.tables.services.get(id);
@@ -61,7 +61,7 @@ export function hostPlans(context: Context, { network, ids }: ServiceGroup): Cha
 
 /** Returns what the services need in the sandboxes of some endpoints of their network. */
 export function sandboxPlans(
-  context: Context,
+  context: CnmContext,
   { network, ids }: ServiceGroup,
   clients: readonly EndpointRecord[],
 ): Change[] {
@@ -79,13 +79,13 @@ export function sandboxPlans(
 }
 
 /** Returns what the services of a network need in the sandbox of an endpoint that has joined or left. */
-export function clientPlans(context: Context, client: EndpointRecord): Change[] {
+export function clientPlans(context: CnmContext, client: EndpointRecord): Change[] {
   const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
   return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
 }
 
 /** Returns this host's endpoints of a network, also the endpoints that are being removed. */
-export function endpointsOn({ tables }: Context, network: Id): readonly EndpointRecord[] {
+export function endpointsOn({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
   return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
 }
 
@@ -100,7 +100,7 @@ export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint 
 }
 
 /** Returns the tasks' endpoints on all hosts, by service. A task that waits for {@link StaleFlows} has the weight 0. */
-export function backendsOn(context: Context, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
+export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
   const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
   for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
@@ -151,7 +151,7 @@ function namesPlan(
 }
 
 function clientPlan(
-  { tables, paths }: Context,
+  { tables, paths }: CnmContext,
   client: EndpointRecord,
   { id, vips, balance, ports }: VirtualService,
   targets: readonly Target[],

@@ -1,10 +1,10 @@
 import type { MeshPort, VirtualService } from "../../balancer/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
-import { type Context, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
+import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { reachRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { networkPlan } from "../plans.ts";
-import type { NetworkRecord, ServiceRecord } from "../records/records.ts";
+import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { applyServices } from "./follow-backends.ts";
 import { isSameHostPort, putService, reserveMeshPorts } from "./mesh.ts";
@@ -17,7 +17,7 @@ export interface MeshProblem {
 
 /** See Controller.setServices(). */
 export function setServices(
-  context: Context,
+  context: CnmContext,
   wanted: readonly VirtualService[],
 ): Promise<readonly MeshProblem[]> {
   const { tables, locks } = context;
@@ -43,7 +43,7 @@ export function setServices(
 }
 
 /** Takes back the ports of services that other programs have given up. Returns those that they still have. */
-export function takeLostMeshPorts(context: Context): Promise<readonly MeshProblem[]> {
+export function takeLostMeshPorts(context: CnmContext): Promise<readonly MeshProblem[]> {
   const { tables, lostPorts, locks } = context;
   return locks.run("services", () =>
     openPorts(
@@ -54,8 +54,8 @@ export function takeLostMeshPorts(context: Context): Promise<readonly MeshProble
 }
 
 async function openPorts(
-  context: Context,
-  services: readonly ServiceRecord[] = [...context.tables.services.all()],
+  context: CnmContext,
+  services: readonly HostServiceRecord[] = [...context.tables.services.all()],
 ): Promise<readonly MeshProblem[]> {
   const results = services.map((service) => ({ service, ...reserveMeshPorts(context, service) }));
   await applyServices(
@@ -66,7 +66,7 @@ async function openPorts(
 }
 
 /** Replaces the records of services. Returns the services that are new, changed or gone. */
-function record(context: Context, wanted: readonly VirtualService[]): readonly VirtualService[] {
+function record(context: CnmContext, wanted: readonly VirtualService[]): readonly VirtualService[] {
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
@@ -86,7 +86,7 @@ function record(context: Context, wanted: readonly VirtualService[]): readonly V
 }
 
 /** Connects the host itself to a network, so that it reaches the network's tasks without a sandbox of its own there. */
-async function enterMesh(context: Context, id: Id): Promise<void> {
+async function enterMesh(context: CnmContext, id: Id): Promise<void> {
   if (networkOf(context, id).meshAddresses !== undefined) return;
   await updateNetworkFacts(context, id);
   await context.locks.run(networkOwner(id), async () => {
@@ -104,7 +104,7 @@ async function enterMesh(context: Context, id: Id): Promise<void> {
 }
 
 /** Undoes an entry that has failed. It does not wait for the store, because a full disk may be the reason. */
-function undoEntry(context: Context, former: NetworkRecord): Promise<void> {
+function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
   const { networks } = context.tables;
   const { id } = former;
   if (networks.get(id)?.meshAddresses !== undefined)
@@ -119,14 +119,14 @@ function undoEntry(context: Context, former: NetworkRecord): Promise<void> {
 }
 
 /** Undoes {@link enterMesh}. The caller holds the network's lock. */
-async function leaveMesh(context: Context, id: Id): Promise<void> {
+async function leaveMesh(context: CnmContext, id: Id): Promise<void> {
   await withdrawHost(
     context,
     await putNetwork(context, { ...networkOf(context, id), meshAddresses: undefined }),
   );
 }
 
-async function withdrawHost(context: Context, network: NetworkRecord): Promise<void> {
+async function withdrawHost(context: CnmContext, network: NetworkRecord): Promise<void> {
   const { id } = network;
   await takeDown(
     context,
@@ -135,7 +135,7 @@ async function withdrawHost(context: Context, network: NetworkRecord): Promise<v
   driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(network));
 }
 
-async function putNetwork({ store, tables }: Context, network: NetworkRecord): Promise<NetworkRecord> {
+async function putNetwork({ store, tables }: CnmContext, network: NetworkRecord): Promise<NetworkRecord> {
   await store.transact((transaction) => tables.networks.put(transaction, network));
   tables.networks.set(network);
   return network;

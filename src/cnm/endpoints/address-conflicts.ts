@@ -8,7 +8,7 @@ import {
 } from "../../core/index.ts";
 import { conflictProbeOption, type Driver, probesForConflicts } from "../../drivers/index.ts";
 import type { HeldAddress } from "../../kernel/index.ts";
-import { type Context, driverOf, networkOwner } from "../context.ts";
+import { type CnmContext, driverOf, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";
@@ -55,7 +55,7 @@ export function checkProbeOption(driver: Driver, options: NetworkRecord["options
  * Returns the host link on which weft probes for a network's addresses before it uses them, or undefined if it does not
  * probe.
  */
-export function probedLink(context: Context, network: NetworkRecord): string | undefined {
+export function probedLink(context: CnmContext, network: NetworkRecord): string | undefined {
   const driver = driverOf(context, network.driver);
   if (driver.underlay === undefined || !probesForConflicts(network.options)) return undefined;
   const { link, routed } = driver.underlay.of(driverNetwork(network)) ?? {};
@@ -67,7 +67,7 @@ export function probedLink(context: Context, network: NetworkRecord): string | u
  * give to this host. Throws ABORTED.
  */
 export async function refuseHeldHostAddresses(
-  { facts }: Context,
+  { facts }: CnmContext,
   driver: Driver,
   network: NetworkRecord,
   signal: AbortSignal | undefined,
@@ -99,7 +99,7 @@ export interface EndpointGuard {
  * other machines. The kernel defends an address only once the interface is up, which can take a while when many
  * endpoints join at once. Throws KernelError.
  */
-export function guardEndpoint({ facts }: Context, link: string, endpoint: EndpointRecord): EndpointGuard {
+export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: EndpointRecord): EndpointGuard {
   const { macAddress } = endpoint;
   const guard = facts.guardAddresses(link, {
     addresses: [...endpoint.addresses.map(ipOf), ...linkLocalOf(endpoint)],
@@ -133,7 +133,7 @@ export interface AddressSearch {
  * used addresses by the next free ones. It releases all addresses that it does not return, and if it rejects, all
  * except the endpoint's original ones. No lock is held meanwhile. Throws ADDRESS_CONFLICT, ABORTED.
  */
-export async function withUnusedAddresses(context: Context, init: AddressSearch): Promise<EndpointRecord> {
+export async function withUnusedAddresses(context: CnmContext, init: AddressSearch): Promise<EndpointRecord> {
   const { network, endpoint } = init;
   const search = new Search(context, init);
   try {
@@ -157,7 +157,7 @@ export async function withUnusedAddresses(context: Context, init: AddressSearch)
 class Search {
   /** Addresses that other machines have. */
   readonly held: HeldAddress[] = [];
-  readonly #context: Context;
+  readonly #context: CnmContext;
   readonly #network: NetworkRecord;
   readonly #link: string;
   readonly #endpoint: EndpointRecord;
@@ -170,7 +170,7 @@ class Search {
   /** All allocated addresses, including the endpoint's original ones. */
   readonly #reserved: AddressRecord[];
 
-  constructor(context: Context, init: AddressSearch) {
+  constructor(context: CnmContext, init: AddressSearch) {
     const { network, link, endpoint, chosen, avoidedAddresses, signal } = init;
     this.#context = context;
     this.#network = network;
@@ -291,7 +291,7 @@ class Search {
 }
 
 function probe(
-  { facts }: Context,
+  { facts }: CnmContext,
   link: string,
   { macAddress }: EndpointRecord,
   addresses: readonly IpAddress[],

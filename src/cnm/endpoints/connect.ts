@@ -6,7 +6,7 @@ import type { Transaction } from "../../store/index.ts";
 import { clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
-  type Context,
+  type CnmContext,
   driverOf,
   endpointOf,
   endpointOwner,
@@ -75,7 +75,7 @@ interface Checked {
  * endpoints can probe at once. Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, and errors of IPAM, the
  * driver and the kernel. After an error, a new endpoint is deleted again, and an existing one stays unconnected.
  */
-export async function connect(context: Context, connection: Connection): Promise<EndpointRecord> {
+export async function connect(context: CnmContext, connection: Connection): Promise<EndpointRecord> {
   const { endpoint: given, join } = connection;
   const isNew = typeof given !== "string";
   const factsUpdate = updateNetworkFacts(context, connection.network);
@@ -126,7 +126,7 @@ export async function connect(context: Context, connection: Connection): Promise
  * Checks a connection and returns its records. If the endpoint is being disconnected, waits for that first. Throws
  * NETWORK_NOT_FOUND, SANDBOX_NOT_FOUND, ENDPOINT_NOT_FOUND, ENDPOINT_JOINED, and the errors of {@link checkJoin}.
  */
-async function check(context: Context, { endpoint: given, ...connection }: Connection): Promise<Checked> {
+async function check(context: CnmContext, { endpoint: given, ...connection }: Connection): Promise<Checked> {
   const isNew = typeof given !== "string";
   if (!isNew && endpointOf(context, given).join?.leaving === true)
     await context.background.settled(endpointOwner(given));
@@ -158,7 +158,7 @@ function familiesToChoose({ ipv4Address, ipv6Address }: EndpointOptions): readon
  * new one is deleted again.
  */
 async function attach(
-  context: Context,
+  context: CnmContext,
   { network, sandbox, join: options }: Checked,
   allocated: EndpointRecord,
   isNew: boolean,
@@ -241,7 +241,7 @@ async function attach(
 
 /** Returns the fields of a join's record that are known before the driver answers. */
 function joinPlace(
-  { tables }: Context,
+  { tables }: CnmContext,
   sandbox: Id,
   { priority = 0, links = {}, handover }: JoinOptions,
 ): Omit<JoinRecord, "ifname"> {
@@ -283,7 +283,7 @@ interface FailedJoin {
  * the next start completes the disconnect.
  */
 async function detach(
-  context: Context,
+  context: CnmContext,
   { network, endpoint, sandbox, join, isSandboxNew, cause }: FailedJoin,
 ): Promise<void> {
   const driver = driverOf(context, network.driver);

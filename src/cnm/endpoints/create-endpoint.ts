@@ -4,7 +4,7 @@ import { endpointLeases, writeLease } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import {
   allocateOrWait,
-  type Context,
+  type CnmContext,
   driverOf,
   endpointOwner,
   networkOf,
@@ -23,7 +23,7 @@ import { takeAddress, takeGateway, takeReserved } from "./take-address.ts";
  * ENDPOINT_EXISTS, ADDRESS_IN_USE, and errors of IPAM and the driver.
  */
 export function createEndpoint(
-  context: Context,
+  context: CnmContext,
   networkId: Id,
   name: string,
   options: EndpointOptions,
@@ -57,7 +57,7 @@ export interface PreparedEndpoint {
  * {@link discardEndpoint} was called.
  */
 export async function allocateEndpoint(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   name: string,
   options: EndpointOptions,
@@ -105,7 +105,7 @@ export async function allocateEndpoint(
  * caller holds the network's lock. If it rejects, the endpoint was discarded.
  */
 export async function completeEndpoint(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   allocated: EndpointRecord,
   signal: AbortSignal | undefined,
@@ -135,7 +135,7 @@ export async function completeEndpoint(
 
 /** Returns a random MAC address for an endpoint of the network, or undefined if the network's driver decides about it. */
 export async function newMacAddress(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
 ): Promise<MacAddress | undefined> {
   const driver = driverOf(context, network.driver);
@@ -149,7 +149,7 @@ export async function newMacAddress(
  * Throws NETWORK_FULL if the network has its maximum number of endpoints. Waits for endpoints that are being deleted.
  */
 async function refuseBeyondLimit(
-  { tables, background }: Context,
+  { tables, background }: CnmContext,
   network: NetworkRecord,
   driver: Driver,
 ): Promise<void> {
@@ -198,7 +198,7 @@ function merged(
 
 /** Writes an endpoint's record and the leases of its addresses. */
 export function writeEndpoint(
-  { tables }: Context,
+  { tables }: CnmContext,
   transaction: Transaction,
   network: NetworkRecord,
   record: EndpointRecord,

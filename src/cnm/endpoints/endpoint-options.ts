@@ -15,7 +15,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Driver } from "../../drivers/index.ts";
-import { attachmentsOf, type Context, driverOf, throwIfAborted } from "../context.ts";
+import { attachmentsOf, type CnmContext, driverOf, throwIfAborted } from "../context.ts";
 import { checkInterfaceName, checkName } from "../names.ts";
 import type { EndpointRecord, Handover, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
@@ -65,7 +65,7 @@ export interface JoinOptions {
  * INVALID_ADDRESS, INVALID_MAC, UNKNOWN_OPTION, NETWORK_CONFIG, ADDRESS_IN_USE.
  */
 export function checkEndpoint(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   name: string,
   options: EndpointOptions,
@@ -205,7 +205,7 @@ export interface OtherJoin {
 }
 
 /** Returns the networks that a sandbox is connected to. */
-export function otherJoins(context: Context, { id }: SandboxRecord): readonly OtherJoin[] {
+export function otherJoins(context: CnmContext, { id }: SandboxRecord): readonly OtherJoin[] {
   return attachmentsOf(context, id).map(({ network, endpoint }) => ({
     network,
     ifname: endpoint.join?.ifname,
@@ -217,7 +217,7 @@ export function otherJoins(context: Context, { id }: SandboxRecord): readonly Ot
  * ENDPOINT_JOINED or INTERFACE_NAME_IN_USE.
  */
 export function checkJoin(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   sandbox: Pick<SandboxRecord, "containerId" | "hostNetns" | "handover">,
   others: readonly OtherJoin[],
@@ -274,7 +274,7 @@ export function checkJoin(
 }
 
 /** Whether the network has the driver `null`. A sandbox on such a network can join no other. */
-function isPrivate(context: Context, network: NetworkRecord): boolean {
+function isPrivate(context: CnmContext, network: NetworkRecord): boolean {
   const capabilities = context.drivers.get(network.driver)?.capabilities;
   return capabilities !== undefined && !capabilities.needsAddresses && !capabilities.hostNetns;
 }

@@ -10,7 +10,7 @@ import {
 } from "../../core/index.ts";
 import { followBackends, prepareBackend } from "../balancing/follow-backends.ts";
 import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
-import { type Context, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
+import { type CnmContext, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
 import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
 import { endpointPlan } from "../plans.ts";
@@ -46,9 +46,9 @@ export class Endpoint {
   readonly id: Id;
   readonly name: string;
   readonly networkId: Id;
-  readonly #context: Context;
+  readonly #context: CnmContext;
 
-  constructor(context: Context, { id, name, network }: EndpointRecord) {
+  constructor(context: CnmContext, { id, name, network }: EndpointRecord) {
     this.#context = context;
     this.id = id;
     this.name = name;

@@ -1,10 +1,10 @@
 import { type Family, familyOf, type Id, type IpAddress, runAll } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import {
-  type Attachment,
   attachmentsOf,
-  type Context,
+  type CnmContext,
   driverOf,
+  type EndpointAttachment,
   endpointOwner,
   sandboxOwner,
 } from "../context.ts";
@@ -35,13 +35,13 @@ export function compareGateways(a: GatewayRank, b: GatewayRank): number {
 }
 
 /** Sorts a sandbox's attachments by {@link compareGateways}. */
-export function inGatewayOrder(attachments: readonly Attachment[]): readonly Attachment[] {
+export function inGatewayOrder(attachments: readonly EndpointAttachment[]): readonly EndpointAttachment[] {
   return attachments.toSorted((a, b) => compareGateways(rankOf(a), rankOf(b)));
 }
 
 /** The default gateway of a sandbox for one address family. */
 export interface Way {
-  readonly attachment: Attachment;
+  readonly attachment: EndpointAttachment;
   /** Undefined if the default route needs no gateway address and leads directly to the link. */
   readonly gateway: IpAddress | undefined;
 }
@@ -51,7 +51,7 @@ export interface Way {
  * a higher priority gets its default route from a router on its link (router advertisements): the kernel would prefer
  * weft's route to that one.
  */
-export function gatewayFor(ordered: readonly Attachment[], family: Family): Way | undefined {
+export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): Way | undefined {
   let advertised: number | undefined;
   for (const attachment of ordered) {
     const { priority = 0, answer } = attachment.endpoint.join ?? {};
@@ -63,7 +63,7 @@ export function gatewayFor(ordered: readonly Attachment[], family: Family): Way 
   return undefined;
 }
 
-function rankOf({ endpoint: { join }, network }: Attachment): GatewayRank {
+function rankOf({ endpoint: { join }, network }: EndpointAttachment): GatewayRank {
   const { gateways = [], defaultOnLink = [] } = join?.answer ?? {};
   return {
     priority: join?.priority ?? 0,
@@ -81,7 +81,7 @@ function compareText(a: string, b: string): number {
  * Returns the attachment that provides a sandbox's default gateway, if any. `ordered` are its attachments in gateway
  * order.
  */
-function gatewayAttachment(ordered: readonly Attachment[]): Attachment | undefined {
+function gatewayAttachment(ordered: readonly EndpointAttachment[]): EndpointAttachment | undefined {
   return (gatewayFor(ordered, 4) ?? gatewayFor(ordered, 6))?.attachment;
 }
 
@@ -91,9 +91,9 @@ function gatewayAttachment(ordered: readonly Attachment[]): Attachment | undefin
  * imperative.
  */
 export function newGatewayRecord(
-  context: Context,
-  former: readonly Attachment[],
-  now: readonly Attachment[],
+  context: CnmContext,
+  former: readonly EndpointAttachment[],
+  now: readonly EndpointAttachment[],
 ): EndpointRecord | undefined {
   const after = gatewayAttachment(now);
   if (after === undefined || after.endpoint.id === gatewayAttachment(former)?.endpoint.id) return undefined;
@@ -105,9 +105,9 @@ export function newGatewayRecord(
  * former endpoint becomes the gateway again, unless it has left the sandbox.
  */
 export async function moveGateway(
-  context: Context,
-  former: readonly Attachment[],
-  now: readonly Attachment[],
+  context: CnmContext,
+  former: readonly EndpointAttachment[],
+  now: readonly EndpointAttachment[],
 ): Promise<void> {
   const before = gatewayAttachment(former);
   const after = gatewayAttachment(now);
@@ -125,9 +125,9 @@ export async function moveGateway(
 }
 
 async function replaceGateway(
-  context: Context,
-  before: Attachment | undefined,
-  after: Attachment,
+  context: CnmContext,
+  before: EndpointAttachment | undefined,
+  after: EndpointAttachment,
 ): Promise<void> {
   try {
     await tellGateway(context, after);
@@ -144,7 +144,7 @@ async function replaceGateway(
 }
 
 /** Tells a driver that an endpoint is the gateway. The record must already say `pending`. */
-async function tellGateway(context: Context, attachment: Attachment): Promise<void> {
+async function tellGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint, network } = attachment;
   const driver = driverOf(context, network.driver);
   const ports = endpoint.join && context.tables.sandboxes.get(endpoint.join.sandbox)?.ports;
@@ -155,7 +155,7 @@ async function tellGateway(context: Context, attachment: Attachment): Promise<vo
 }
 
 /** Tells a driver that an endpoint is no longer the gateway. */
-export async function revokeGateway(context: Context, attachment: Attachment): Promise<void> {
+export async function revokeGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint, network } = attachment;
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "revokeExternalConnectivity", () =>
@@ -166,7 +166,7 @@ export async function revokeGateway(context: Context, attachment: Attachment): P
 
 /** Marks an endpoint in a transaction as `pending`, before weft tells the driver that the endpoint is the gateway. */
 export function putGatewayPending(
-  { tables }: Context,
+  { tables }: CnmContext,
   transaction: Transaction,
   { id }: EndpointRecord,
 ): void {
@@ -174,7 +174,7 @@ export function putGatewayPending(
 }
 
 /** Marks an endpoint as `pending`, and then tells its driver that it is the gateway. */
-async function programGateway(context: Context, attachment: Attachment): Promise<void> {
+async function programGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint } = attachment;
   await context.store.transact((transaction) => putGatewayPending(context, transaction, endpoint));
   context.tables.setEndpoint(
@@ -184,12 +184,16 @@ async function programGateway(context: Context, attachment: Attachment): Promise
 }
 
 /** Whether the endpoint's driver keeps its own state, so that weft must record what it told the driver. */
-function hasImperativeDriver(context: Context, { network }: Attachment): boolean {
+function hasImperativeDriver(context: CnmContext, { network }: EndpointAttachment): boolean {
   return driverOf(context, network.driver).capabilities.imperative;
 }
 
 /** Records what a driver knows. If a crash loses this write, the driver is told again. */
-function recordGatewayState(context: Context, attachment: Attachment, state: "programmed" | undefined): void {
+function recordGatewayState(
+  context: CnmContext,
+  attachment: EndpointAttachment,
+  state: "programmed" | undefined,
+): void {
   if (!hasImperativeDriver(context, attachment)) return;
   const { tables, store } = context;
   const { id } = attachment.endpoint;
@@ -208,13 +212,13 @@ function withGatewayState(record: EndpointRecord, state: JoinRecord["gatewayStat
 }
 
 /** Called when a driver refuses a call. */
-type OnError = (attachment: Attachment, error: unknown) => void;
+type OnError = (attachment: EndpointAttachment, error: unknown) => void;
 
 /**
  * Tells imperative drivers which endpoints provide default gateways, if a crash interrupted such a call. This runs in
  * the background, so that a slow driver does not delay the start. A call that may have been made is revoked first.
  */
-export function restoreGateways(context: Context, onError: OnError): void {
+export function restoreGateways(context: CnmContext, onError: OnError): void {
   for (const { id, state } of context.tables.sandboxes.all()) {
     if (state === "deleting" || gatewayMismatches(context, id).length === 0) continue;
     const leaving = [...context.tables.endpoints.all()].filter(
@@ -232,12 +236,12 @@ export function restoreGateways(context: Context, onError: OnError): void {
 
 /** An endpoint whose driver has outdated information about the gateway. */
 interface GatewayMismatch {
-  readonly attachment: Attachment;
+  readonly attachment: EndpointAttachment;
   readonly isGateway: boolean;
 }
 
 /** Returns the endpoints of a sandbox whose drivers have outdated information. The gateway comes last. */
-function gatewayMismatches(context: Context, sandbox: Id): readonly GatewayMismatch[] {
+function gatewayMismatches(context: CnmContext, sandbox: Id): readonly GatewayMismatch[] {
   const attachments = inGatewayOrder(attachmentsOf(context, sandbox));
   const gateway = gatewayAttachment(attachments);
   return attachments
@@ -251,7 +255,7 @@ function gatewayMismatches(context: Context, sandbox: Id): readonly GatewayMisma
 }
 
 async function correct(
-  context: Context,
+  context: CnmContext,
   { attachment, isGateway }: GatewayMismatch,
   onError: OnError,
 ): Promise<void> {

@@ -1,7 +1,8 @@
 import { addressPart, deepEqual, type Id } from "../../core/index.ts";
-import type { OwnerId, Wanted } from "../../reconciler/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
 import { followBackends } from "../balancing/follow-backends.ts";
-import { type Context, driverOf, isOnHost, remoteOwner, takeDown } from "../context.ts";
+import type { Change } from "../balancing/service-plans.ts";
+import { type CnmContext, driverOf, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
@@ -17,7 +18,7 @@ export type RemoteNews =
  * function does not wait, so a sandbox that joins the network at the same time finds the endpoints too. Never rejects:
  * failures are reported as events.
  */
-export async function hearOfRemotes(context: Context, news: readonly RemoteNews[]): Promise<void> {
+export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNews[]): Promise<void> {
   const records = news.flatMap((one) => record(context, one));
   const changed = new Set(records.map(({ id }) => id));
   if (changed.size === 0) return;
@@ -27,7 +28,7 @@ export async function hearOfRemotes(context: Context, news: readonly RemoteNews[
 }
 
 /** Each record has a write of its own, so that a record that the store refuses does not keep the others out. */
-function saveLater({ store, tables }: Context, ids: Iterable<Id>): void {
+function saveLater({ store, tables }: CnmContext, ids: Iterable<Id>): void {
   for (const id of ids) store.transactLater((transaction) => tables.remotes.save(transaction, id));
 }
 
@@ -35,7 +36,7 @@ function saveLater({ store, tables }: Context, ids: Iterable<Id>): void {
  * Makes this host reach all remote endpoints of a network that it has just joined. This is no part of the join's own change, because
  * nothing that another host tells may make a join fail. Never rejects: failures are reported as events.
  */
-export function reachRemotes(context: Context, network: Id): Promise<void> {
+export function reachRemotes(context: CnmContext, network: Id): Promise<void> {
   return applyRemotes(
     context,
     context.tables.remotes.of(network).map(({ id }) => id),
@@ -43,7 +44,7 @@ export function reachRemotes(context: Context, network: Id): Promise<void> {
 }
 
 /** Applies the plans of remote endpoints. If the kernel refuses them, it halves the list until it has found the endpoints at fault. */
-async function applyRemotes(context: Context, ids: readonly Id[]): Promise<void> {
+async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<void> {
   const [first] = ids;
   if (first === undefined) return;
   try {
@@ -62,7 +63,7 @@ async function applyRemotes(context: Context, ids: readonly Id[]): Promise<void>
 }
 
 /** Changes the records of remote endpoints, and returns the records that came or went. */
-function record({ tables }: Context, news: RemoteNews): readonly RemoteRecord[] {
+function record({ tables }: CnmContext, news: RemoteNews): readonly RemoteRecord[] {
   const { remotes } = tables;
   if (news.news === "endpoint") {
     const { endpoint } = news;
@@ -95,7 +96,7 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
  * Deletes the records of remote endpoints with the addresses of an endpoint that has joined on this host: no other host can still have
  * them. Returns the changes that remove their objects. The caller applies them in the same tick.
  */
-export function deleteReplacedRemotes(context: Context, endpoint: EndpointRecord): Change[] {
+export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRecord): Change[] {
   const { network, addresses, macAddress } = endpoint;
   const { remotes } = context.tables;
   if (macAddress === undefined) return [];
@@ -109,19 +110,16 @@ export function deleteReplacedRemotes(context: Context, endpoint: EndpointRecord
 }
 
 /** Returns what changes for remote endpoints when endpoints of this host have left `networks`. */
-export function remotesAfterLeave(context: Context, networks: readonly Id[]): Change[] {
+export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): Change[] {
   const left = networks.filter((network) => !isOnHost(context, network));
   return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);
 }
-
-/** What an owner wants from now on. */
-type Change = readonly [OwnerId, readonly Wanted[]];
 
 /**
  * Returns the objects by which this host reaches an endpoint on another one, and its names. Returns nothing if there is no
  * such endpoint any more, or if this host has no endpoint of the network itself.
  */
-export function remotePlan(context: Context, remote: RemoteRecord | undefined): readonly Wanted[] {
+export function remotePlan(context: CnmContext, remote: RemoteRecord | undefined): readonly Wanted[] {
   const network = remote && context.tables.networks.get(remote.network);
   if (remote === undefined || network === undefined || !isOnHost(context, network.id)) return [];
   const path =

@@ -4,10 +4,10 @@ import type { Wanted } from "../../reconciler/index.ts";
 import { followBackends } from "../balancing/follow-backends.ts";
 import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
-  type Attachment,
   attachmentsOf,
-  type Context,
+  type CnmContext,
   driverOf,
+  type EndpointAttachment,
   endpointOf,
   endpointOwner,
   ipamDriverOf,
@@ -37,7 +37,7 @@ import { remotesAfterLeave } from "./remote-endpoints.ts";
  * ENDPOINT_NOT_JOINED.
  */
 export async function disconnect(
-  context: Context,
+  context: CnmContext,
   endpoint: Pick<EndpointRecord, "id" | "network">,
 ): Promise<void> {
   const { join } = endpointOf(context, endpoint.id);
@@ -92,9 +92,9 @@ export async function disconnect(
  * can go on.
  */
 async function rebindWithout(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
-  rest: readonly Attachment[],
+  rest: readonly EndpointAttachment[],
 ): Promise<Rebinding> {
   try {
     return await rebind(context, sandbox, rest);
@@ -108,7 +108,7 @@ async function rebindWithout(
  * Publishes the sandbox's ports again after a disconnect that could not be recorded; {@link rebind} may have
  * unpublished some.
  */
-async function republish(context: Context, sandbox: SandboxRecord): Promise<void> {
+async function republish(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   if (sandbox.ports.length === 0) return;
   await applySandbox(context, sandbox).catch((error: unknown) =>
     context.events.emit({ event: "port-lost", what: sandboxOwner(sandbox.id), error }),
@@ -119,7 +119,7 @@ async function republish(context: Context, sandbox: SandboxRecord): Promise<void
  * Completes the disconnect or the deletion of an endpoint, or both, in the background, once `removed` resolves.
  * `removed` resolves when the endpoint's interface is gone from the kernel.
  */
-export function finishEndpointLater(context: Context, id: Id, removed: Promise<void>): void {
+export function finishEndpointLater(context: CnmContext, id: Id, removed: Promise<void>): void {
   context.background.start(endpointOwner(id), async () => {
     await removed;
     await finishLeave(context, id);
@@ -128,7 +128,7 @@ export function finishEndpointLater(context: Context, id: Id, removed: Promise<v
 }
 
 /** Completes a disconnect: calls the driver's leave and updates the record. */
-async function finishLeave(context: Context, id: Id): Promise<void> {
+async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   const record = context.tables.endpoints.get(id);
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
@@ -152,7 +152,7 @@ function notJoined(id: Id): WeftError {
  * necessary at the next start. Throws ENDPOINT_NOT_FOUND, ENDPOINT_JOINED.
  */
 export function deleteEndpoint(
-  context: Context,
+  context: CnmContext,
   endpoint: Pick<EndpointRecord, "id" | "network">,
 ): Promise<void> {
   return context.locks.run(networkOwner(endpoint.network), async () => {
@@ -179,7 +179,7 @@ export function deleteEndpoint(
  * Completes the deletion of an endpoint whose interface is gone: calls the driver, deletes the record and releases the
  * addresses.
  */
-async function finishEndpoint(context: Context, id: Id): Promise<void> {
+async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
   const record = context.tables.endpoints.get(id);
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record === undefined || network === undefined) return;
@@ -207,7 +207,7 @@ async function finishEndpoint(context: Context, id: Id): Promise<void> {
  * undone, the endpoint stays recorded as `deleting`, and a repair or the next start completes the deletion.
  */
 export async function discardEndpoint(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   record: EndpointRecord,
   called = false,
@@ -234,7 +234,7 @@ export async function discardEndpoint(
 
 /** Releases addresses. Continues after errors and then throws them. */
 export async function releaseAddresses(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   addresses: readonly AddressRecord[],
 ): Promise<void> {

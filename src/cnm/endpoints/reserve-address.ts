@@ -8,7 +8,7 @@ import {
   newId,
   WeftError,
 } from "../../core/index.ts";
-import { allocateOrWait, type Context, networkOf, networkOwner } from "../context.ts";
+import { allocateOrWait, type CnmContext, networkOf, networkOwner } from "../context.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { newMacAddress } from "./create-endpoint.ts";
@@ -32,7 +32,7 @@ export interface Reservation {
  * {@link takeAddress}, ADDRESS_CONFLICT, and INVALID_IPAM_CONFIG if the IPAM driver gives no addresses.
  */
 export async function reserveAddress(
-  context: Context,
+  context: CnmContext,
   networkId: Id,
   family: Family,
   named: IpAddress | undefined,
@@ -69,7 +69,7 @@ export async function reserveAddress(
 
 /** Returns `taken`, or the next free address if another machine has it. Releases `taken` unless it returns it. */
 async function unusedOnLink(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   family: Family,
   taken: AddressRecord,

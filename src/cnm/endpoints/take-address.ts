@@ -16,7 +16,7 @@ import {
   type PoolLease,
   requestAddress,
 } from "../../ipam/index.ts";
-import { type Context, driverOf, ipamDriverOf } from "../context.ts";
+import { type CnmContext, driverOf, ipamDriverOf } from "../context.ts";
 import { networkPlan } from "../plans.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 
@@ -37,7 +37,7 @@ export interface AddressWish {
  * are full.
  */
 export async function takeAddress(
-  context: Pick<Context, "ipamDrivers" | "tables">,
+  context: Pick<CnmContext, "ipamDrivers" | "tables">,
   network: NetworkRecord,
   family: Family,
   wish: AddressWish,
@@ -73,14 +73,14 @@ export async function takeAddress(
   );
 }
 
-/** Returns the key of an address in {@link Context.reservations}. */
+/** Returns the key of an address in {@link CnmContext.reservations}. */
 export function reservationKey(network: Pick<NetworkRecord, "id">, address: IpAddress): string {
   return `${network.id} ${address}`;
 }
 
 /** Returns the named address if it is reserved, and ends the reservation. */
 export function takeReserved(
-  { reservations }: Pick<Context, "reservations">,
+  { reservations }: Pick<CnmContext, "reservations">,
   network: NetworkRecord,
   named: IpAddress | undefined,
 ): AddressRecord | undefined {
@@ -119,7 +119,7 @@ async function takeAnyExcept(
  * another endpoint has the address.
  */
 export function takeGateway(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   named: IpAddress | undefined,
 ): AddressRecord | undefined {
@@ -139,7 +139,7 @@ export function takeGateway(
  * the new endpoint `endpoint`.
  */
 export function refuseTakenGateway(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   { addresses }: Pick<EndpointRecord, "addresses">,
 ): void {
@@ -151,7 +151,7 @@ export function refuseTakenGateway(
 
 /** Returns the endpoint of the network that has the address, even if the endpoint is being deleted. */
 function holderOf(
-  { tables }: Pick<Context, "tables">,
+  { tables }: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
 ): EndpointRecord | undefined {
@@ -163,7 +163,7 @@ function holderOf(
 
 /** Returns the error for an address that is in use. It names the holder, if it is known. */
 export function inUse(
-  context: Pick<Context, "tables">,
+  context: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
 ): WeftError {

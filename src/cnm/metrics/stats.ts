@@ -1,6 +1,6 @@
 import type { DnsStats } from "../../dns/index.ts";
 import type { ProxyStats } from "../../ports/index.ts";
-import type { Context } from "../context.ts";
+import type { CnmContext } from "../context.ts";
 import type { Durations, Verb } from "../operations.ts";
 import type { RepairCounters } from "../recovery/self-repair.ts";
 import type { CountedKernel, KernelFigures } from "./counted-kernel.ts";
@@ -40,7 +40,7 @@ export interface ThreadStats {
 
 /** Collects the metrics of this thread and asks the worker threads for theirs. */
 export async function statsOf(
-  context: Context,
+  context: CnmContext,
   threads: ThreadStats,
   kernel: CountedKernel,
   repairs: RepairCounters,

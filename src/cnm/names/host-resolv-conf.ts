@@ -1,10 +1,10 @@
 import type { Id } from "../../core/index.ts";
-import { type Context, sandboxOwner } from "../context.ts";
+import { type CnmContext, sandboxOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
 /** Records the host's current resolv.conf for all sandboxes. A start calls this before it computes any plan. */
-export function recordHostResolvConf(context: Context): void {
+export function recordHostResolvConf(context: CnmContext): void {
   const text = context.facts.resolvConf();
   for (const sandbox of outdated(context, text)) {
     const { id } = sandbox;
@@ -19,7 +19,7 @@ export function recordHostResolvConf(context: Context): void {
  * Updates all sandboxes to the host's current resolv.conf: their own resolv.conf and the servers that their resolver
  * asks. Only one update runs at a time. Failures are reported as events.
  */
-export function applyHostResolvConf(context: Context): Promise<void> {
+export function applyHostResolvConf(context: CnmContext): Promise<void> {
   return context.locks.run("host resolv.conf", async () => {
     const text = context.facts.resolvConf();
     for (const { id } of outdated(context, text)) {
@@ -32,7 +32,7 @@ export function applyHostResolvConf(context: Context): Promise<void> {
   });
 }
 
-async function follow(context: Context, id: Id, text: string): Promise<void> {
+async function follow(context: CnmContext, id: Id, text: string): Promise<void> {
   const sandbox = context.tables.sandboxes.get(id);
   if (sandbox === undefined || sandbox.state === "deleting") return;
   const current = withText(sandbox, text);
@@ -45,7 +45,7 @@ function withText(sandbox: SandboxRecord, hostResolvConf: string): SandboxRecord
   return { ...sandbox, hostResolvConf };
 }
 
-function outdated({ tables }: Context, text: string): readonly SandboxRecord[] {
+function outdated({ tables }: CnmContext, text: string): readonly SandboxRecord[] {
   return [...tables.sandboxes.all()].filter(
     ({ state, hostResolvConf }) => state !== "deleting" && hostResolvConf !== text,
   );

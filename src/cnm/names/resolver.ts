@@ -16,7 +16,7 @@ import {
 import { parseResolvConf } from "../../facts/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../kernel/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
-import type { Attachment } from "../context.ts";
+import type { EndpointAttachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, resolverOptions, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
@@ -68,8 +68,8 @@ export interface NameSpec {
 export function resolverPlan(
   sandbox: SandboxRecord,
   netns: NetnsRef,
-  attachments: readonly Attachment[],
-  named: readonly Attachment[],
+  attachments: readonly EndpointAttachment[],
+  named: readonly EndpointAttachment[],
 ): readonly (KernelObject | HeldObject)[] {
   const { id, dnsPort: port } = sandbox;
   const listener: ListenerSpec = { sandbox: id, netns, port };
@@ -111,7 +111,7 @@ export function resolverPlan(
  */
 function upstreamServers(
   sandbox: SandboxRecord,
-  attachments: readonly Attachment[],
+  attachments: readonly EndpointAttachment[],
   netns: NetnsRef,
 ): readonly UpstreamServer[] {
   if (sandbox.handover === true)

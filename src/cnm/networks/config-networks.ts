@@ -1,6 +1,6 @@
 import { newId, WeftError } from "../../core/index.ts";
 import { parseNetworkConfig } from "../../ipam/index.ts";
-import { type Context, networkOwner } from "../context.ts";
+import { type CnmContext, networkOwner } from "../context.ts";
 import { findIpamDriver } from "../find-driver.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
@@ -13,7 +13,7 @@ const noDriver = "null";
  * when a network is created from it. Throws NETWORK_CONFIG, INVALID_IPAM_CONFIG, NETWORK_EXISTS, DRIVER_NOT_FOUND.
  */
 export async function createConfigNetwork(
-  context: Context,
+  context: CnmContext,
   name: string,
   options: NetworkOptions,
 ): Promise<NetworkRecord> {
@@ -71,7 +71,7 @@ function refuseOperatorFields({ internal, attachable, scope, configFrom }: Netwo
  * NETWORK_NOT_FOUND, NETWORK_CONFIG.
  */
 export function withConfig<T>(
-  context: Context,
+  context: CnmContext,
   options: NetworkOptions,
   make: (complete: NetworkOptions) => Promise<T>,
 ): Promise<T> {
@@ -95,7 +95,7 @@ export function withConfig<T>(
   });
 }
 
-function configNetwork({ tables }: Context, name: string): NetworkRecord {
+function configNetwork({ tables }: CnmContext, name: string): NetworkRecord {
   let network: NetworkRecord | undefined;
   try {
     network = tables.findNetwork(name);

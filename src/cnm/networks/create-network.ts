@@ -11,7 +11,7 @@ import {
 } from "../../ipam/index.ts";
 import {
   allocateOrWait,
-  type Context,
+  type CnmContext,
   driverOf,
   ipamDriverOf,
   leavesObjectsInKernel,
@@ -39,7 +39,7 @@ export type OwnNetwork = Pick<NetworkRecord, "predefined" | "settings">;
  * POOL_OVERLAP, and errors of the driver and the kernel; then nothing of the network remains.
  */
 export async function createNetwork(
-  context: Context,
+  context: CnmContext,
   driverName: string,
   name: string,
   options: NetworkOptions,
@@ -57,7 +57,7 @@ export async function createNetwork(
 
 /** Like {@link createNetwork}, for a name that is already checked. Also creates the predefined networks. */
 export async function makeNetwork(
-  context: Context,
+  context: CnmContext,
   driverName: string,
   name: string,
   options: NetworkOptions,
@@ -83,7 +83,7 @@ export async function makeNetwork(
  * Throws NETWORK_PREDEFINED for the names of predefined networks, once those exist, and INVALID_OPTION for the option
  * that only the network `bridge` can have.
  */
-function refusePredefined({ tables }: Context, name: string, { options = {} }: NetworkOptions): void {
+function refusePredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
   if (["bridge", "default", "host", "none"].includes(name) && tables.predefined("host") !== undefined) {
     throw new WeftError("NETWORK_PREDEFINED", `operation is not permitted on predefined ${name} network`);
   }
@@ -95,7 +95,7 @@ function refusePredefined({ tables }: Context, name: string, { options = {} }: N
 }
 
 function draftNetwork(
-  context: Context,
+  context: CnmContext,
   driver: Driver,
   name: string,
   options: NetworkOptions,
@@ -124,7 +124,7 @@ function draftNetwork(
 type BuildOptions = NetworkOptions & { readonly skipGateway: readonly (4 | 6)[] };
 
 async function build(
-  context: Context,
+  context: CnmContext,
   driver: Driver,
   draft: NetworkRecord,
   options: BuildOptions,
@@ -158,7 +158,7 @@ async function build(
  * because each call checks the networks that exist. So two networks that exclude each other never both succeed.
  */
 function callCreateNetwork(
-  context: Context,
+  context: CnmContext,
   driver: Driver,
   network: NetworkRecord,
   signal: AbortSignal | undefined,
@@ -197,7 +197,7 @@ function refuseSecondNetwork({ name, capabilities }: Driver, existing: readonly 
 }
 
 async function allocate(
-  context: Context,
+  context: CnmContext,
   draft: NetworkRecord,
   options: BuildOptions,
 ): Promise<readonly AllocatedPool[]> {
@@ -223,14 +223,14 @@ async function allocate(
 }
 
 /** Returns the prefixes that the host could no longer reach if a network had them. */
-function prefixesOfHost({ facts }: Context): readonly Prefix[] {
+function prefixesOfHost({ facts }: CnmContext): readonly Prefix[] {
   const nameservers = parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address);
   return [...facts.hostSubnets().map(({ subnet }) => subnet), ...nameserverPrefixes(nameservers)];
 }
 
 /** Returns the subnet that the built-in IPAM driver would give next, if it may not overlap `except`. Throws POOLS_EXHAUSTED. */
 export async function freeSubnet(
-  context: Context,
+  context: CnmContext,
   family: Family,
   except: readonly Prefix[],
 ): Promise<Prefix> {
@@ -242,7 +242,7 @@ export async function freeSubnet(
   return pool;
 }
 
-function commit({ store, tables }: Context, network: NetworkRecord): Promise<void> {
+function commit({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
   return store.transact((transaction) => {
     tables.networks.put(transaction, network);
     for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
@@ -255,7 +255,7 @@ function commit({ store, tables }: Context, network: NetworkRecord): Promise<voi
  * the creation. A repair or the next start then tries again.
  */
 async function undoCreation(
-  context: Context,
+  context: CnmContext,
   driver: Driver,
   network: NetworkRecord,
   recorded: boolean,

@@ -3,7 +3,7 @@ import type { ParentAnswer, Publishing, Underlay } from "../../drivers/index.ts"
 import { eraseLease, networkLeases, type PoolStatus, releaseNetwork } from "../../ipam/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import {
-  type Context,
+  type CnmContext,
   driverOf,
   endpointOwner,
   ipamDriverOf,
@@ -40,9 +40,9 @@ export class Network {
   readonly id: Id;
   readonly name: string;
   readonly driver: string;
-  readonly #context: Context;
+  readonly #context: CnmContext;
 
-  constructor(context: Context, { id, name, driver }: NetworkRecord) {
+  constructor(context: CnmContext, { id, name, driver }: NetworkRecord) {
     this.#context = context;
     this.id = id;
     this.name = name;
@@ -143,7 +143,7 @@ export class Network {
 }
 
 /** Plans all networks again, with their files for container engines in other folders. Throws FILE_EXISTS; then nothing has changed. */
-export async function moveEngineFiles(context: Context, folders: EngineFolders): Promise<void> {
+export async function moveEngineFiles(context: CnmContext, folders: EngineFolders): Promise<void> {
   const former = context.engineFolders;
   context.engineFolders = folders;
   try {
@@ -166,7 +166,7 @@ export async function moveEngineFiles(context: Context, folders: EngineFolders):
  * `allowPredefined` is set.
  */
 export function deleteNetwork(
-  context: Context,
+  context: CnmContext,
   network: Pick<NetworkRecord, "id">,
   allowPredefined = false,
 ): Promise<void> {
@@ -191,7 +191,7 @@ export function deleteNetwork(
   });
 }
 
-function refuseWhileUsed({ tables }: Context, network: NetworkRecord): void {
+function refuseWhileUsed({ tables }: CnmContext, network: NetworkRecord): void {
   if (network.meshAddresses !== undefined)
     throw new WeftError(
       "NETWORK_HAS_ENDPOINTS",
@@ -206,7 +206,7 @@ function refuseWhileUsed({ tables }: Context, network: NetworkRecord): void {
 }
 
 /** Deletes a configuration network. The caller holds its lock. Throws NETWORK_CONFIG if a network uses it. */
-async function eraseConfigNetwork({ store, tables }: Context, network: NetworkRecord): Promise<void> {
+async function eraseConfigNetwork({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
   const { id, name } = network;
   const users = [...tables.networks.all()].filter(
     ({ configFrom, state }) => configFrom === name && state !== "deleting",
@@ -224,7 +224,7 @@ async function eraseConfigNetwork({ store, tables }: Context, network: NetworkRe
  * Completes the deletion of a network in the background, once `removed` resolves. `removed` resolves when the network's
  * objects are gone from the kernel.
  */
-export function finishNetworkLater(context: Context, id: Id, removed: Promise<void>): void {
+export function finishNetworkLater(context: CnmContext, id: Id, removed: Promise<void>): void {
   context.background.start(networkOwner(id), async () => {
     await removed;
     const network = context.tables.networks.get(id);
@@ -237,7 +237,7 @@ export function finishNetworkLater(context: Context, id: Id, removed: Promise<vo
  * NETWORK_HAS_ENDPOINTS if the deletion of an endpoint failed. Without `isRecorded`, it needs no room on the disk.
  */
 export async function finishDeletion(
-  context: Context,
+  context: CnmContext,
   network: NetworkRecord,
   isRecorded = true,
 ): Promise<void> {

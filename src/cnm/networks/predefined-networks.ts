@@ -1,6 +1,6 @@
 import { WeftError } from "../../core/index.ts";
 import { parseNetworkConfig } from "../../ipam/index.ts";
-import { type Context, driverOf } from "../context.ts";
+import { type CnmContext, driverOf } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { makeNetwork, type OwnNetwork } from "./create-network.ts";
 import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf } from "./default-bridge.ts";
@@ -21,7 +21,7 @@ const predefinedLock = "predefined";
  * creates it again. Throws NETWORK_HAS_ENDPOINTS, with the changed settings, if `bridge` is in use; also
  * INVALID_OPTION, NETWORK_EXISTS, DRIVER_NOT_FOUND, and what {@link makeNetwork} throws.
  */
-export function ensurePredefined(context: Context, { bridge }: PredefinedNetworks): Promise<void> {
+export function ensurePredefined(context: CnmContext, { bridge }: PredefinedNetworks): Promise<void> {
   return context.locks.run(predefinedLock, async () => {
     await ensureSingle(context, "host", "host");
     await ensureSingle(context, "null", "none");
@@ -31,7 +31,7 @@ export function ensurePredefined(context: Context, { bridge }: PredefinedNetwork
 }
 
 /** Creates the only network of a driver, or marks an existing one as predefined. */
-async function ensureSingle(context: Context, driver: string, name: string): Promise<void> {
+async function ensureSingle(context: CnmContext, driver: string, name: string): Promise<void> {
   if (context.tables.predefined(name) !== undefined) return;
   const own: OwnNetwork = { predefined: true };
   const existing = findExisting(context, name, driver);
@@ -39,7 +39,7 @@ async function ensureSingle(context: Context, driver: string, name: string): Pro
   else await update(context, { ...existing, ...own });
 }
 
-async function ensureBridge(context: Context, bridge: DefaultBridge): Promise<void> {
+async function ensureBridge(context: CnmContext, bridge: DefaultBridge): Promise<void> {
   const settings = settingsOf(bridge);
   const options = defaultBridgeOptions(bridge);
   const former = findExisting(context, "bridge", "bridge");
@@ -54,7 +54,7 @@ async function ensureBridge(context: Context, bridge: DefaultBridge): Promise<vo
   await makeNetwork(context, "bridge", "bridge", options, { predefined: true, settings });
 }
 
-async function removeBridge(context: Context): Promise<void> {
+async function removeBridge(context: CnmContext): Promise<void> {
   const former = context.tables.predefined("bridge");
   if (former === undefined) return;
   refuseWhileUsed(context, former, ["bridge (none)"]);
@@ -62,7 +62,7 @@ async function removeBridge(context: Context): Promise<void> {
 }
 
 /** Checks the new settings before the former network is deleted. */
-function check(context: Context, { options = {}, ipv6 = false, ipam }: NetworkOptions): void {
+function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: NetworkOptions): void {
   const network = { name: "bridge", options, ipv4: true, ipv6, internal: false };
   driverOf(context, "bridge").checkNetwork(network);
   parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets: ipam?.subnets ?? [] });
@@ -72,7 +72,7 @@ function check(context: Context, { options = {}, ipv6 = false, ipam }: NetworkOp
  * Returns the existing network of this name, which a user may have created before weft had predefined networks. Throws
  * NETWORK_EXISTS if it has another driver.
  */
-function findExisting({ tables }: Context, name: string, driver: string): NetworkRecord | undefined {
+function findExisting({ tables }: CnmContext, name: string, driver: string): NetworkRecord | undefined {
   const former = [...tables.networks.all()].find(
     (network) => network.name === name && network.state !== "deleting",
   );
@@ -83,7 +83,7 @@ function findExisting({ tables }: Context, name: string, driver: string): Networ
   );
 }
 
-function refuseWhileUsed({ tables }: Context, network: NetworkRecord, changed: readonly string[]): void {
+function refuseWhileUsed({ tables }: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
   const endpoints = [...tables.endpointsOf(network.id)];
   if (endpoints.length === 0) return;
   const names = endpoints.map(([name, id]) => {
@@ -99,7 +99,7 @@ function refuseWhileUsed({ tables }: Context, network: NetworkRecord, changed: r
   );
 }
 
-async function update({ store, tables }: Context, network: NetworkRecord): Promise<void> {
+async function update({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
   await store.transact((transaction) => tables.networks.put(transaction, network));
   tables.networks.set(network);
 }

@@ -9,7 +9,7 @@ import {
   type PortRequest,
   type PortSpec,
 } from "../../ports/index.ts";
-import type { Attachment, Context, LostPorts } from "../context.ts";
+import type { CnmContext, EndpointAttachment, LostPorts } from "../context.ts";
 import { inGatewayOrder } from "../endpoints/gateway.ts";
 import { applySandbox, type IngressPaths, ingressPaths, targetFamily } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
@@ -32,9 +32,9 @@ export interface Rebinding {
  * nothing was allocated.
  */
 export async function rebind(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
-  attachments: readonly Attachment[],
+  attachments: readonly EndpointAttachment[],
 ): Promise<Rebinding> {
   if (sandbox.ports.length === 0) return { sandbox, undo: () => {} };
   const paths = ingressPaths(context, inGatewayOrder(attachments));
@@ -115,7 +115,7 @@ function hostAddressesFor(
  * allocation then fails, the caller publishes them again.
  */
 async function unpublishBlockingPorts(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
   kept: readonly PortBinding[],
   missing: readonly PortRequest[],

@@ -1,6 +1,6 @@
 import { formatHostPort, type TakenPort } from "../../ports/index.ts";
 import { takeLostMeshPorts } from "../balancing/set-services.ts";
-import { type Context, sandboxOwner, serviceOwner } from "../context.ts";
+import { type CnmContext, sandboxOwner, serviceOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
@@ -14,7 +14,7 @@ interface UnavailablePort {
  * Reserves all recorded host ports. A start calls this before it computes any plan. Ports that other programs have
  * taken are reported as events.
  */
-export function reservePorts(context: Context): void {
+export function reservePorts(context: CnmContext): void {
   const sandboxes = [...context.tables.sandboxes.all()].filter(
     ({ state, bindings }) => state !== "deleting" && bindings.length > 0,
   );
@@ -31,7 +31,7 @@ export function reservePorts(context: Context): void {
   for (const one of lost) context.events.emit({ event: "port-lost", ...one });
 }
 
-function reservePortsOf(context: Context, sandbox: SandboxRecord): readonly UnavailablePort[] {
+function reservePortsOf(context: CnmContext, sandbox: SandboxRecord): readonly UnavailablePort[] {
   const what = sandboxOwner(sandbox.id);
   try {
     return reserveRecordedPorts(context, sandbox).map(({ reason }) => ({ what, error: reason }));
@@ -41,7 +41,7 @@ function reservePortsOf(context: Context, sandbox: SandboxRecord): readonly Unav
 }
 
 /** Takes back the lost ports that are free again. Returns the others. */
-export async function takeLostPorts(context: Context): Promise<readonly UnavailablePort[]> {
+export async function takeLostPorts(context: CnmContext): Promise<readonly UnavailablePort[]> {
   const unavailable: UnavailablePort[] = (await takeLostMeshPorts(context)).map(({ service, error }) => ({
     what: serviceOwner(service.id),
     error,
@@ -76,7 +76,7 @@ export async function takeLostPorts(context: Context): Promise<readonly Unavaila
  * Reserves the host ports in a sandbox's record. Returns the ports that other programs have taken, and remembers them
  * as lost.
  */
-function reserveRecordedPorts(context: Context, { id, bindings }: SandboxRecord): readonly TakenPort[] {
+function reserveRecordedPorts(context: CnmContext, { id, bindings }: SandboxRecord): readonly TakenPort[] {
   const lost = bindings.length === 0 ? [] : context.hostPorts.reserve(id, bindings);
   if (lost.length === 0) context.lostPorts.delete(id);
   else context.lostPorts.set(id, new Map(lost.map((one) => [formatHostPort(one.binding), one])));

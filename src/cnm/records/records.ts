@@ -159,12 +159,12 @@ export const RemoteRecord = recordOf({
 export type RemoteRecord = z.infer<typeof RemoteRecord>;
 
 /** A service on one network, with what this host has done for it. */
-export const ServiceRecord = recordOf({
+export const HostServiceRecord = recordOf({
   ...VirtualService.unwrap().shape,
   /** Those of the ports that this host has opened. They stay the service's, even if another program takes them during a restart. */
   open: arrayOf(MeshPort),
 });
-export type ServiceRecord = z.infer<typeof ServiceRecord>;
+export type HostServiceRecord = z.infer<typeof HostServiceRecord>;
 
 /** A line in a sandbox's hosts file. */
 const HostEntry = recordOf({

@@ -14,7 +14,7 @@ import { type CheckedStore, checkStore, hasDatabase, restoreStore } from "../../
 import { schema } from "./schema.ts";
 
 /** The paths of a controller's files, below its root folder. */
-export class Paths {
+export class RootPaths {
   readonly root: string;
 
   constructor(root: string) {
@@ -71,7 +71,7 @@ export interface ControllerLock {
  * Locks the root folder and the host's network namespace for this process. Throws CONTROLLER_RUNNING, with the other
  * process's id, if another controller has one of them.
  */
-export function lockController(paths: Paths, netnsPath: string): ControllerLock {
+export function lockController(paths: RootPaths, netnsPath: string): ControllerLock {
   const lock = lockRoot(paths);
   try {
     const namespace = lockNamespace(netnsPath);
@@ -87,7 +87,7 @@ export function lockController(paths: Paths, netnsPath: string): ControllerLock 
   }
 }
 
-function lockRoot(paths: Paths): number {
+function lockRoot(paths: RootPaths): number {
   mkdirSync(paths.root, { recursive: true, mode: 0o700 });
   try {
     const fd = lockFile(paths.lock);
@@ -125,12 +125,12 @@ function lockNamespace(netnsPath: string): number {
 export function checkRecords(
   where: { readonly root: string } | { readonly backup: string },
 ): Promise<CheckedStore> {
-  return checkStore({ path: "root" in where ? new Paths(where.root).store : where.backup, schema });
+  return checkStore({ path: "root" in where ? new RootPaths(where.root).store : where.backup, schema });
 }
 
 /** Whether a root folder has records, intact or damaged. Throws if the file cannot be accessed. */
 export function hasRecords(root: string): boolean {
-  return hasDatabase(new Paths(root).store);
+  return hasDatabase(new RootPaths(root).store);
 }
 
 /**
@@ -139,7 +139,7 @@ export function hasRecords(root: string): boolean {
  * the folder, STORE, SCHEMA_NEWER or DISK_FULL; then nothing was changed.
  */
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
-  const paths = new Paths(root);
+  const paths = new RootPaths(root);
   const lock = lockRoot(paths);
   try {
     return await restoreStore(backup, { path: paths.store, schema });

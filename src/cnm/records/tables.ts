@@ -12,11 +12,11 @@ import { sameName } from "../names.ts";
 import { CachedTable } from "./cached-table.ts";
 import {
   EndpointRecord,
+  HostServiceRecord,
   type LifeState,
   NetworkRecord,
   RemoteRecord,
   SandboxRecord,
-  ServiceRecord,
 } from "./records.ts";
 
 /** Records with a {@link LifeState}. */
@@ -96,7 +96,7 @@ export class Tables {
   readonly endpoints = new EndpointTable("endpoints", EndpointRecord);
   readonly sandboxes = new LifecycleTable("sandboxes", SandboxRecord);
   readonly remotes = new RemoteTable("remotes", RemoteRecord);
-  readonly services = new CachedTable("services", ServiceRecord);
+  readonly services = new CachedTable("services", HostServiceRecord);
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();

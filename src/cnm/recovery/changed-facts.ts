@@ -1,6 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
-import { type Context, driverOf, endpointOwner, isOnHost, networkOwner } from "../context.ts";
+import { type CnmContext, driverOf, endpointOwner, isOnHost, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { endpointPlan, networkPlan } from "../plans.ts";
 import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
@@ -9,11 +9,11 @@ import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
  * Asks the drivers whether host facts in the networks' records have changed, such as the MTU of a parent link, and
  * records the new ones. Does not change any plan. Throws KernelError if the host cannot be read, and STORE.
  */
-export async function recordChangedFacts(context: Context): Promise<void> {
+export async function recordChangedFacts(context: CnmContext): Promise<void> {
   await record(context, changedNetworks(context));
 }
 
-async function record({ tables, store }: Context, changed: readonly NetworkRecord[]): Promise<void> {
+async function record({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
   if (changed.length === 0) return;
   await store.transact((transaction) => {
     for (const { id, answer } of changed)
@@ -27,7 +27,7 @@ async function record({ tables, store }: Context, changed: readonly NetworkRecor
  * host: the differences become drift. Networks that share a link are updated together, because they must want the same
  * settings for it.
  */
-export async function stageChangedFacts(context: Context): Promise<void> {
+export async function stageChangedFacts(context: CnmContext): Promise<void> {
   await updateChanged(context, "later");
 }
 
@@ -38,7 +38,7 @@ export async function stageChangedFacts(context: Context): Promise<void> {
  * caller must hold no lock. Returns undefined if nothing has changed, so that the caller does not have to wait. Throws
  * KernelError if the host cannot be read, and STORE.
  */
-export function updateNetworkFacts(context: Context, id: Id): Promise<void> | undefined {
+export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
   const network = context.tables.networks.get(id);
   if (network === undefined || network.configOnly || network.answer === undefined) return undefined;
   const driver = driverOf(context, network.driver);
@@ -52,7 +52,7 @@ export function updateNetworkFacts(context: Context, id: Id): Promise<void> | un
 /** Whether to apply the changes of the networks' own links to the host now, or leave them to the next repair. */
 type When = "now" | "later";
 
-async function updateChanged(context: Context, when: When): Promise<void> {
+async function updateChanged(context: CnmContext, when: When): Promise<void> {
   let done = false;
   while (!done)
     done = await updateWithLocks(context, new Set(changedNetworks(context).map(({ id }) => id)), when);
@@ -62,7 +62,7 @@ async function updateChanged(context: Context, when: When): Promise<void> {
 export const nativeDriversLock = "native drivers";
 
 /** Updates the given networks while it holds their locks. Returns false if other networks have changed too. */
-async function updateWithLocks(context: Context, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
+async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
   if (ids.size === 0) return true;
   const { locks } = context;
   // This lock is taken last. While it is held, nobody can create another network that shares a link with these.
@@ -75,7 +75,7 @@ async function updateWithLocks(context: Context, ids: ReadonlySet<Id>, when: Whe
   return work();
 }
 
-async function updateLocked(context: Context, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
+async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
   const changed = changedNetworks(context);
   if (changed.some(({ id }) => !locked.has(id))) return false;
   await record(context, changed);
@@ -91,18 +91,18 @@ async function updateLocked(context: Context, locked: ReadonlySet<Id>, when: Whe
   return true;
 }
 
-function changedNetworks(context: Context): readonly NetworkRecord[] {
+function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
   return [...context.tables.networks.all()].flatMap((network) => withChangedFacts(context, network) ?? []);
 }
 
 /** Returns the network with its driver's new facts, or undefined if they have not changed. */
-function withChangedFacts(context: Context, network: NetworkRecord): NetworkRecord | undefined {
+function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkRecord | undefined {
   if (network.state === "deleting" || network.configOnly || network.answer === undefined) return undefined;
   const answer = driverOf(context, network.driver).refreshAnswer?.(driverNetwork(network));
   return answer === undefined ? undefined : { ...network, answer };
 }
 
-function joinedEndpoints({ tables }: Context, network: Id): readonly EndpointRecord[] {
+function joinedEndpoints({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
   return [...tables.endpoints.all()].filter(
     (endpoint) =>
       endpoint.network === network &&

@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { alsoProvides, containersOf, hostNetns, type Identity, type LinkObject } from "../../kernel/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
 import type { Drift, PlannedObject, Reconciler, Synced } from "../../reconciler/index.ts";
-import { type Context, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
+import { type CnmContext, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
 
 /** A difference between the host and the records. */
 export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
@@ -27,7 +27,7 @@ export interface TakenPortDrift {
 }
 
 /** Adds who uses the objects. Reports missing links that weft cannot create as `interface gone`, before all other drift. */
-export function hostDrifts(context: Context, drifts: readonly Drift[]): readonly HostDrift[] {
+export function hostDrifts(context: CnmContext, drifts: readonly Drift[]): readonly HostDrift[] {
   const gone: HostDrift[] = [];
   const rest: HostDrift[] = [];
   for (const drift of drifts) {
@@ -42,7 +42,7 @@ export function hostDrifts(context: Context, drifts: readonly Drift[]): readonly
 }
 
 /** Returns the lost ports as drift. */
-export function lostPortDrifts(context: Context): readonly HostDrift[] {
+export function lostPortDrifts(context: CnmContext): readonly HostDrift[] {
   return [...context.lostPorts].flatMap(([id, lost]) =>
     [...lost].map(
       ([identity, { binding }]): HostDrift => ({
@@ -55,7 +55,7 @@ export function lostPortDrifts(context: Context): readonly HostDrift[] {
   );
 }
 
-function usersOf(context: Context, identity: Identity): readonly string[] {
+function usersOf(context: CnmContext, identity: Identity): readonly string[] {
   const owners = [...(context.reconciler.desired.get(identity)?.owners.keys() ?? [])];
   return owners
     .filter((owner) => !owner.startsWith("host:"))
@@ -67,7 +67,7 @@ function usersOf(context: Context, identity: Identity): readonly string[] {
  * Says what had happened to objects, such as `web on front: link deleted`. Leaves out what was deleted with something
  * else: the addresses of a link, the elements of a table.
  */
-export function describeDrifts(context: Context, drifts: readonly Drift[]): readonly string[] {
+export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): readonly string[] {
   const missing = new Set(
     drifts.flatMap((one) => (one.drift === "missing" ? [one.identity, ...alsoProvides(one.wanted)] : [])),
   );
@@ -81,7 +81,7 @@ export function describeDrifts(context: Context, drifts: readonly Drift[]): read
 }
 
 /** Names an object for people, and whose it is: `web on front: address eth0 10.2.0.2/16`. */
-export function describeObject(context: Context, identity: Identity, object: PlannedObject): string {
+export function describeObject(context: CnmContext, identity: Identity, object: PlannedObject): string {
   const [user, ...others] = usersOf(context, identity);
   const full =
     object.kind === "held" || object.kind === "file" ? identity : identity.replace(` ${object.netns}`, "");
@@ -102,7 +102,7 @@ export function describeObject(context: Context, identity: Identity, object: Pla
 }
 
 /** A difference that could not be repaired. */
-export interface Unmended {
+export interface Unrepaired {
   /** The identity of an object, such as `link host eth0`, or of an owner. */
   readonly what: string;
   readonly error: unknown;
@@ -111,16 +111,16 @@ export interface Unmended {
 /**
  * Returns everything that a sync could not repair: first the failed steps, then the objects that could not be tried.
  */
-export function listUnmended(
-  { failures, unmended }: Pick<Synced, "failures" | "unmended">,
+export function listUnrepaired(
+  { failures, unrepaired }: Pick<Synced, "failures" | "unrepaired">,
   { desired }: Pick<Reconciler, "desired">,
-): readonly Unmended[] {
-  const refused = failures.map(({ step, error }): Unmended => ({ what: step.identity, error }));
+): readonly Unrepaired[] {
+  const refused = failures.map(({ step, error }): Unrepaired => ({ what: step.identity, error }));
   const reported = new Set(refused.map(({ what }) => what));
-  const untried = unmended.filter((one) => !reported.has(one));
+  const untried = unrepaired.filter((one) => !reported.has(one));
   return [
     ...refused,
-    ...untried.map((what): Unmended => {
+    ...untried.map((what): Unrepaired => {
       const isWanted = desired.get(what) !== undefined;
       const why = isWanted
         ? "the object that it depends on is missing"

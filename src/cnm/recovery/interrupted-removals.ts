@@ -1,9 +1,9 @@
 import type { Id } from "../../core/index.ts";
 import type { Changes, Synced, SyncOptions, Wanted } from "../../reconciler/index.ts";
 import {
-  type Attachment,
   attachmentsOf,
-  type Context,
+  type CnmContext,
+  type EndpointAttachment,
   endpointOwner,
   networkOwner,
   sandboxOwner,
@@ -39,7 +39,7 @@ export interface Resumed extends Synced {
  * still completing. The caller holds {@link hostLock}.
  */
 export async function resume(
-  context: Context,
+  context: CnmContext,
   options: Pick<SyncOptions, "repeatEffectsOf"> = {},
 ): Promise<Resumed> {
   const removals = interruptedRemovals(context).filter(({ owners }) =>
@@ -55,7 +55,7 @@ export async function resume(
 }
 
 /** The interrupted removals in the order in which they must end: a network after its endpoints. */
-function interruptedRemovals(context: Context): readonly InterruptedRemoval[] {
+function interruptedRemovals(context: CnmContext): readonly InterruptedRemoval[] {
   const { networks, endpoints, sandboxes } = context.tables;
   const separate: EndpointRecord[] = [];
   const bySandbox = new Map<Id, EndpointRecord[]>();
@@ -77,7 +77,7 @@ function interruptedRemovals(context: Context): readonly InterruptedRemoval[] {
   ];
 }
 
-function endpointRemoval(context: Context, endpoint: EndpointRecord): InterruptedRemoval {
+function endpointRemoval(context: CnmContext, endpoint: EndpointRecord): InterruptedRemoval {
   const owner = endpointOwner(endpoint.id);
   const wanted = [
     ...planOrNothing(() => endpointPlan(context, endpoint)),
@@ -91,7 +91,7 @@ function endpointRemoval(context: Context, endpoint: EndpointRecord): Interrupte
 }
 
 /** The plan for the sandbox's published ports before the endpoint left. */
-function publishedBefore(context: Context, endpoint: EndpointRecord): readonly Wanted[] {
+function publishedBefore(context: CnmContext, endpoint: EndpointRecord): readonly Wanted[] {
   const { join } = endpoint;
   const network = context.tables.networks.get(endpoint.network);
   const sandbox = join === undefined ? undefined : context.tables.sandboxes.get(join.sandbox);
@@ -101,11 +101,11 @@ function publishedBefore(context: Context, endpoint: EndpointRecord): readonly W
 }
 
 function sandboxRemoval(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
   endpoints: readonly EndpointRecord[],
 ): InterruptedRemoval {
-  const attachments = endpoints.flatMap((endpoint): Attachment[] => {
+  const attachments = endpoints.flatMap((endpoint): EndpointAttachment[] => {
     const network = context.tables.networks.get(endpoint.network);
     return network === undefined || endpoint.state !== "deleting" ? [] : [{ endpoint, network }];
   });
@@ -125,7 +125,7 @@ function sandboxRemoval(
   };
 }
 
-function networkRemoval(context: Context, network: NetworkRecord): InterruptedRemoval {
+function networkRemoval(context: CnmContext, network: NetworkRecord): InterruptedRemoval {
   const owner = networkOwner(network.id);
   return {
     owners: [owner],

@@ -2,7 +2,7 @@ import { deepEqual } from "../../core/index.ts";
 import { planDockerBridges, planUplinkBridges } from "../../drivers/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../reconciler/index.ts";
-import type { Context } from "../context.ts";
+import type { CnmContext } from "../context.ts";
 
 /** Prefix of the owners of host-wide objects, which all networks need together. */
 const hostOwners = "host:";
@@ -13,7 +13,7 @@ const hostOwners = "host:";
 const bridgeNetfilterKeys = ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"];
 
 /** Detects the firewalls of other programs on the host. Throws KernelError. */
-export function detectFirewalls(context: Context): void {
+export function detectFirewalls(context: CnmContext): void {
   const { facts, otherFirewalls, keepBridgeNetfilter } = context;
   otherFirewalls.chains = facts.foreignForwardChains();
   otherFirewalls.uplinkBridges = uplinkBridgesOf(context);
@@ -23,16 +23,16 @@ export function detectFirewalls(context: Context): void {
 }
 
 /** Whether the host's bridges to its network differ from those that were last detected. Throws KernelError. */
-export function haveUplinksChanged(context: Context): boolean {
+export function haveUplinksChanged(context: CnmContext): boolean {
   return !deepEqual(uplinkBridgesOf(context), context.otherFirewalls.uplinkBridges);
 }
 
 /** The host's bridges to its network matter only to a rule that accepts weft's mark. In iptables-legacy, the admin adds this rule. */
-export function needsUplinks({ facts, otherFirewalls }: Context): boolean {
+export function needsUplinks({ facts, otherFirewalls }: CnmContext): boolean {
   return otherFirewalls.chains.some(({ acceptIn }) => acceptIn !== undefined) || facts.usesLegacyIptables();
 }
 
-function uplinkBridgesOf(context: Context): readonly string[] {
+function uplinkBridgesOf(context: CnmContext): readonly string[] {
   return needsUplinks(context) ? context.facts.uplinkBridges() : [];
 }
 
@@ -46,7 +46,7 @@ function uplinkBridgesOf(context: Context): readonly string[] {
  * - the bridges that an old Docker has left open.
  * - bridge-nf-call-iptables turned off, if no other firewall might need it. weft's own isolation does not.
  */
-export function firewallChange(context: Context): Changes {
+export function firewallChange(context: CnmContext): Changes {
   const { chains, uplinkBridges, idleBridgeNetfilter, owners } = context.otherFirewalls;
   const change = new Map<OwnerId, readonly Wanted[]>([...owners].map((owner) => [owner, []]));
   if (!forwards(context)) return change;
@@ -67,7 +67,7 @@ export function firewallChange(context: Context): Changes {
 }
 
 /** Applies {@link firewallChange} to the host. Failures are reported as events. */
-export async function applyFirewallChange(context: Context): Promise<void> {
+export async function applyFirewallChange(context: CnmContext): Promise<void> {
   const { reconciler, events, otherFirewalls } = context;
   for (const [owner, wanted] of firewallChange(context)) {
     if (wanted.length === 0) otherFirewalls.owners.delete(owner);
@@ -85,7 +85,7 @@ export async function applyFirewallChange(context: Context): Promise<void> {
 }
 
 /** Whether there is a network whose traffic the host forwards. */
-function forwards({ tables, drivers }: Context): boolean {
+function forwards({ tables, drivers }: CnmContext): boolean {
   for (const { state, driver } of tables.networks.all())
     if (state !== "deleting" && drivers.get(driver)?.capabilities.forwards === true) return true;
   return false;

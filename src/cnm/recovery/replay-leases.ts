@@ -6,7 +6,7 @@ import {
   requestAddress,
   requestAddressTypeOption,
 } from "../../ipam/index.ts";
-import { type Context, networkOwner } from "../context.ts";
+import { type CnmContext, networkOwner } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /**
@@ -14,7 +14,7 @@ import type { NetworkRecord } from "../records/records.ts";
  * (requiresRequestReplay). What the driver refuses is reported as an event: it may not have forgotten. Throws
  * PLUGIN_UNREACHABLE.
  */
-export async function replayLeases(context: Context, driver: IpamDriver): Promise<void> {
+export async function replayLeases(context: CnmContext, driver: IpamDriver): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {
     if (network.ipamDriver !== driver.name || network.configOnly || network.state === "deleting") continue;
     try {
@@ -26,7 +26,11 @@ export async function replayLeases(context: Context, driver: IpamDriver): Promis
   }
 }
 
-async function replayNetwork({ store }: Context, driver: IpamDriver, network: NetworkRecord): Promise<void> {
+async function replayNetwork(
+  { store }: CnmContext,
+  driver: IpamDriver,
+  network: NetworkRecord,
+): Promise<void> {
   const { ipamOptions } = network;
   for (const { family, addressSpace, poolId, pool } of network.pools) {
     const request = { family, addressSpace, pool, options: ipamOptions, exclude: [] };

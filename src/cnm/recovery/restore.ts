@@ -6,7 +6,7 @@ import { reserveMeshPorts } from "../balancing/mesh.ts";
 import { servicePlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
-  type Context,
+  type CnmContext,
   endpointOwner,
   networkOwner,
   remoteOwner,
@@ -30,7 +30,7 @@ import { detectFirewalls, firewallChange } from "./other-firewalls.ts";
  * kernel, writes the differences, and completes interrupted deletions. Failures are reported as events and do not stop
  * the rest.
  */
-export async function restore(context: Context, allocator: BuiltinAllocator): Promise<void> {
+export async function restore(context: CnmContext, allocator: BuiltinAllocator): Promise<void> {
   context.tables.load(context.store);
   requireDrivers(context);
   restorePools(context, allocator);
@@ -44,8 +44,8 @@ export async function restore(context: Context, allocator: BuiltinAllocator): Pr
     reportFailure(context, "facts about the host", error),
   );
   const creating = stageAll(context);
-  const { failures, unmended } = await resume(context, { repeatEffectsOf: creating });
-  reportLostStates(context, unmended);
+  const { failures, unrepaired } = await resume(context, { repeatEffectsOf: creating });
+  reportLostStates(context, unrepaired);
   const failed = new Set<string>();
   for (const { step, error } of failures) {
     for (const owner of context.reconciler.desired.get(step.identity)?.owners.keys() ?? []) failed.add(owner);
@@ -66,7 +66,7 @@ export async function restore(context: Context, allocator: BuiltinAllocator): Pr
  * Throws DRIVER_NOT_FOUND if the driver of a network is missing. Without it, weft could not compute the network's plan
  * and would delete its objects as leftovers. A plugin need not run.
  */
-function requireDrivers(context: Context): void {
+function requireDrivers(context: CnmContext): void {
   const { drivers, ipamDrivers, plugins } = context;
   for (const { name, driver, ipamDriver, configOnly } of context.tables.networks.all()) {
     if (configOnly) continue;
@@ -85,7 +85,7 @@ function requireDrivers(context: Context): void {
   }
 }
 
-function restorePools(context: Context, allocator: BuiltinAllocator): void {
+function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
   const poolIds: string[] = [];
   for (const { ipamDriver, pools } of context.tables.networks.all()) {
     if (ipamDriver === allocator.name) poolIds.push(...pools.map(({ poolId }) => poolId));
@@ -97,7 +97,7 @@ function restorePools(context: Context, allocator: BuiltinAllocator): void {
  * Schedules the deletion of networks and endpoints whose call to an imperative driver was interrupted by a crash. The
  * driver may or may not have done its part.
  */
-async function undoInterruptedCalls(context: Context): Promise<void> {
+async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {
     if (network.state === "creating" && network.answer === undefined) {
       context.tables.freeNetworkName(network.name);
@@ -126,13 +126,13 @@ async function undoInterruptedCalls(context: Context): Promise<void> {
  * link of a plugin. A reboot removes all namespaces, and container engines do not say that they have removed one while weft was
  * not running.
  */
-async function deleteLostSandboxes(context: Context): Promise<void> {
+async function deleteLostSandboxes(context: CnmContext): Promise<void> {
   for (const sandbox of [...context.tables.sandboxes.all()])
     if (sandbox.state !== "deleting" && hasLostNetns(context, sandbox))
       await recordDeletion(context, sandbox, context.tables.endpointsIn(sandbox.id));
 }
 
-function hasLostNetns(context: Context, { id, externalNetns, externalIdentity }: SandboxRecord): boolean {
+function hasLostNetns(context: CnmContext, { id, externalNetns, externalIdentity }: SandboxRecord): boolean {
   const hasPluginLink = attachmentsOf(context, id).some(
     ({ network }) => context.drivers.get(network.driver)?.capabilities.imperative,
   );
@@ -146,7 +146,7 @@ function hasLostNetns(context: Context, { id, externalNetns, externalIdentity }:
 }
 
 /** Detects other firewalls. A failure does not stop the start, because weft's own rules do not depend on them. */
-function tryDetectFirewalls(context: Context): void {
+function tryDetectFirewalls(context: CnmContext): void {
   try {
     detectFirewalls(context);
   } catch (error) {
@@ -155,7 +155,7 @@ function tryDetectFirewalls(context: Context): void {
 }
 
 /** Stages the plans of all records. Returns the owners whose creation was interrupted. */
-function stageAll(context: Context): Set<string> {
+function stageAll(context: CnmContext): Set<string> {
   const creating = new Set<string>();
   const stage = (owner: string, plan: () => readonly Wanted[], state: string) => {
     try {
@@ -197,7 +197,7 @@ function stageAll(context: Context): Set<string> {
 }
 
 /** Marks all records as ready whose objects exist now. The others stay `creating`, and the next start tries again. */
-function markReady(context: Context, failed: ReadonlySet<string>): void {
+function markReady(context: CnmContext, failed: ReadonlySet<string>): void {
   const { networks, endpoints, sandboxes } = context.tables;
   for (const record of [...networks.all()]) {
     if (record.state !== "creating" || failed.has(networkOwner(record.id))) continue;
@@ -220,17 +220,17 @@ function markReady(context: Context, failed: ReadonlySet<string>): void {
   }
 }
 
-async function setNetwork({ store, tables }: Context, record: NetworkRecord): Promise<void> {
+async function setNetwork({ store, tables }: CnmContext, record: NetworkRecord): Promise<void> {
   await store.transact((transaction) => tables.networks.put(transaction, record));
   tables.networks.set(record);
 }
 
-async function setEndpoint({ store, tables }: Context, record: EndpointRecord): Promise<void> {
+async function setEndpoint({ store, tables }: CnmContext, record: EndpointRecord): Promise<void> {
   await store.transact((transaction) => tables.endpoints.put(transaction, record));
   tables.setEndpoint(record);
 }
 
-function reportFailure(context: Context, what: string, error: unknown): void {
+function reportFailure(context: CnmContext, what: string, error: unknown): void {
   context.events.emit({ event: "restore-failed", what, error });
 }
 
@@ -241,7 +241,7 @@ const attempts = 32;
  * Returns the sandbox whose resolver could not listen, because a program in the sandbox took the port while weft was
  * not running. Returns undefined for any other failure.
  */
-function sandboxWithoutPort(context: Context, step: Step, error: unknown): SandboxRecord | undefined {
+function sandboxWithoutPort(context: CnmContext, step: Step, error: unknown): SandboxRecord | undefined {
   const { object } = step;
   if (object.kind !== "held" || object.type !== listenerType || !isKernelError(error, "EADDRINUSE"))
     return undefined;
@@ -249,7 +249,7 @@ function sandboxWithoutPort(context: Context, step: Step, error: unknown): Sandb
 }
 
 /** Moves a sandbox's resolver to the next free port. Throws the last error if none of the tried ports is free. */
-async function moveResolver(context: Context, sandbox: SandboxRecord): Promise<void> {
+async function moveResolver(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   let moved = sandbox;
   for (let attempt = 1; ; attempt++) {
     moved = { ...moved, dnsPort: moved.dnsPort + 1 };

@@ -2,7 +2,7 @@ import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
 import type { Drift, Synced } from "../../reconciler/index.ts";
-import { type Context, type ControllerEvent, reportLostStates } from "../context.ts";
+import { type CnmContext, type ControllerEvent, reportLostStates } from "../context.ts";
 import { takeLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
@@ -56,7 +56,7 @@ export interface RepairCounters {
  * grows. Rules and links have separate delays, so that a conflict over one does not delay the other.
  */
 export class SelfRepair {
-  readonly #context: Context;
+  readonly #context: CnmContext;
   readonly #stopped = new AbortController();
   readonly #rules: RepairLoop;
   readonly #uplinks: RepairLoop;
@@ -69,7 +69,7 @@ export class SelfRepair {
   #repairs = 0;
   #repairedObjects = 0;
 
-  constructor(context: Context) {
+  constructor(context: CnmContext) {
     this.#context = context;
     const { signal } = this.#stopped;
     this.#rules = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#repairRules());
@@ -149,10 +149,10 @@ export class SelfRepair {
   async #repairRules(): Promise<boolean> {
     detectFirewalls(this.#context);
     await applyFirewallChange(this.#context);
-    const { mended, failures } = await this.#context.reconciler.syncRules();
+    const { repaired, failures } = await this.#context.reconciler.syncRules();
     const by = this.#lastProgram;
     this.#lastProgram = undefined;
-    return this.#report(mended, failures, by);
+    return this.#report(repaired, failures, by);
   }
 
   /** Other programs' links change with each of their containers. This check is cheaper than a repair of the rules. */
@@ -167,11 +167,11 @@ export class SelfRepair {
     await stageChangedFacts(this.#context);
     const drifts = await reconciler.drift();
     if (drifts.length === 0) return false;
-    const { failures, unmended } = await locks.run(hostLock, () => resume(this.#context));
-    reportLostStates(this.#context, unmended);
-    const notMended = new Set([...failures.map(({ step }) => step.identity), ...unmended]);
-    const mended = drifts.filter(({ identity }) => !notMended.has(identity));
-    return this.#report(mended, failures);
+    const { failures, unrepaired } = await locks.run(hostLock, () => resume(this.#context));
+    reportLostStates(this.#context, unrepaired);
+    const notRepaired = new Set([...failures.map(({ step }) => step.identity), ...unrepaired]);
+    const repaired = drifts.filter(({ identity }) => !notRepaired.has(identity));
+    return this.#report(repaired, failures);
   }
 
   /** Resumes interrupted removals. Returns whether some have failed again. */
@@ -193,12 +193,12 @@ export class SelfRepair {
   }
 
   /** Reports a repair as events. Returns whether anything had to be repaired. */
-  #report(mended: readonly Drift[], failures: Synced["failures"], by?: string): boolean {
+  #report(repaired: readonly Drift[], failures: Synced["failures"], by?: string): boolean {
     const { events } = this.#context;
-    if (mended.length > 0) {
+    if (repaired.length > 0) {
       this.#repairs++;
-      this.#repairedObjects += mended.length;
-      events.emit({ event: "repaired", by, what: describeDrifts(this.#context, mended) });
+      this.#repairedObjects += repaired.length;
+      events.emit({ event: "repaired", by, what: describeDrifts(this.#context, repaired) });
     }
     for (const { step, error } of failures)
       events.emit({
@@ -206,13 +206,13 @@ export class SelfRepair {
         what: describeObject(this.#context, step.identity, step.object),
         error,
       });
-    return mended.length + failures.length > 0;
+    return repaired.length + failures.length > 0;
   }
 }
 
 /** Runs a repair after a delay that grows with each repair that was necessary. */
 class RepairLoop {
-  readonly #context: Context;
+  readonly #context: CnmContext;
   readonly #stopped: AbortSignal;
   readonly #maxDelayMs: number;
   /** Returns whether anything had to be repaired. */
@@ -223,7 +223,7 @@ class RepairLoop {
   #delayMs = initialDelayMs;
   #lastRepair = Number.NEGATIVE_INFINITY;
 
-  constructor(context: Context, stopped: AbortSignal, maxDelayMs: number, repair: () => Promise<boolean>) {
+  constructor(context: CnmContext, stopped: AbortSignal, maxDelayMs: number, repair: () => Promise<boolean>) {
     this.#context = context;
     this.#stopped = stopped;
     this.#maxDelayMs = maxDelayMs;

@@ -2,7 +2,7 @@ import type { Id } from "../../core/index.ts";
 import { clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
-  type Context,
+  type CnmContext,
   endpointOwner,
   networkOf,
   networkOwner,
@@ -18,7 +18,7 @@ import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
  * lock.
  */
 export async function withAllLocks<T>(
-  context: Context,
+  context: CnmContext,
   id: Id,
   work: (endpoints: readonly EndpointRecord[]) => Promise<T>,
 ): Promise<T> {
@@ -41,7 +41,7 @@ export async function withAllLocks<T>(
  * error, the former records hold again.
  */
 export async function changeSandbox(
-  context: Context,
+  context: CnmContext,
   sandbox: SandboxRecord,
   endpoints: readonly EndpointRecord[],
 ): Promise<void> {
@@ -63,7 +63,7 @@ export async function changeSandbox(
 }
 
 async function record(
-  { store, tables }: Context,
+  { store, tables }: CnmContext,
   sandbox: SandboxRecord,
   endpoints: readonly EndpointRecord[],
 ): Promise<void> {
@@ -79,7 +79,7 @@ async function record(
  * Gives a sandbox and all its endpoints another name. Throws INVALID_NAME, SANDBOX_EXISTS, ENDPOINT_EXISTS and SANDBOX_NOT_FOUND; then
  * nothing has changed.
  */
-export async function renameSandbox(context: Context, id: Id, name: string): Promise<void> {
+export async function renameSandbox(context: CnmContext, id: Id, name: string): Promise<void> {
   const { tables } = context;
   checkName("container", name);
   return withAllLocks(context, id, async (endpoints) => {

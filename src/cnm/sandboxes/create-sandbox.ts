@@ -1,7 +1,7 @@
 import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
 import { type PortSpec, parseExposed, parsePortSpecs } from "../../ports/index.ts";
-import { type Context, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
+import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
 import { connect } from "../endpoints/connect.ts";
 import {
   checkEndpoint,
@@ -59,7 +59,7 @@ export interface InitialEndpoint extends EndpointOptions, Omit<JoinOptions, "sig
  * throws; then nothing of the sandbox remains.
  */
 export async function createSandbox(
-  context: Context,
+  context: CnmContext,
   containerId: string,
   options: SandboxOptions,
   endpoints: readonly InitialEndpoint[],
@@ -101,7 +101,7 @@ export async function createSandbox(
  * Deletes a sandbox whose creation failed. If it was not recorded yet, only drops it from memory. Failures are reported
  * as events.
  */
-async function undoCreation(context: Context, { id, containerId }: SandboxRecord): Promise<void> {
+async function undoCreation(context: CnmContext, { id, containerId }: SandboxRecord): Promise<void> {
   const { tables, background, locks } = context;
   try {
     const isDone = await locks.run(sandboxOwner(id), async () => {
@@ -124,7 +124,7 @@ async function undoCreation(context: Context, { id, containerId }: SandboxRecord
  * as far as they can be found without allocating anything or changing the host.
  */
 export function checkSandbox(
-  context: Context,
+  context: CnmContext,
   containerId: string,
   options: SandboxOptions,
   endpoints: readonly InitialEndpoint[],
@@ -151,7 +151,7 @@ export function checkSandbox(
  */
 const resolverPort = 61053;
 
-function draftSandbox(context: Context, containerId: string, options: SandboxOptions): SandboxRecord {
+function draftSandbox(context: CnmContext, containerId: string, options: SandboxOptions): SandboxRecord {
   const { id, hostname = "", domainName = "", hostNetns = false, netnsPath } = options;
   const holder = id === undefined ? undefined : context.tables.sandboxes.get(id);
   if (holder !== undefined && holder.state !== "deleting")
@@ -215,7 +215,7 @@ const hostGateway = "host-gateway";
 
 /** Returns the user's additional lines of the hosts file. Throws INVALID_NAME, INVALID_ADDRESS, INVALID_OPTION. */
 function extraHostsOf(
-  context: Context,
+  context: CnmContext,
   hosts: Readonly<Record<string, string | readonly string[]>>,
 ): readonly HostEntry[] {
   return Object.entries(hosts).flatMap(([name, given]) => {
@@ -233,7 +233,7 @@ function extraHostsOf(
  * Returns the addresses by which a sandbox reaches its host: the configured ones, or else the gateway addresses of the
  * network `bridge`.
  */
-function hostAddresses({ tables, hostGatewayAddresses }: Context): readonly IpAddress[] {
+function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly IpAddress[] {
   if (hostGatewayAddresses.length > 0) return hostGatewayAddresses;
   const pools = tables.predefined("bridge")?.pools ?? [];
   const gateways = pools.flatMap(({ gateway }) => (gateway === undefined ? [] : [addressPart(gateway)]));

@@ -1,6 +1,6 @@
 import { addressPart, deepEqual, type Id, isIpv6 } from "../../core/index.ts";
 import type { SandboxLink } from "../../facts/index.ts";
-import { awaitsNetns, type Context, sandboxOf } from "../context.ts";
+import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
 import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
@@ -10,7 +10,7 @@ import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
  * the namespace. Routes and announcements need the interfaces. Returns whether all interfaces are there. Throws SANDBOX_NOT_FOUND and
  * the kernel's errors.
  */
-export function followEngine(context: Context, id: Id): Promise<boolean> {
+export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   return withAllLocks(context, id, async (former) => {
     const sandbox = sandboxOf(context, id);
     const { externalNetns: netnsPath = "", sysctls } = sandbox;
@@ -26,7 +26,7 @@ export function followEngine(context: Context, id: Id): Promise<boolean> {
 }
 
 /** Takes weft's share off an endpoint's interface, because the engine is about to take the interface out of the sandbox. */
-export function releaseInterface(context: Context, id: Id, endpoint: Id): Promise<void> {
+export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
   return withAllLocks(context, id, (former) => {
     const endpoints = former.map((one) =>
       one.id === endpoint && one.join !== undefined ? { ...one, join: { ...one.join, ifname: "" } } : one,

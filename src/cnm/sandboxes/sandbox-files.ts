@@ -1,6 +1,6 @@
 import { addressPart, isLoopback, resolverAddress } from "../../core/index.ts";
 import { type NameServer, parseResolvConf } from "../../facts/index.ts";
-import type { Attachment } from "../context.ts";
+import type { EndpointAttachment } from "../context.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
 /** The first lines of every hosts file, the same as Docker's (moby: daemon/libnetwork/etchosts/etchosts.go). */
@@ -14,7 +14,7 @@ const ipv6Hosts = [
 ];
 
 /** Returns the sandbox's hosts file: the constant lines, the user's lines, and the sandbox's own addresses. */
-export function hostsFile(sandbox: SandboxRecord, attachments: readonly Attachment[]): string {
+export function hostsFile(sandbox: SandboxRecord, attachments: readonly EndpointAttachment[]): string {
   const lines = [...ipv4Hosts, ...(sandbox.ipv6 ? ipv6Hosts : [])];
   for (const { name, address } of sandbox.extraHosts) lines.push(`${address}\t${name}`);
   const { hostname } = sandbox;

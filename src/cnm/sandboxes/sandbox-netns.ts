@@ -1,5 +1,5 @@
 import { type Id, WeftError } from "../../core/index.ts";
-import { type Context, sandboxOwner } from "../context.ts";
+import { type CnmContext, sandboxOwner } from "../context.ts";
 import type { SandboxRecord } from "../records/records.ts";
 import type { Sysctls } from "./sysctl-options.ts";
 
@@ -27,7 +27,7 @@ export interface NetnsOptions {
  * KERNEL if the namespace does not exist.
  */
 export async function waitForFormerSandboxes(
-  { background, facts, tables }: Context,
+  { background, facts, tables }: CnmContext,
   { id, netnsPath, handover }: NetnsOptions & { readonly id?: Id },
 ): Promise<void> {
   const identity = netnsPath === undefined || handover === true ? undefined : facts.netnsIdentity(netnsPath);
@@ -49,7 +49,7 @@ export async function waitForFormerSandboxes(
 
 /** Returns what a sandbox's record says about its namespace. Throws SANDBOX_EXISTS and KERNEL for a namespace given by path. */
 export function netnsFacts(
-  context: Context,
+  context: CnmContext,
   options: NetnsOptions,
   sysctls: Sysctls,
 ): Pick<SandboxRecord, "externalIdentity" | "userNamespace" | "ipv6"> {
@@ -61,7 +61,10 @@ export function netnsFacts(
   };
 }
 
-function hasUserNamespace({ facts }: Context, { netnsPath, userNamespace = false }: NetnsOptions): boolean {
+function hasUserNamespace(
+  { facts }: CnmContext,
+  { netnsPath, userNamespace = false }: NetnsOptions,
+): boolean {
   return netnsPath === undefined ? userNamespace : facts.hasOwnUserNamespace(netnsPath);
 }
 
@@ -70,7 +73,7 @@ function hasUserNamespace({ facts }: Context, { netnsPath, userNamespace = false
  * the IPv6 address of `localhost` fails.
  */
 function hasIpv6Loopback(
-  { facts }: Context,
+  { facts }: CnmContext,
   { hostNetns = false, netnsPath }: NetnsOptions,
   sysctls: Sysctls,
 ): boolean {
@@ -84,7 +87,7 @@ function hasIpv6Loopback(
  * Returns the identity of the namespace at `path`. Throws SANDBOX_EXISTS if another sandbox uses it, and KERNEL if it
  * does not exist.
  */
-function unusedNetns(context: Context, path: string): string {
+function unusedNetns(context: CnmContext, path: string): string {
   const identity = context.facts.netnsIdentity(path);
   const user = [...context.tables.sandboxes.all()].find(
     (sandbox) => sandbox.state !== "deleting" && identityOf(context, sandbox) === identity,
@@ -99,7 +102,7 @@ function unusedNetns(context: Context, path: string): string {
 }
 
 /** Returns the identity of a sandbox's namespace, or undefined if it does not exist yet or is the host's. */
-function identityOf({ facts, paths }: Context, sandbox: SandboxRecord): string | undefined {
+function identityOf({ facts, paths }: CnmContext, sandbox: SandboxRecord): string | undefined {
   if (sandbox.hostNetns || sandbox.externalIdentity !== undefined) return sandbox.externalIdentity;
   try {
     return facts.netnsIdentity(paths.netns(sandbox.id));

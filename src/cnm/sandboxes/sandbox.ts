@@ -5,7 +5,7 @@ import { followBackends } from "../balancing/follow-backends.ts";
 import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
-  type Context,
+  type CnmContext,
   endpointOwner,
   removedAfter,
   sandboxOf,
@@ -40,10 +40,10 @@ export class Sandbox {
   readonly key: string;
   /** The hosts, resolv.conf and hostname files. */
   readonly files: readonly SandboxFile[];
-  readonly #context: Context;
+  readonly #context: CnmContext;
   readonly #firstName: string;
 
-  constructor(context: Context, { id, containerId, hostNetns }: SandboxRecord, hostNetnsPath: string) {
+  constructor(context: CnmContext, { id, containerId, hostNetns }: SandboxRecord, hostNetnsPath: string) {
     this.#context = context;
     this.id = id;
     this.#firstName = containerId;
@@ -153,7 +153,7 @@ export interface DeletionOptions {
  * the background. Once the deletion is recorded it always completes, if necessary at the next start. Throws
  * SANDBOX_NOT_FOUND.
  */
-export function deleteSandbox(context: Context, id: Id, options: DeletionOptions = {}): Promise<void> {
+export function deleteSandbox(context: CnmContext, id: Id, options: DeletionOptions = {}): Promise<void> {
   return withAllLocks(context, id, async (endpoints) => {
     const former = inGatewayOrder(attachmentsOf(context, id));
     const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints, options);
@@ -180,7 +180,7 @@ export function deleteSandbox(context: Context, id: Id, options: DeletionOptions
  * them, but their objects are still in the kernel.
  */
 export async function recordDeletion(
-  context: Context,
+  context: CnmContext,
   { id, ...former }: SandboxRecord,
   endpoints: readonly EndpointRecord[],
   { isUndo = false }: DeletionOptions = {},
@@ -221,7 +221,7 @@ export async function recordDeletion(
  * when their objects are gone from the kernel.
  */
 export function finishSandboxLater(
-  context: Context,
+  context: CnmContext,
   id: Id,
   endpoints: readonly Id[],
   removed: Promise<void>,
@@ -233,11 +233,11 @@ export function finishSandboxLater(
   });
 }
 
-async function eraseSandbox({ store, tables }: Context, id: Id): Promise<void> {
+async function eraseSandbox({ store, tables }: CnmContext, id: Id): Promise<void> {
   await store.transact((transaction) => tables.sandboxes.delete(transaction, id));
   tables.sandboxes.remove(id);
 }
 
-function reportRemovalFailure(context: Context, id: Id, error: unknown): void {
+function reportRemovalFailure(context: CnmContext, id: Id, error: unknown): void {
   context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
 }

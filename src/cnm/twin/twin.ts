@@ -8,7 +8,7 @@ import {
 import { ephemeralSettings, HostPorts, MemoryPortProxies, MemoryPortSockets } from "../../ports/index.ts";
 import type { HeldHandler } from "../../reconciler/index.ts";
 import { MemoryStore } from "../../store/index.ts";
-import type { Context } from "../context.ts";
+import type { CnmContext } from "../context.ts";
 import type { ControllerParts } from "../controller-options.ts";
 import { portHandler, portsType } from "../published-ports/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./twin-drivers.ts";
@@ -37,7 +37,7 @@ export interface TwinParts {
 }
 
 /** Creates the parts of a twin, without changing the original controller. */
-export async function twinParts(parts: ControllerParts, context: Context): Promise<TwinParts> {
+export async function twinParts(parts: ControllerParts, context: CnmContext): Promise<TwinParts> {
   const objects = believedObjects(context);
   const entries = [...context.store.range("")];
   const kernel = new DryRunKernel(parts.facts, objects);
@@ -92,7 +92,7 @@ export async function twinParts(parts: ControllerParts, context: Context): Promi
   };
 }
 
-function believedObjects({ reconciler: { belief } }: Context): readonly KernelObject[] {
+function believedObjects({ reconciler: { belief } }: CnmContext): readonly KernelObject[] {
   return [...belief.identities()].flatMap((identity) => {
     const object = belief.get(identity);
     return object === undefined || object.kind === "held" ? [] : [object];

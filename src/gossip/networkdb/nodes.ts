@@ -11,7 +11,7 @@ import type { AttachmentRecord, NetworkEvent } from "./messages.ts";
 export type NodeState = "active" | "failed" | "left";
 
 /** States that a node is on a network, or that it left the network. */
-export interface Attachment {
+export interface NodeAttachment {
   /** Lamport time of the event that caused this state, by the network clock. */
   readonly time: number;
   /**
@@ -36,7 +36,7 @@ export interface NodeRecord {
   /** Name of the node that took over this node's address. Set while this node counts as failed for that reason. */
   replacedBy: string | undefined;
   /** By network id. Includes networks that the node left. */
-  readonly attachments: Map<string, Attachment>;
+  readonly attachments: Map<string, NodeAttachment>;
   /** The networks in `attachments` that the node left, the oldest first. */
   readonly leftNetworks: Set<string>;
 }
@@ -208,7 +208,7 @@ function forgetLeave(record: NodeRecord, network: string): void {
   record.leftNetworks.delete(network);
 }
 
-function recordOf(record: NodeRecord, network: string, attachment: Attachment): AttachmentRecord {
+function recordOf(record: NodeRecord, network: string, attachment: NodeAttachment): AttachmentRecord {
   const { time, forgetAt } = attachment;
   return { network, time, node: record.name, leaving: forgetAt !== undefined };
 }

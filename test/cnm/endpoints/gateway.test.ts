@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { Attachment } from "../../../src/cnm/context.ts";
+import type { EndpointAttachment } from "../../../src/cnm/context.ts";
 import { gatewayFor, inGatewayOrder } from "../../../src/cnm/endpoints/gateway.ts";
 import type { Family } from "../../../src/core/index.ts";
 import { endpointRecord, networkRecord } from "../samples.ts";
@@ -14,7 +14,7 @@ interface Shape {
   readonly advertised?: readonly Family[];
 }
 
-function attachment(shape: Shape): Attachment {
+function attachment(shape: Shape): EndpointAttachment {
   const { name, priority = 0, internal = false, gateways = ["10.0.0.1"], advertised = [] } = shape;
   return {
     network: networkRecord(name, { internal }),

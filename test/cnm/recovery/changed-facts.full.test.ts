@@ -395,8 +395,8 @@ onBoth("a renamed parent keeps the links on it, and the missing name is reported
     ["interface gone", "link host eth0"],
     ["changed", macvlan],
   ]);
-  const unmended = (await controller.repair()).map(({ what }) => what);
-  assert.deepEqual(unmended, ["link host eth0", macvlan]);
+  const unrepaired = (await controller.repair()).map(({ what }) => what);
+  assert.deepEqual(unrepaired, ["link host eth0", macvlan]);
   const after = await inBox();
   assert.equal(after.count, before.count);
   assert.equal(after.links[0]?.mac, before.links[0]?.mac);
@@ -422,8 +422,8 @@ test("objects that cannot be restored because their parent is missing do not cou
       assert.equal(world.controller.repairs.repairs, 0);
       const missing = new Set((await world.controller.drift()).map(({ identity }) => String(identity)));
       assert.ok(missing.size > 5);
-      const unmended = (await world.controller.repair()).map(({ what }) => what);
-      assert.deepEqual(new Set(unmended), missing);
+      const unrepaired = (await world.controller.repair()).map(({ what }) => what);
+      assert.deepEqual(new Set(unrepaired), missing);
       world.hand.addUplink("eth0");
       assert.deepEqual(await world.controller.repair(), []);
     },
