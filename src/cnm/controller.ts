@@ -1,15 +1,14 @@
 import type { VirtualService } from "../balancer/index.ts";
-import { Events, type Family, type Id, KeyedLock, type Prefix, runAll, WeftError } from "../core/index.ts";
+import { Events, type Family, type Id, type Prefix, runAll, WeftError } from "../core/index.ts";
 import type { ClusterHost, HostPart } from "../drivers/index.ts";
 import type { Feature } from "../facts/index.ts";
-import { asIpamDriver, BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
-import { type Journal, Reconciler, StoreJournal } from "../reconciler/index.ts";
+import { BuiltinAllocator } from "../ipam/index.ts";
+import { StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
-import { StaleFlows } from "./balancing/stale-flows.ts";
-import { type CnmContext, type ControllerEvent, nameOfOwner } from "./context.ts";
+import type { CnmContext, ControllerEvent } from "./context.ts";
 import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
 import { openParts } from "./controller-parts.ts";
-import { driversOf } from "./drivers.ts";
+import { createContext } from "./create-context.ts";
 import { hearOfRemotes, type RemoteNews } from "./endpoints/remote-endpoints.ts";
 import { CountedKernel } from "./metrics/counted-kernel.ts";
 import { type ControllerStats, statsOf } from "./metrics/stats.ts";
@@ -19,24 +18,14 @@ import type { EngineFolders } from "./networks/engine-files.ts";
 import { deleteNetwork, moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
-import { Background, Operations, type Verb } from "./operations.ts";
+import type { Verb } from "./operations.ts";
 import { driverPlans, removeDriverPlans } from "./plans.ts";
-import { takeLostPorts } from "./published-ports/port-recovery.ts";
-import { LazyStore } from "./records/lazy-store.ts";
 import { OwnRecords } from "./records/own-records.ts";
 import type { NetworkRecord, RemoteRecord } from "./records/records.ts";
-import { RootPaths } from "./records/root-folder.ts";
-import { Tables } from "./records/tables.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
-import {
-  type HostDrift,
-  hostDrifts,
-  listUnrepaired,
-  lostPortDrifts,
-  type Unrepaired,
-} from "./recovery/drift.ts";
-import { hostLock, resume } from "./recovery/interrupted-removals.ts";
-import { applyFirewallChange, detectFirewalls } from "./recovery/other-firewalls.ts";
+import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
+import { hostLock } from "./recovery/interrupted-removals.ts";
+import { repairHost } from "./recovery/repair-host.ts";
 import { restore } from "./recovery/restore.ts";
 import { type RepairCounters, SelfRepair } from "./recovery/self-repair.ts";
 import {
@@ -86,7 +75,7 @@ export class Controller {
     this.#kernel = new CountedKernel(parts.kernel, parts.clock);
     this.#journal = new StoreJournal(parts.store);
     const inner = { ...parts, kernel: this.#kernel };
-    this.#context = contextOf(inner, this.#journal, this.#allocator, this.events);
+    this.#context = createContext(inner, this.#journal, this.#allocator, this.events);
     this.#repair = new SelfRepair(this.#context);
   }
 
@@ -251,34 +240,8 @@ export class Controller {
   }
 
   /** Makes the host match the records, and retries deletions that failed. Returns everything that is still wrong. */
-  async repair(): Promise<readonly Unrepaired[]> {
-    const { background, locks } = this.#context;
-    const [lost, synced] = await this.#run(async () => {
-      await stageChangedFacts(this.#context);
-      detectFirewalls(this.#context);
-      await applyFirewallChange(this.#context);
-      return locks.run(hostLock, async () => [
-        await takeLostPorts(this.#context),
-        await resume(this.#context),
-      ]);
-    }, "repair");
-    const { removed, ending } = synced;
-    const leftovers = await removed.then(
-      () => [],
-      (error: unknown) => [{ what: "leftovers", error }],
-    );
-    for (const key of ending) await background.settled(key);
-    const failedRemovals = ending.flatMap((what) => {
-      const error = background.failureOf(what);
-      return error === undefined ? [] : [{ what, error }];
-    });
-    return [
-      ...listUnrepaired(synced, this.#context.reconciler),
-      ...[...lost, ...leftovers, ...failedRemovals].map((one) => ({
-        ...one,
-        what: nameOfOwner(this.#context, one.what),
-      })),
-    ];
+  repair(): Promise<readonly Unrepaired[]> {
+    return repairHost(this.#context);
   }
 
   /** Counts the automatic repairs since this controller was opened. */
@@ -418,72 +381,6 @@ export class Controller {
   #run<T>(work: () => Promise<T>, verb?: Verb): Promise<T> {
     return this.#context.operations.run(work, verb);
   }
-}
-
-function contextOf(
-  parts: ControllerParts,
-  journal: Journal,
-  allocator: BuiltinAllocator,
-  listeners: Events<ControllerEvent>,
-): CnmContext {
-  const paths = new RootPaths(parts.root);
-  const { netnsFolder, fileFolder } = paths;
-  const reconciler = new Reconciler({
-    kernel: parts.kernel,
-    journal,
-    held: parts.held,
-    netnsFolder,
-    fileFolder,
-  });
-  const tables = new Tables();
-  const events: CnmContext["events"] = {
-    emit: (event) =>
-      listeners.emit(
-        "what" in event && event.event !== "repaired"
-          ? { ...event, what: nameOfOwner({ tables }, event.what) }
-          : event,
-      ),
-  };
-  const builtin = [asIpamDriver(allocator), asIpamDriver(new NullAllocator())];
-  reconciler.events.subscribe((event) => {
-    if (event.event === "effect-failed")
-      events.emit({ event: "effect-failed", what: event.effect.effect, error: event.error });
-    else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
-  });
-  return {
-    store: new LazyStore(parts.store, parts.clock, (error) =>
-      events.emit({ event: "write-failed", what: "store", error }),
-    ),
-    tables,
-    reconciler,
-    drivers: driversOf(parts, tables, journal),
-    ipamDrivers: new Map([...builtin, ...parts.ipamDrivers].map((driver) => [driver.name, driver])),
-    plugins: parts.plugins,
-    poolUsage: (driver, poolId) => (driver === "default" ? allocator.poolStatus(poolId) : undefined),
-    facts: parts.facts,
-    paths,
-    clock: parts.clock,
-    random: parts.random,
-    events,
-    locks: new KeyedLock(),
-    operations: new Operations(parts.clock),
-    background: new Background((what, error) => events.emit({ event: "removal-failed", what, error })),
-    otherFirewalls: {
-      chains: [],
-      uplinkBridges: [],
-      idleBridgeNetfilter: [],
-      owners: new Set(),
-      refused: new Set(),
-    },
-    keepBridgeNetfilter: parts.keepBridgeNetfilter,
-    engineFolders: parts.engineFolders ?? {},
-    defaultNetworkOptions: parts.defaultNetworkOptions ?? {},
-    hostGatewayAddresses: parts.hostGatewayAddresses ?? [],
-    hostPorts: parts.hostPorts,
-    lostPorts: new Map(),
-    staleFlows: new StaleFlows(),
-    reservations: new Map(),
-  };
 }
 
 function withNetworkIds({ endpoints = [], ...options }: NewSandbox): {

@@ -1,0 +1,34 @@
+import { type CnmContext, nameOfOwner } from "../context.ts";
+import { takeLostPorts } from "../published-ports/port-recovery.ts";
+import { stageChangedFacts } from "./changed-facts.ts";
+import { listUnrepaired, type Unrepaired } from "./drift.ts";
+import { hostLock, resume } from "./interrupted-removals.ts";
+import { applyFirewallChange, detectFirewalls } from "./other-firewalls.ts";
+
+/** Makes the host match the records, and retries deletions that failed. Returns everything that is still wrong. */
+export async function repairHost(context: CnmContext): Promise<readonly Unrepaired[]> {
+  const { background, locks, operations } = context;
+  const [lost, synced] = await operations.run(async () => {
+    await stageChangedFacts(context);
+    detectFirewalls(context);
+    await applyFirewallChange(context);
+    return locks.run(hostLock, async () => [await takeLostPorts(context), await resume(context)] as const);
+  }, "repair");
+  const { removed, ending } = synced;
+  const leftovers = await removed.then(
+    () => [],
+    (error: unknown) => [{ what: "leftovers", error }],
+  );
+  for (const key of ending) await background.settled(key);
+  const failedRemovals = ending.flatMap((what) => {
+    const error = background.failureOf(what);
+    return error === undefined ? [] : [{ what, error }];
+  });
+  return [
+    ...listUnrepaired(synced, context.reconciler),
+    ...[...lost, ...leftovers, ...failedRemovals].map((one) => ({
+      ...one,
+      what: nameOfOwner(context, one.what),
+    })),
+  ];
+}
