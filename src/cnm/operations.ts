@@ -58,7 +58,7 @@ export class Operations {
   /** Refuses new operations, and resolves when all running ones have ended. */
   async end(): Promise<void> {
     this.#ended = true;
-    await Promise.allSettled(this.#running);
+    await Promise.allSettled(this.#running); // their callers get the errors
   }
 
   async #counted<T>(work: () => Promise<T>, verb: Verb): Promise<T> {

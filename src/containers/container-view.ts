@@ -190,7 +190,7 @@ export function processView(pid: number): SandboxProcess | undefined {
       Command: words === "" ? `[${name}]` : words.replaceAll("\0", " ").trimEnd(),
     };
   } catch {
-    return undefined;
+    return undefined; // the process has ended
   }
 }
 

@@ -92,6 +92,6 @@ function linesOf(file: string): readonly string[] {
       .split("\n")
       .filter((line) => line !== "");
   } catch {
-    return [];
+    return []; // the kernel lacks the protocol, such as SCTP or IPv6
   }
 }

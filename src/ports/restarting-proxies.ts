@@ -61,7 +61,7 @@ export class RestartingProxies implements PortProxies {
     if (this.#service !== undefined || this.#prestarting || this.#closed) return;
     this.#prestarting = true;
     this.#exclusively(() => this.#startedService())
-      .catch(() => {})
+      .catch(() => {}) // serve() starts again, and reports the error
       .finally(() => {
         this.#prestarting = false;
       });

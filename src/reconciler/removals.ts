@@ -104,6 +104,7 @@ export class Removals {
       errors,
       waiting.filter(isGone).flatMap(([, one]) => one.effects),
     );
+    // The caller gets the error through `removed`.
     const settled: Promise<unknown> = removed.catch(() => {}).then(() => this.#running.delete(settled));
     this.#running.add(settled);
     return { removed };

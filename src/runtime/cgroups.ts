@@ -37,6 +37,6 @@ function isWritable(path: string): boolean {
     accessSync(path, constants.W_OK); // also fails for root on a read-only mount
     return true;
   } catch {
-    return false;
+    return false; // the refusal is the answer
   }
 }

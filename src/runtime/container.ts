@@ -96,7 +96,7 @@ export class OciContainer implements Container {
   async #wouldEnd(signal: number): Promise<boolean> {
     // Before the start, the process runs the runtime's own program, which catches every signal.
     if (this.#started === undefined) return !harmless.has(signal);
-    await this.#started.catch(() => {});
+    await this.#started.catch(() => {}); // the caller of start() gets the error
     return wouldEnd(this.process.pid, signal);
   }
 

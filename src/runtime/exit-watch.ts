@@ -51,7 +51,7 @@ export class ExitWatch {
       const text = readFileSync(join(this.#folder, id), "utf8");
       return text === "" ? undefined : Number(text);
     } catch {
-      return undefined;
+      return undefined; // conmon has not written the file yet
     }
   }
 

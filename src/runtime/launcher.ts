@@ -151,6 +151,7 @@ export class Launcher {
       else writeFileSync(this.#mark(id), "begun");
       return { state: "running", container };
     } catch {
+      // The creation was interrupted. The caller treats the command as never started, and a new start reports its own error.
       await this.clear(id);
       return { state: "never started" };
     }
@@ -337,7 +338,7 @@ export class Launcher {
   async #isKnown(id: Id): Promise<boolean> {
     return this.#call("state", id).then(
       () => true,
-      () => false,
+      () => false, // the runtime fails for a container that it does not know
     );
   }
 

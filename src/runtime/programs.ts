@@ -43,7 +43,7 @@ export function findExecutable(name: string, folders: readonly string[]): string
         accessSync(path, constants.X_OK);
         return true;
       } catch {
-        return false;
+        return false; // missing, or not executable
       }
     });
 }

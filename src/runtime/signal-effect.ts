@@ -80,7 +80,7 @@ function threadsOf(pid: number): string[] {
   try {
     return readdirSync(`/proc/${pid}/task`);
   } catch {
-    return [];
+    return []; // the process has ended
   }
 }
 
@@ -88,6 +88,6 @@ function textOf(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
-    return "";
+    return ""; // the process or thread has ended, or the kernel has no such file
   }
 }

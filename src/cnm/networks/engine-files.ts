@@ -74,6 +74,6 @@ export const engineFileHandler: HeldHandler = {
 
 /** Returns true if a file exists that is about a network of another driver than weft. */
 async function isForeign(path: string): Promise<boolean> {
-  const text = await readFile(path, "utf8").catch(() => undefined);
+  const text = await readFile(path, "utf8").catch(() => undefined); // missing; other errors recur at the write
   return text !== undefined && !/: *"weft(-cni)?"/.test(text);
 }

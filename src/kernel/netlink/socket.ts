@@ -235,7 +235,7 @@ export class NetlinkSocket {
   #slowly<T>(work: () => Promise<T>): Promise<T> {
     this.#slow++;
     const result = this.#tail.then(work).finally(() => this.#slow--);
-    this.#tail = result.catch(() => {});
+    this.#tail = result.catch(() => {}); // the caller gets the error through `result`
     return result;
   }
 
