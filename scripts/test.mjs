@@ -1,5 +1,5 @@
 // Runs the compiled tests:
-//   npm test                  the tests that take a few minutes together
+//   npm test                  the tests that take a few minutes together, and the share of lines that they run in each folder
 //   npm run test:full         all tests
 //   npm run test:full -- --group cluster,host   these groups of test/ci-groups.ts
 //   npm test -- dns ipam      the test files that have one of these words in their path: test/dns/... and test/ipam/...
@@ -12,9 +12,11 @@
 // A file may say which features of the kernel it needs (test/needs-kernel.ts). Where this machine's kernel lacks one,
 // `test:full` runs the file in the guest. It fails if the guest lacks the feature too, so no file is left out.
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
+import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
 import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
 
@@ -66,7 +68,8 @@ function help() {
 
 async function main() {
   if (options.help) return help();
-  const { host, guest } = chosenFiles();
+  const { host, guest, isMeasured } = chosenFiles();
+  if (isMeasured) return runWithCoverage(host);
   const inHost = host.length === 0 ? undefined : runHere(host);
   const inGuest = guest.length === 0 ? undefined : await runInGuests(guest);
   if (inHost !== undefined && inGuest !== undefined)
@@ -82,7 +85,7 @@ function chosenFiles() {
     if (options.full || words.length > 0) return divide(files, missingFeatures(files));
     const host = quick(files);
     console.log(`${counted(host)}; npm run test:full runs the other ${files.length - host.length} too`);
-    return { host, guest: [] };
+    return { host, guest: [], isMeasured: true };
   }
   if (options.update) throw new Error("nothing that a guest writes outlives it: --update is for npm test");
   const guest = guestFiles(files);
@@ -117,12 +120,33 @@ function missingFeatures(files) {
   return new Set(features.map(({ name }) => name));
 }
 
-function runHere(files) {
+/** Fails also if a folder has too few lines that have run. dist/coverage.json says which lines of the compiled files have not. */
+function runWithCoverage(files) {
+  const records = resolve("dist/coverage");
+  rmSync(records, { recursive: true, force: true });
+  mkdirSync(records);
+  const status = runHere(files, ["--import", resolve("dist/test/coverage/record.js")], {
+    WEFT_COVERAGE: records,
+  });
+  const coverage = readCoverage(records, resolve("dist/src"));
+  rmSync(records, { recursive: true });
+  writeFileSync("dist/coverage.json", JSON.stringify(coverage));
+  const { text, isEnough } = reportCoverage(coverage);
+  console.log(`\nLines that the tests have run in their own processes:\n${text}`);
+  return status || (isEnough ? 0 : 1);
+}
+
+function runHere(files, nodeOptions = [], variables = {}) {
   // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start. Tests start it thousands of times.
-  const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env;
+  const { NODE_EXTRA_CA_CERTS: _, ...env } = { ...process.env, ...variables };
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
   const atOnce = options.full ? together.long : together.quick;
-  const args = [...testOptions, `--test-concurrency=${atOnce}`, ...files.map(({ compiled }) => compiled)];
+  const args = [
+    ...nodeOptions,
+    ...testOptions,
+    `--test-concurrency=${atOnce}`,
+    ...files.map(({ compiled }) => compiled),
+  ];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
   if (signal !== null) throw new Error(`the tests were ended by ${signal}`);
   return status;

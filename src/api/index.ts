@@ -23,7 +23,7 @@ export type {
   HttpLog,
   HttpOptions,
 } from "./http/http-options.ts";
-export { type AnyRoute, type RequestHead, routeFor } from "./http/route.ts";
+export type { AnyRoute, RequestHead } from "./http/route.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp, serveTls, type TlsServer } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";

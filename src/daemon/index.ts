@@ -8,5 +8,5 @@ export {
   examineHost,
   refuseOtherFiles,
   restoreStore,
-} from "./offline-operations.ts";
+} from "./operations/offline-operations.ts";
 export { purgeHost, runDaemon } from "./run-daemon.ts";

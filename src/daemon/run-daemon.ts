@@ -16,6 +16,7 @@ import {
   weftVersion,
 } from "../core/index.ts";
 import { Attachments, HostEngines } from "../engines/index.ts";
+import { DaemonMetrics, EventLog, hostMetrics, newRunId, reportControllerEvent } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
 import { HostNetworks } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
@@ -34,14 +35,11 @@ import {
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
-import { hostMetrics } from "./controller-metrics.ts";
-import { EventLog, newRunId, reportControllerEvent } from "./event-log.ts";
-import { Host } from "./host.ts";
-import { HostCluster } from "./host-cluster.ts";
 import { captureConsole, openLog } from "./log.ts";
-import { DaemonMetrics } from "./metrics.ts";
-import { refuseOtherFiles, removeFolder } from "./offline-operations.ts";
-import { planRequest } from "./planner.ts";
+import { Host } from "./operations/host.ts";
+import { HostCluster } from "./operations/host-cluster.ts";
+import { refuseOtherFiles, removeFolder } from "./operations/offline-operations.ts";
+import { planRequest } from "./operations/planner.ts";
 
 /** Options of a daemon. Its host is the network namespace in which the process was started. */
 export interface DaemonOptions extends Folders {

@@ -1,4 +1,5 @@
 import { existsSync } from "node:fs";
+import { z } from "zod";
 import type {
   Attach,
   Detach,
@@ -13,6 +14,7 @@ import type { EngineFolders } from "../cnm/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
+import { recordOf, Table } from "../store/index.ts";
 import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
 import { describePodmanContainer, findPodmanVersion, isPodmans, podmanSocket } from "./podman-engine.ts";
@@ -36,9 +38,13 @@ export interface HostEnginesInit extends DockerEngineInit {
 }
 
 /** An engine that the user has added. */
-type EngineRecord =
-  | { readonly name: "docker"; readonly socket: string }
-  | { readonly name: "podman"; readonly socket: string; readonly backend: PodmanBackend };
+const EngineRecord = z.discriminatedUnion("name", [
+  recordOf({ name: z.literal("docker"), socket: z.string() }),
+  recordOf({ name: z.literal("podman"), socket: z.string(), backend: z.enum(["cni", "netavark"]) }),
+]);
+type EngineRecord = z.infer<typeof EngineRecord>;
+
+const engineTable = new Table("engine", EngineRecord);
 
 const dockerSocket = "/var/run/docker.sock";
 
@@ -139,7 +145,7 @@ export class HostEngines implements EngineOperations {
         );
       const changes =
         record.name === "docker" ? await this.#removeDocker(record) : await this.#removePodman();
-      await this.#init.records.transact((transaction) => transaction.delete(`engine/${name}`));
+      await this.#init.records.transact((transaction) => engineTable.delete(transaction, name));
       return { Changes: [...changes], Warnings: [] };
     });
   }
@@ -221,7 +227,7 @@ export class HostEngines implements EngineOperations {
   }
 
   #records(): readonly EngineRecord[] {
-    return Array.from(this.#init.records.range("engine/"), ({ value }) => value as EngineRecord); // #put() wrote it
+    return engineTable.list(this.#init.records);
   }
 
   #record<N extends EngineName>(name: N): (EngineRecord & { readonly name: N }) | undefined {
@@ -229,6 +235,6 @@ export class HostEngines implements EngineOperations {
   }
 
   async #put(record: EngineRecord): Promise<void> {
-    await this.#init.records.transact((transaction) => transaction.put(`engine/${record.name}`, record));
+    await this.#init.records.transact((transaction) => engineTable.put(transaction, record.name, record));
   }
 }

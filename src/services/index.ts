@@ -6,5 +6,4 @@ export { EngineExecutor } from "./agent/engine-executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
-export { ClosedPort, LogBatch, LogReceipt, mostReports, TaskReports } from "./protocol.ts";
 export { serviceFeature } from "./service-feature.ts";

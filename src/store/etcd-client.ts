@@ -2,48 +2,61 @@ import { once } from "node:events";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
+import { z } from "zod";
 import { messageOf, WeftError } from "../core/index.ts";
 
 /** An entry of etcd. Keys and values are in base64, and numbers are decimal texts. etcd leaves out empty fields. */
-export interface EtcdEntry {
-  readonly key: string;
-  readonly value?: string;
+const EtcdEntry = z.object({
+  key: z.string(),
+  value: z.string().optional(),
   /** How often the key was written. */
-  readonly version?: string;
-  readonly mod_revision: string;
-  readonly lease?: string;
-}
+  version: z.string().optional(),
+  mod_revision: z.string(),
+  lease: z.string().optional(),
+});
+export type EtcdEntry = z.infer<typeof EtcdEntry>;
 
 /** A member of an etcd cluster. A learner copies the entries, but does not vote. */
-export interface EtcdMember {
-  readonly ID: string;
-  readonly peerURLs: readonly string[];
-  readonly isLearner?: boolean;
-}
+const EtcdMember = z.object({
+  ID: z.string(),
+  peerURLs: z.array(z.string()).readonly(),
+  isLearner: z.boolean().optional(),
+});
+export type EtcdMember = z.infer<typeof EtcdMember>;
+
+const answers = {
+  "kv/range": z.object({
+    header: z.object({ revision: z.string() }),
+    kvs: z.array(EtcdEntry).readonly().optional(),
+  }),
+  "kv/txn": z.object({ succeeded: z.boolean().optional() }),
+  "lease/grant": z.object({ ID: z.string() }),
+  "lease/keepalive": z.object({ result: z.object({ TTL: z.string().optional() }) }),
+  "lease/revoke": z.unknown(),
+  "cluster/member/list": z.object({
+    header: z.object({ member_id: z.string() }),
+    members: z.array(EtcdMember).readonly(),
+  }),
+  "cluster/member/add": z.object({ member: EtcdMember }),
+  "cluster/member/promote": z.unknown(),
+  "cluster/member/update": z.unknown(),
+  "cluster/member/remove": z.unknown(),
+};
 
 /** The calls that weft makes, each with the part of its answer that weft reads. */
-export interface EtcdAnswers {
-  "kv/range": { readonly header: { readonly revision: string }; readonly kvs?: readonly EtcdEntry[] };
-  "kv/txn": { readonly succeeded?: boolean };
-  "lease/grant": { readonly ID: string };
-  "lease/keepalive": { readonly result: { readonly TTL?: string } };
-  "lease/revoke": unknown;
-  "cluster/member/list": {
-    readonly header: { readonly member_id: string };
-    readonly members: readonly EtcdMember[];
-  };
-  "cluster/member/add": { readonly member: EtcdMember };
-  "cluster/member/promote": unknown;
-  "cluster/member/update": unknown;
-  "cluster/member/remove": unknown;
-}
+export type EtcdAnswers = { readonly [Path in keyof typeof answers]: z.infer<(typeof answers)[Path]> };
+const schemas: { readonly [Path in keyof EtcdAnswers]: z.ZodType<EtcdAnswers[Path]> } = answers;
 
 /** A message of a watch. The events of one commit are never divided. An entry without a value was deleted. */
-export interface EtcdNews {
-  readonly events?: readonly { readonly kv: EtcdEntry }[];
+const EtcdNews = z.object({
+  events: z
+    .array(z.object({ kv: EtcdEntry }))
+    .readonly()
+    .optional(),
   /** Set if etcd has forgotten the commits that were asked for. */
-  readonly compact_revision?: string;
-}
+  compact_revision: z.string().optional(),
+});
+export type EtcdNews = z.infer<typeof EtcdNews>;
 
 /** Returns a key or a value as etcd's JSON has it. */
 export function toEtcd(plain: string): string {
@@ -69,7 +82,7 @@ export class EtcdClient {
       const answer = JSON.parse(await text(await this.#send(path, body, AbortSignal.timeout(timeoutMs))));
       const refusal = answer.message ?? answer.error?.message;
       if (refusal !== undefined) throw new Error(refusal);
-      return answer;
+      return schemas[path].parse(answer);
     } catch (cause) {
       throw new WeftError("STORE", `etcd failed at ${path}: ${messageOf(cause)}`, { cause });
     }
@@ -82,10 +95,10 @@ export class EtcdClient {
       for await (const line of createInterface(answer)) {
         const { result } = JSON.parse(line);
         if (result === undefined) return;
-        yield result;
+        yield EtcdNews.parse(result);
       }
     } finally {
-      answer.on("error", () => {}).destroy();
+      answer.on("error", () => {}).destroy(); // the watch has ended, and its reader has got the reason
     }
   }
 

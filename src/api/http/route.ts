@@ -90,7 +90,7 @@ export type AnyRoute<Service = HostService> = Omit<Route<Service>, "run"> & {
  * Returns a function that checks the types of a route's `run` against the route's schemas, and returns the route without
  * these types.
  */
-export function routeFor<Service>() {
+function routeFor<Service>() {
   return <Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
     definition: Route<Service, Query, Body, Answer>,
   ): AnyRoute<Service> => definition as unknown as AnyRoute<Service>; // `run` only gets input that has passed these schemas

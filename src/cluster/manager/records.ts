@@ -3,6 +3,7 @@ import { isId, WeftError } from "../../core/index.ts";
 import {
   AddressText,
   arrayOf,
+  FamilyNumber,
   IdText,
   mapOf,
   PrefixText,
@@ -98,7 +99,7 @@ export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
 
 /** A subnet of an overlay network. */
 const OverlaySubnet = recordOf({
-  family: z.literal([4, 6]),
+  family: FamilyNumber,
   subnet: PrefixText,
   /** The part of the subnet that addresses are chosen from. */
   range: PrefixText,

@@ -19,7 +19,7 @@ import type {
   PoolLease,
   PoolRequest,
 } from "../../ipam/index.ts";
-import { AddressText, arrayOf, recordOf } from "../../store/index.ts";
+import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import type { Addresses, AddressesRequest } from "../protocol.ts";
 
 /** This node's addresses in one subnet of an overlay network, as the node's store keeps them. */
@@ -252,7 +252,7 @@ function keyOf(pool: PoolId, address: IpAddress): string {
 
 function partsOf(pool: PoolId): { readonly network: Id; readonly subnet: Prefix } {
   const at = pool.indexOf("/");
-  return { network: pool.slice(0, at) as Id, subnet: pool.slice(at + 1) as Prefix }; // as requestPool() wrote it
+  return { network: IdText.parse(pool.slice(0, at)), subnet: parsePrefix(pool.slice(at + 1)) };
 }
 
 function withLength(pool: PoolId, address: IpAddress): InterfaceAddress {

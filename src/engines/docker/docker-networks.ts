@@ -3,6 +3,7 @@ import { IpamConfig, NetworkCreate } from "../../api/index.ts";
 import type { Controller, Network, OwnRecords } from "../../cnm/index.ts";
 import { type Clock, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { type HostNetworks, networkOptions } from "../../networks/index.ts";
+import { recordOf, Table } from "../../store/index.ts";
 import { type NetworkRequest, withoutLength } from "./messages.ts";
 
 /** The driver option, the IPAM option and the label with the id of weft's network. */
@@ -14,11 +15,15 @@ const creationLimitMs = 10_000;
 const creationLookMs = 10;
 
 /** A network of Docker's as weft knows it. Only a network that the user has created by Docker has a `request`. */
-interface NetworkRecord {
+const DockerNetworkRecord = recordOf({
   /** The id of weft's network. Absent until Docker has told the network's name. */
-  readonly network?: string;
-  readonly request?: NetworkCreate;
-}
+  network: z.string().optional(),
+  request: NetworkCreate.optional(),
+});
+type DockerNetworkRecord = z.infer<typeof DockerNetworkRecord>;
+
+/** The networks by Docker's ids. */
+const networkTable = new Table("network", DockerNetworkRecord);
 
 /** A network in Docker's API, as far as weft reads it. */
 export const EngineNetwork = z.object({
@@ -138,7 +143,7 @@ export class DockerNetworks {
       if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // the user has removed weft's first
     } finally {
       // Docker forgets its network also after an error.
-      await this.#init.records.transact((transaction) => transaction.delete(`network/${id}`));
+      await this.#init.records.transact((transaction) => networkTable.delete(transaction, id));
     }
   }
 
@@ -153,24 +158,23 @@ export class DockerNetworks {
     return this.#records().flatMap(([id, { network }]) => (network === undefined ? [] : [id]));
   }
 
-  #withSubnet(subnet: string | undefined): readonly (readonly [string, NetworkRecord])[] {
+  #withSubnet(subnet: string | undefined): readonly (readonly [string, DockerNetworkRecord])[] {
     return this.#records().filter(([, { request }]) =>
       request?.IPAM?.Config?.some(({ Subnet }) => Subnet === subnet),
     );
   }
 
   /** Returns the records with Docker's ids. */
-  #records(): readonly (readonly [string, NetworkRecord])[] {
-    const entries = [...this.#init.records.range("network/")];
-    return entries.map(({ key, value }) => [key.slice("network/".length), value as NetworkRecord]); // #put() wrote it
+  #records(): readonly (readonly [string, DockerNetworkRecord])[] {
+    return [...networkTable.entries(this.#init.records)];
   }
 
-  #record(id: string): NetworkRecord | undefined {
-    return this.#init.records.get(`network/${id}`) as NetworkRecord | undefined; // #put() wrote it
+  #record(id: string): DockerNetworkRecord | undefined {
+    return networkTable.get(this.#init.records, id);
   }
 
-  async #put(id: string, record: NetworkRecord): Promise<void> {
-    await this.#init.records.transact((transaction) => transaction.put(`network/${id}`, record));
+  async #put(id: string, record: DockerNetworkRecord): Promise<void> {
+    await this.#init.records.transact((transaction) => networkTable.put(transaction, id, record));
   }
 }
 

@@ -9,8 +9,8 @@ const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
 /** An image with a tag or a digest. No program has such a name. */
 const imageName = /^[a-z0-9][\w./:-]*(:[\w.-]+|@sha256:\w+)$/;
 
-/** Checks a service's configuration by itself, and as a successor of `former`. Throws INVALID_NAME and INVALID_REQUEST. */
-export function checkSpec(spec: ServiceSpec, former = spec): void {
+/** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME and INVALID_REQUEST. */
+export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Mode, Constraints, Sandbox } = spec;
   if (!serviceName.test(Name))
     throw new WeftError(
@@ -20,74 +20,66 @@ export function checkSpec(spec: ServiceSpec, former = spec): void {
   for (const constraint of Constraints) parseConstraint(constraint);
   for (const { Aliases = [] } of Sandbox.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkPlaceholders(Sandbox.Hostname);
-  const refusal = [
-    (Name !== former.Name || Mode !== former.Mode) &&
-      "the name and the mode of a service cannot change: remove the service and create it again",
-    Mode === "global" &&
-      spec.Replicas !== 1 &&
-      "a number of replicas has no effect with mode global: such a service has one task on each node",
-    ...commandRefusals(spec),
-    ...networkRefusals(spec),
-  ].find((one) => one !== false);
-  if (refusal !== undefined) throw new WeftError("INVALID_REQUEST", refusal);
+  if (Name !== previous.Name || Mode !== previous.Mode)
+    refuse("the name and the mode of a service cannot change: remove the service and create it again");
+  if (Mode === "global" && spec.Replicas !== 1)
+    refuse("a number of replicas has no effect with mode global: such a service has one task on each node");
+  checkCommand(spec);
+  checkNetworks(spec);
 }
 
-function commandRefusals({
-  Image,
-  Sandbox: { Command, Networks },
-}: ServiceSpec): readonly (string | false)[] {
+function refuse(why: string): never {
+  throw new WeftError("INVALID_REQUEST", why);
+}
+
+function checkCommand({ Image, Sandbox: { Command, Networks } }: ServiceSpec): void {
   const [program] = Command.Args;
-  if (Image !== undefined)
-    return [
-      Command.Rootfs !== "" && "conflicting options: --rootfs has no effect with --image",
-      Networks.some(
-        ({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined,
-      ) && "conflicting options: a network's gw-priority, driver-opt and link have no effect with --image",
-    ];
-  return [
-    program === undefined && "a service needs a command or an image: name a program, or use --image",
-    imageName.test(program ?? "") &&
-      `${program} looks like an image, but stands in the place of the command: use --image ${program}`,
-  ];
+  if (Image === undefined) {
+    if (program === undefined)
+      refuse("a service needs a command or an image: name a program, or use --image");
+    if (imageName.test(program))
+      refuse(
+        `${program} looks like an image, but stands in the place of the command: use --image ${program}`,
+      );
+    return;
+  }
+  if (Command.Rootfs !== "") refuse("conflicting options: --rootfs has no effect with --image");
+  if (Networks.some(({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined))
+    refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with --image");
 }
 
-function networkRefusals({
-  Sandbox,
-  Ports,
-  EndpointMode,
-  Balance,
-  Mode,
-  Update,
-}: ServiceSpec): readonly (string | false)[] {
+function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {
   const { NetworkMode, Networks } = Sandbox;
+  const has = (mode: string) => Ports.some((port) => port.Mode === mode);
+  if (!["", "host", "none", "bridge"].includes(NetworkMode))
+    refuse(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
+  if (NetworkMode === "bridge" && has("ingress"))
+    refuse(
+      "the routing mesh does not reach the network bridge: use an overlay network, or publish with mode=host",
+    );
+  if (["host", "none"].includes(NetworkMode) && Ports.length > 0)
+    refuse(`conflicting options: published ports have no effect with --network ${NetworkMode}`);
   const numbers = Ports.filter(({ Published }) => Published !== 0).map(
     ({ Published, Protocol }) => `${Published}/${Protocol}`,
   );
   const twice = numbers.find((number, at) => numbers.indexOf(number) !== at);
-  const has = (mode: string) => Ports.some((port) => port.Mode === mode);
-  return [
-    !["", "host", "none", "bridge"].includes(NetworkMode) &&
-      `a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`,
-    NetworkMode === "bridge" &&
-      has("ingress") &&
-      "the routing mesh does not reach the network bridge: use an overlay network, or publish with mode=host",
-    ["host", "none"].includes(NetworkMode) &&
-      Ports.length > 0 &&
-      `conflicting options: published ports have no effect with --network ${NetworkMode}`,
-    twice !== undefined && `duplicate published ports provided: ${twice}`, // Docker's words, also in the next message
-    EndpointMode === "dnsrr" &&
-      has("ingress") &&
+  if (twice !== undefined) refuse(`duplicate published ports provided: ${twice}`); // Docker's words, also in the next message
+  if (EndpointMode === "dnsrr" && has("ingress"))
+    refuse(
       "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host",
-    Balance === "client" &&
-      (EndpointMode === "dnsrr" || NetworkMode !== "") &&
-      "conflicting options: --balance client has no effect on a service without a virtual IP",
-    Mode === "global" &&
-      has("host") &&
-      Update.Order === "start-first" &&
+    );
+  if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
+    refuse("conflicting options: --balance client has no effect on a service without a virtual IP");
+  if (Mode === "global" && has("host") && Update.Order === "start-first")
+    refuse(
       "a node cannot start a new task while the old task has its port of mode host: use --update-order stop-first",
+    );
+  if (
     Networks.some(
       (one) => (one.IPv4Address ?? one.IPv6Address ?? one.MacAddress ?? one.LinkLocalIPs) !== undefined,
-    ) &&
+    )
+  )
+    refuse(
       "the tasks of a service cannot share a chosen address: leave the address out, and use the service's name",
-  ];
+    );
 }

@@ -7,6 +7,7 @@ import {
   type OverlayRequest,
   overlayTable,
 } from "../../cluster/index.ts";
+import { compareGateways } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable, taskTemplate, virtualIdOf, virtualTable } from "../records.ts";
@@ -241,14 +242,14 @@ function putVirtuals(
       virtualTable.put(transaction, `${id}/${virtual.network}`, virtual);
 }
 
-/** Returns the network of a task's default route, by which it answers the outside. The order is that of inGatewayOrder() in src/cnm. */
+/** Returns the network of a task's default route, by which it answers the outside. */
 function gatewayOf(networks: readonly ServiceNetwork[]): OverlayRecord | undefined {
-  return networks
-    .filter(({ overlay }) => !overlay.internal)
-    .sort(
-      (a, b) =>
-        (b.endpoint.GwPriority ?? 0) - (a.endpoint.GwPriority ?? 0) ||
-        b.overlay.subnets.length - a.overlay.subnets.length ||
-        (a.overlay.name < b.overlay.name ? -1 : 1),
-    )[0]?.overlay;
+  const factsOf = ({ endpoint, overlay }: ServiceNetwork) => ({
+    priority: endpoint.GwPriority ?? 0,
+    internal: overlay.internal,
+    families: overlay.subnets.length,
+    networkName: overlay.name,
+  });
+  const open = networks.filter(({ overlay }) => !overlay.internal);
+  return open.sort((a, b) => compareGateways(factsOf(a), factsOf(b)))[0]?.overlay;
 }

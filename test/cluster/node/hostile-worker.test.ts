@@ -10,7 +10,7 @@ import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/manager
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
-import { HostCluster } from "../../../src/daemon/host-cluster.ts";
+import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
 import { facts, heartbeat } from "../manager/manager-fixture.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { goodbyeTable } from "../../../src/cluster/manager/node-status.ts";
 import { targetsOf } from "../../../src/cnm/balancing/service-plans.ts";
-import { HostCluster } from "../../../src/daemon/host-cluster.ts";
+import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { taskTable } from "../../../src/services/records.ts";
 import { front, ServiceScene } from "./service-scene.ts";

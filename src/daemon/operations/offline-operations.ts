@@ -1,12 +1,12 @@
 import { lstatSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Finding } from "../api/index.ts";
-import { checkRecords, restoreRecords } from "../cnm/index.ts";
-import { type Folders, WeftError } from "../core/index.ts";
-import { diagnose } from "../explain/index.ts";
-import { LinuxFacts } from "../facts/index.ts";
-import { isMountPoint } from "../kernel/index.ts";
-import { readConfig } from "./config.ts";
+import type { Finding } from "../../api/index.ts";
+import { checkRecords, restoreRecords } from "../../cnm/index.ts";
+import { type Folders, WeftError } from "../../core/index.ts";
+import { diagnose } from "../../explain/index.ts";
+import { LinuxFacts } from "../../facts/index.ts";
+import { isMountPoint } from "../../kernel/index.ts";
+import { readConfig } from "../config.ts";
 
 /** The result of a check of the store. */
 export interface StoreReport {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import type { Event, Filters, NewEvent } from "../../src/api/index.ts";
-import type { ControllerEvent } from "../../src/cnm/index.ts";
-import type { DaemonLog } from "../../src/core/index.ts";
-import { parseAddress, parseInterfaceAddress, parseMac } from "../../src/core/index.ts";
-import { EventLog, newRunId, reportControllerEvent } from "../../src/daemon/event-log.ts";
-import { TestClock } from "../cnm/deterministic.ts";
+import type { Event, Filters, NewEvent } from "../../../src/api/index.ts";
+import type { ControllerEvent } from "../../../src/cnm/index.ts";
+import type { DaemonLog } from "../../../src/core/index.ts";
+import { parseAddress, parseInterfaceAddress, parseMac } from "../../../src/core/index.ts";
+import { EventLog, newRunId, reportControllerEvent } from "../../../src/explain/events/event-log.ts";
+import { TestClock } from "../../cnm/deterministic.ts";
 
 const network = (Name: string, Action = "create") =>
   ({ Type: "network", Action, Actor: { Id: `id-${Name}`, Name } }) as const;

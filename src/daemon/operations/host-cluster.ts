@@ -13,8 +13,8 @@ import type {
   Node,
   NodeRole,
   NodeUpdate,
-} from "../api/index.ts";
-import { filterBy, hasLabel, identityKeys } from "../api/index.ts";
+} from "../../api/index.ts";
+import { filterBy, hasLabel, identityKeys } from "../../api/index.ts";
 import {
   backupOf,
   type ClusterNode,
@@ -22,9 +22,9 @@ import {
   type ManagerAddress,
   managerPort,
   type NodeRecord,
-} from "../cluster/index.ts";
-import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../core/index.ts";
-import { quorumFinding, twoAddressesFinding } from "../explain/index.ts";
+} from "../../cluster/index.ts";
+import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
+import { quorumFinding, twoAddressesFinding } from "../../explain/index.ts";
 import { findNode } from "./find-node.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */

@@ -23,11 +23,11 @@ import type {
   SandboxSummary,
   Version,
   WaitResult,
-} from "../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel, identityKeys, parsePorts, parseWord } from "../api/index.ts";
-import type { ClusterNode } from "../cluster/index.ts";
-import type { Controller, HostDrift } from "../cnm/index.ts";
-import type { ContainerManager, ContainerRegistry } from "../containers/index.ts";
+} from "../../api/index.ts";
+import { type FilterKeys, filterBy, hasLabel, identityKeys, parsePorts, parseWord } from "../../api/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
+import type { Controller, HostDrift } from "../../cnm/index.ts";
+import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import {
   type ContainerDetails,
   type ContainerRecord,
@@ -38,7 +38,7 @@ import {
   sandboxView,
   statusOf,
   summaryView,
-} from "../containers/index.ts";
+} from "../../containers/index.ts";
 import {
   type Clock,
   type Folders,
@@ -49,13 +49,12 @@ import {
   parseTime,
   timeText,
   WeftError,
-} from "../core/index.ts";
-import { diagnose } from "../explain/index.ts";
-import type { HostFacts } from "../facts/index.ts";
-import { type PortBinding, parseExposed } from "../ports/index.ts";
-import { type Launcher, readLog } from "../runtime/index.ts";
-import type { DaemonConfig } from "./config.ts";
-import type { EventLog } from "./event-log.ts";
+} from "../../core/index.ts";
+import { diagnose, type EventLog } from "../../explain/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+import { type PortBinding, parseExposed } from "../../ports/index.ts";
+import { type Launcher, readLog } from "../../runtime/index.ts";
+import type { DaemonConfig } from "../config.ts";
 
 /** The parts of a daemon that {@link Host} uses. */
 export interface HostInit {

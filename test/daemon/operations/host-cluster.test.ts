@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createSigningRequest, keyOf } from "../../src/cluster/identity/index.ts";
-import { Manager } from "../../src/cluster/manager/manager.ts";
-import { systemClock } from "../../src/core/index.ts";
-import { HostCluster } from "../../src/daemon/host-cluster.ts";
-import { caFindings } from "../../src/explain/doctor/ca-findings.ts";
-import { serviceFeature } from "../../src/services/index.ts";
-import { MemoryCluster, MemoryHost } from "../cluster/node/memory-cluster.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { systemClock } from "../../../src/core/index.ts";
+import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
+import { caFindings } from "../../../src/explain/doctor/ca-findings.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { MemoryCluster, MemoryHost } from "../../cluster/node/memory-cluster.ts";
+import { ServiceScene } from "../../cluster/node/service-scene.ts";
 
 test("of two clients that create a cluster, one succeeds, also after a crash while there was half a cluster", async () => {
   const cluster = new MemoryCluster("two clients");

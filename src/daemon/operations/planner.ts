@@ -1,10 +1,10 @@
-import { hostApplication, type Plan, type PlanRequest } from "../api/index.ts";
-import type { Controller } from "../cnm/index.ts";
-import type { CommandRunner } from "../containers/index.ts";
-import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
-import { type Clock, type Id, type Random, WeftError } from "../core/index.ts";
-import { type ClusterNetworks, HostNetworks } from "../networks/index.ts";
-import type { Container, ContainerInit, FoundContainer, ProcessIdentity } from "../runtime/index.ts";
+import { hostApplication, type Plan, type PlanRequest } from "../../api/index.ts";
+import type { Controller } from "../../cnm/index.ts";
+import type { CommandRunner } from "../../containers/index.ts";
+import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
+import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
+import { type ClusterNetworks, HostNetworks } from "../../networks/index.ts";
+import type { Container, ContainerInit, FoundContainer, ProcessIdentity } from "../../runtime/index.ts";
 import { Host, type HostInit } from "./host.ts";
 
 /** The parts of the real host that a plan needs. */

@@ -1,7 +1,7 @@
-import type { ClusterNode } from "../cluster/index.ts";
-import type { Controller } from "../cnm/index.ts";
-import { type ContainerRegistry, statusOf } from "../containers/index.ts";
-import type { Jobs } from "../core/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
+import type { Controller } from "../../cnm/index.ts";
+import { type ContainerRegistry, statusOf } from "../../containers/index.ts";
+import type { Jobs } from "../../core/index.ts";
 import type { MetricValue } from "./metrics.ts";
 
 /** The parts of a daemon that count something. */

@@ -1,7 +1,7 @@
-import type { Event, EventQuery, NewEvent } from "../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel } from "../api/index.ts";
-import type { ControllerEvent } from "../cnm/index.ts";
-import type { DaemonLog } from "../core/index.ts";
+import type { Event, EventQuery, NewEvent } from "../../api/index.ts";
+import { type FilterKeys, filterBy, hasLabel } from "../../api/index.ts";
+import type { ControllerEvent } from "../../cnm/index.ts";
+import type { DaemonLog } from "../../core/index.ts";
 import {
   type Clock,
   messageOf,
@@ -11,7 +11,7 @@ import {
   shortId,
   timeText,
   WeftError,
-} from "../core/index.ts";
+} from "../../core/index.ts";
 
 /** The number of events that are kept, so that clients can continue after a break. */
 const maxEvents = 10_000;

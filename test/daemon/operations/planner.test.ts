@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { statusOf } from "../../src/containers/container-view.ts";
-import { defaultConfig } from "../../src/daemon/config.ts";
-import { type PlannerInit, planRequest } from "../../src/daemon/planner.ts";
-import { Launcher } from "../../src/runtime/index.ts";
-import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { type ContainerFixture, containerTest, withCommand } from "../containers/container-fixture.ts";
-import { testJobs } from "../core/job-fixture.ts";
+import { statusOf } from "../../../src/containers/container-view.ts";
+import { defaultConfig } from "../../../src/daemon/config.ts";
+import { type PlannerInit, planRequest } from "../../../src/daemon/operations/planner.ts";
+import { Launcher } from "../../../src/runtime/index.ts";
+import { seededRandom, TestClock } from "../../cnm/deterministic.ts";
+import { type ContainerFixture, containerTest, withCommand } from "../../containers/container-fixture.ts";
+import { testJobs } from "../../core/job-fixture.ts";
 
 /** A clock on which every wait ends at once. */
 class HastyClock extends TestClock {

@@ -1,0 +1,21 @@
+// `npm test` loads this file into each test's process. It writes which parts of dist/src have run into the folder WEFT_COVERAGE.
+// NODE_V8_COVERAGE would count every call and write all modules, which takes minutes.
+import { writeFileSync } from "node:fs";
+import { Session } from "node:inspector";
+import { join } from "node:path";
+import { isMainThread } from "node:worker_threads";
+
+const folder = process.env.WEFT_COVERAGE;
+if (folder !== undefined && isMainThread) {
+  const session = new Session();
+  session.connect();
+  session.post("Profiler.enable");
+  session.post("Profiler.startPreciseCoverage", { callCount: false, detailed: true });
+  process.on("exit", () =>
+    session.post("Profiler.takePreciseCoverage", (error, taken) => {
+      if (error !== null) throw error;
+      const scripts = taken.result.filter(({ url }) => url.includes("/dist/src/"));
+      writeFileSync(join(folder, `${process.pid}-${Date.now()}.json`), JSON.stringify(scripts));
+    }),
+  );
+}

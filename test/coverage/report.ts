@@ -1,0 +1,79 @@
+import { readdirSync, readFileSync } from "node:fs";
+import type { Profiler } from "node:inspector";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+
+/** The share of lines that `npm test` has to run in these folders, in percent. Their code runs over time, and long tests see it only from far away. */
+const leastPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
+
+/** How many lines of a compiled file have code, and which of them have not run. Lines count from 1. */
+export interface FileCoverage {
+  readonly file: string;
+  readonly lines: number;
+  readonly missed: readonly number[];
+}
+
+/** Returns which lines of a file have not run in any of these processes. Imports, comments and lone brackets do not count. */
+export function coverageOf(
+  file: string,
+  text: string,
+  runs: readonly Pick<Profiler.ScriptCoverage, "functions">[],
+): FileCoverage {
+  const hasRun = new Uint8Array(text.length);
+  const inRun = new Uint8Array(text.length);
+  const lines = [...text.matchAll(/^[ \t]*(\S.*)?$/gm)].flatMap(({ 0: whole, 1: code = "", index }, at) =>
+    /^(\/\/|\/?\*|import |export (\*|\{)|[\])};,]*$)/.test(code)
+      ? []
+      : [{ number: at + 1, offset: index + whole.length - code.length }],
+  );
+  for (const { functions } of runs) {
+    // V8 lists an outer range before the ranges inside it, and these override it.
+    for (const { ranges } of functions)
+      for (const { startOffset, endOffset, count } of ranges)
+        inRun.fill(Math.sign(count), startOffset, endOffset);
+    for (const { offset } of lines) hasRun[offset] ||= inRun[offset] ?? 0;
+  }
+  return {
+    file,
+    lines: lines.length,
+    missed: lines.filter(({ offset }) => hasRun[offset] === 0).map(({ number }) => number),
+  };
+}
+
+/** Reads what record.ts has written into `records`, for each file below `compiled`, which is dist/src. */
+export function readCoverage(records: string, compiled: string): readonly FileCoverage[] {
+  const runs = new Map<string, Profiler.ScriptCoverage[]>();
+  for (const name of readdirSync(records)) {
+    const scripts: Profiler.ScriptCoverage[] = JSON.parse(readFileSync(join(records, name), "utf8"));
+    for (const script of scripts) runs.set(script.url, [...(runs.get(script.url) ?? []), script]);
+  }
+  const files = readdirSync(compiled, { recursive: true, encoding: "utf8" }).filter((file) =>
+    file.endsWith(".js"),
+  );
+  return files.sort().map((file) => {
+    const path = join(compiled, file);
+    return coverageOf(file, readFileSync(path, "utf8"), runs.get(pathToFileURL(path).href) ?? []);
+  });
+}
+
+/** Returns a line for each folder of src/, and whether all folders have enough. */
+export function reportCoverage(files: readonly FileCoverage[]): {
+  readonly text: string;
+  readonly isEnough: boolean;
+} {
+  const folders = [
+    ...new Set(files.filter(({ file }) => file.includes("/")).map(({ file }) => file.split("/")[0] ?? "")),
+  ];
+  const rows = folders.map((folder) => {
+    const own = files.filter(({ file }) => file.startsWith(`${folder}/`));
+    const lines = own.reduce((sum, file) => sum + file.lines, 0);
+    const percent = (100 * own.reduce((sum, file) => sum + file.lines - file.missed.length, 0)) / lines;
+    const least = leastPercent[folder] ?? 0;
+    const lack = percent < least ? `: it needs ${least} %` : "";
+    return {
+      isEnough: lack === "",
+      text: `${folder.padEnd(12)}${percent.toFixed(1).padStart(5)} % of ${lines} lines${lack}`,
+    };
+  });
+  return { text: rows.map(({ text }) => text).join("\n"), isEnough: rows.every(({ isEnough }) => isEnough) };
+}
