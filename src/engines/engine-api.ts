@@ -15,7 +15,7 @@ export type EngineEvent = z.infer<typeof EngineEvent>;
 const Refusal = z.object({ message: z.string() });
 
 /** How long an answer may take, in ms. Docker answers no question about a container while it starts the container. */
-const patienceMs = 30_000;
+const answerWithinMs = 30_000;
 
 /** The HTTP API of a Docker Engine (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
 export class EngineApi {
@@ -70,7 +70,10 @@ export class EngineApi {
   }
 
   /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
-  async open(path: string, signal = AbortSignal.timeout(patienceMs)): Promise<IncomingMessage | undefined> {
+  async open(
+    path: string,
+    signal = AbortSignal.timeout(answerWithinMs),
+  ): Promise<IncomingMessage | undefined> {
     const response = await this.#answerTo(this.#request("GET", path, signal));
     if (response.statusCode !== 404) return this.#accepted(response, `GET ${path}`);
     response.resume();
@@ -81,7 +84,7 @@ export class EngineApi {
     method: string,
     path: string,
     body?: unknown,
-    signal = AbortSignal.timeout(patienceMs),
+    signal = AbortSignal.timeout(answerWithinMs),
   ): Promise<string> {
     const response = await this.#answerTo(this.#request(method, path, signal), JSON.stringify(body));
     return text(await this.#accepted(response, `${method} ${path}`));
@@ -131,6 +134,6 @@ function parsed(answer: string): unknown {
   try {
     return JSON.parse(answer);
   } catch {
-    return undefined;
+    return undefined; // the caller shows the text as it is
   }
 }

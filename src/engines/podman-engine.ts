@@ -24,7 +24,7 @@ export function isPodmans(netns: string): boolean {
 /** Returns the version of the host's Podman. `root` is the root folder of the host's files. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {
   // A service that was started by hand leaves its socket behind.
-  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : "";
+  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // the program is asked instead
   if (told !== "") return told;
   const program = findProgram("podman");
   if (program === undefined)

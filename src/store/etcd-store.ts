@@ -11,7 +11,7 @@ export interface EtcdStoreInit {
   readonly random: Random;
   readonly jobs: Jobs;
   /** How long a transaction waits for an etcd that does not answer, in ms. The default outlasts some elections. */
-  readonly patienceMs?: number;
+  readonly giveUpAfterMs?: number;
 }
 
 const entryFolder = "store/entries/";
@@ -105,12 +105,12 @@ export class EtcdStore extends MemoryStore {
     outcome: string,
     attempt: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
-    const { clock, patienceMs = 8000 } = this.#init;
+    const { clock, giveUpAfterMs = 8000 } = this.#init;
     const start = Math.max(since, this.#answered);
     let cause: unknown;
-    for (let waited = clock.monotonic() - start; waited < patienceMs; waited = clock.monotonic() - start) {
+    for (let waited = clock.monotonic() - start; waited < giveUpAfterMs; waited = clock.monotonic() - start) {
       try {
-        const result = await attempt(Math.ceil(Math.min(Math.max(700, waited), patienceMs - waited)));
+        const result = await attempt(Math.ceil(Math.min(Math.max(700, waited), giveUpAfterMs - waited)));
         this.#answered = clock.monotonic();
         return result;
       } catch (error) {

@@ -2,24 +2,45 @@ import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { clusterTests } from "./test-cluster.ts";
+import { settled, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-clusterTest("containers on different hosts find and reach each other by name", async ({ nodes }) => {
-  const [one, , three] = nodes;
-  await one.ok("network", "create", "-d", "overlay", "app");
-  const web = await one.run("web", "--network", "app");
-  const client = await three.run("client", "--network", "app");
-  await web.agent;
-  const agent = await client.agent;
-  await until("the name is found", async () => (await agent.name("web")).data.length > 0);
-  const [address = ""] = (await agent.name("web")).data;
-  assert.equal(await agent.reach(address), client.address("ipv4"));
-  const [network] = JSON.parse(await three.ok("network", "inspect", "-v", "app"));
-  const places = network.Endpoints.map(
-    ({ Name, Node }: Readonly<Record<string, string>>) => `${Name} on ${Node}`,
-  );
-  assert.deepEqual(places.sort(), ["client on node3", "web on node1"]);
-});
+clusterTest(
+  "containers on different hosts find and reach each other by name, and a service answers on another node's port",
+  async ({ nodes }) => {
+    const [one, , three] = nodes;
+    await one.ok("network", "create", "-d", "overlay", "app");
+    const web = await one.run("web", "--network", "app");
+    const client = await three.run("client", "--network", "app");
+    await web.agent;
+    const agent = await client.agent;
+    await until("the name is found", async () => (await agent.name("web")).data.length > 0);
+    const [address = ""] = (await agent.name("web")).data;
+    assert.equal(await agent.reach(address), client.address("ipv4"));
+    const [network] = JSON.parse(await three.ok("network", "inspect", "-v", "app"));
+    const places = network.Endpoints.map(
+      ({ Name, Node }: Readonly<Record<string, string>>) => `${Name} on ${Node}`,
+    );
+    assert.deepEqual(places.sort(), ["client on node3", "web on node1"]);
+
+    // The same lab serves for a service, because a lab takes some seconds to start.
+    await one.ok(
+      "service",
+      "create",
+      "--name",
+      "shop",
+      "--network",
+      "app",
+      "-p",
+      "8080:80",
+      "--constraint",
+      "node.hostname==node2",
+      ...webServer,
+    );
+    await untilReached(three, [`http://${one.ipv4}:8080/`], await settled(one, "shop"));
+    await one.ok("service", "rm", "shop");
+  },
+);

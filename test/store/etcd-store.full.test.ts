@@ -53,7 +53,11 @@ after(async () => {
 let wires = 0;
 
 /** Opens a store whose connections to etcd all break when `breaks` says so of a piece of a request or an answer. */
-async function open(t: TestContext, breaks = (_piece: string) => false, patienceMs = 60_000): Promise<Store> {
+async function open(
+  t: TestContext,
+  breaks = (_piece: string) => false,
+  giveUpAfterMs = 60_000,
+): Promise<Store> {
   const path = join(folder, `wire${wires++}`);
   const ends = new Set<Socket>();
   let isOpen = false;
@@ -77,7 +81,7 @@ async function open(t: TestContext, breaks = (_piece: string) => false, patience
     clock: systemClock,
     random: systemRandom,
     jobs: testJobs(),
-    patienceMs,
+    giveUpAfterMs,
   });
   isOpen = true;
   atEnd(t, async () => {

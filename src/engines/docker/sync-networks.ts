@@ -34,7 +34,7 @@ export async function syncNetworks({
 
   // Docker removes a network also while weft is down. If weft's is still in use, it stays, and Docker gets it again below.
   for (const id of networks.completed().filter((id) => !inDocker.some(({ Id }) => Id === id)))
-    await networks.remove(id).catch(() => {});
+    await networks.remove(id).catch(() => {}); // it is still in use
 
   for (const network of inDocker)
     await networks.complete(network).catch((error: unknown) => {

@@ -65,7 +65,8 @@ async function perform(
   message: unknown,
   client: WeftClient,
 ): Promise<object | undefined> {
-  // The protocol says which message follows a command.
+  // The protocol says which message follows a command. Podman runs as root on this host, and the daemon checks what it gets.
+  // A schema here would load zod, which would slow each start of a container.
   switch (command) {
     case "create":
       return create(message as PodmanNetwork, client);

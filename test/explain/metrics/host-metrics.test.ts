@@ -1,0 +1,27 @@
+import assert from "node:assert/strict";
+import { DaemonMetrics, diagnose, hostMetrics } from "../../../src/explain/index.ts";
+import { containerTest, withCommand } from "../../containers/container-fixture.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+
+containerTest("the metrics and doctor list a job while it fails", async ({ world, registry, manager }) => {
+  await manager.createSandbox(withCommand("web"), { start: true });
+  const { controller } = world;
+  const jobs = testJobs();
+  const metrics = new DaemonMetrics(() =>
+    hostMetrics({ controller, registry, jobs, node: { droppedEntries: 0 } }),
+  );
+  const lines = async () =>
+    (await metrics.text()).match(/^weft_(jobs?_failing|sandboxes\{status="running).*/gm);
+  const job = jobs.group(new AbortController().signal, "cluster").add("keys");
+  job.fail(new Error("no quorum"));
+  assert.deepEqual(await lines(), [
+    'weft_sandboxes{status="running"} 1',
+    "weft_jobs_failing 1",
+    'weft_job_failing{component="cluster",name="keys"} 1',
+  ]);
+  const daemon = { controller, dns: [], root: "/", cluster: undefined, engines: [], jobs: jobs.failing() };
+  const finding = (await diagnose(world.bare.facts, daemon)).find(({ Check }) => Check === "cluster: keys");
+  assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
+  job.succeed();
+  assert.deepEqual(await lines(), ['weft_sandboxes{status="running"} 1', "weft_jobs_failing 0"]);
+});

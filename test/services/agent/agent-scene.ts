@@ -1,0 +1,243 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import type { Backend, MeshPort } from "../../../src/balancer/index.ts";
+import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
+import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import type { Endpoint } from "../../../src/cnm/index.ts";
+import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
+import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import { ownTask } from "../../../src/services/agent/task-life.ts";
+import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
+import { LogBatch, TaskReports } from "../../../src/services/protocol.ts";
+import {
+  mayReturn,
+  type TaskRecord,
+  taskKey,
+  taskTable,
+  taskTemplate,
+  virtualIdOf,
+  virtualTable,
+} from "../../../src/services/records.ts";
+import { sendLogs } from "../../../src/services/routes.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { DaemonLife } from "../../cluster/node/daemon-life.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
+
+const [nodeId, managerId, serviceId, networkId] = [
+  newId(systemRandom),
+  newId(systemRandom),
+  newId(systemRandom),
+  newId(systemRandom),
+];
+export const ids = {
+  node: nodeId,
+  manager: managerId,
+  service: serviceId,
+  virtual: virtualIdOf(serviceId, networkId),
+};
+
+/** Returns a task of the service `web` on the network `front`, which a manager has just given to the node. */
+export function taskRecord(
+  fields: Partial<TaskRecord> = {},
+  spec: Partial<ServiceSpecInput> = {},
+): TaskRecord {
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  return {
+    ...taskTemplate(ServiceSpec.parse({ Name: "web", Sandbox, ...spec })),
+    ...{
+      id: newId(systemRandom),
+      name: "web.1",
+      service: serviceId,
+      slot: 1,
+      node: nodeId,
+      version: 1,
+      serviceVersion: 1,
+    },
+    ...{
+      desiredState: "running",
+      state: "assigned",
+      message: "",
+      created: 0,
+      changed: 0,
+      notBefore: 0,
+      failures: 0,
+    },
+    ...fields,
+  };
+}
+
+/** A container that does what the test says, and tells the scene what the agent does to it. */
+class ScriptedContainer {
+  /** Undefined while it runs. */
+  status: number | null | undefined;
+  healthStatus = 0;
+  isConnected = true;
+  backend: Backend | undefined;
+  lines: readonly string[] = [];
+  readonly #ended = new AbortController();
+
+  exit(status: number | null): void {
+    this.status = status;
+    this.#ended.abort();
+  }
+
+  handle(note: (what: string) => void, remove: () => void): TaskContainer {
+    const endpoint = {
+      networkId,
+      record: () => ({ state: this.isConnected ? "ready" : "creating", join: { backend: this.backend } }),
+      setBackend: async (backend: Backend) => {
+        assert.equal(backend.service, ids.virtual);
+        this.backend = backend;
+        note(`weight ${backend.weight}`);
+      },
+    };
+    const { lines } = this;
+    return {
+      pid: this.status === undefined ? 4_194_304 : undefined, // no process has this id
+      endpoints: () => [endpoint as unknown as Endpoint], // the agent uses nothing else of an endpoint
+      wait: async (signal) => {
+        if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
+        return this.status ?? null;
+      },
+      exec: async () => this.healthStatus,
+      async *output() {
+        for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
+      },
+      stop: async () => {
+        note("stop");
+        this.exit(143);
+      },
+      remove: async () => remove(),
+    };
+  }
+}
+
+/** A real agent with real records, in virtual time. The test plays the manager and the executor. */
+export class AgentScene {
+  readonly time = new VirtualTime();
+  readonly clock = new DaemonLife(this.time).clock;
+  readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
+  readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
+  readonly containers = new Map<string, ScriptedContainer>();
+  /** What the agent has done, each with the time in ms. */
+  readonly #story: string[] = [];
+  /** The batches of output that the manager has taken. */
+  readonly batches: LogBatch[] = [];
+  /** The errors of the next calls. */
+  readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
+  isReaderBehind = false;
+  /** Prepares each new container. */
+  onStart = async (_container: ScriptedContainer) => {};
+  readonly agent: TaskAgent;
+
+  constructor() {
+    const executor = this.#executor();
+    const manager = { call: (route: unknown, body: unknown) => this.#answer(route, body) };
+    const at = (id: Id) => (id === managerId ? manager : assert.fail("another manager"));
+    const node = {
+      records: this.records,
+      managers: { ...manager, at } as unknown as ClusterNode["managers"], // the agent uses nothing else
+      catchUp: async () => this.#throw(this.faults.catchUp),
+    };
+    const unused = { ...executor, tasks: async () => [], start: () => assert.fail("the task has no image") };
+    this.agent = new TaskAgent({
+      node,
+      executors: { runtime: executor, engine: unused },
+      clock: this.clock,
+      jobs: this.jobs,
+    });
+  }
+
+  /** Returns a scene whose host is a node, and knows the service. The agent has not started yet. */
+  static async create({ vips = ["10.0.0.2"], ports = [] as MeshPort[] } = {}): Promise<AgentScene> {
+    const scene = new AgentScene();
+    const credentials = { certificate: "", key: "", ca: "" };
+    await scene.records.putMember({
+      cluster: nodeId,
+      node: nodeId,
+      credentials,
+      manager: { host: "", port: 0 },
+    });
+    const virtual = {
+      id: ids.virtual,
+      network: networkId,
+      name: "web",
+      aliases: [],
+      vips,
+      balance: "client",
+      ports,
+    };
+    await scene.put(virtualTable, `${serviceId}/${networkId}`, virtual);
+    return scene;
+  }
+
+  /** Lets a record arrive. null deletes it. */
+  async put({ folder }: { readonly folder: string }, key: string, value: unknown): Promise<void> {
+    await this.records.take({ Complete: false, Records: { [folder + key]: value } });
+  }
+
+  putTask(task: TaskRecord, fields: Partial<TaskRecord> | null = {}): Promise<void> {
+    return this.put(taskTable, taskKey(task), fields && { ...task, ...fields });
+  }
+
+  /** Gives a task a container, as an earlier daemon would have. */
+  addContainer(task: string): ScriptedContainer {
+    const container = new ScriptedContainer();
+    this.containers.set(task, container);
+    return container;
+  }
+
+  /** Lets the time pass, and returns what the agent has done since the last call. */
+  async after(ms: number): Promise<readonly string[]> {
+    await this.time.run(ms);
+    return this.#story.splice(0);
+  }
+
+  #note(what: string): void {
+    this.#story.push(`${this.time.monotonic()} ${what}`);
+  }
+
+  #throw(error: unknown): void {
+    if (error !== undefined) throw error;
+  }
+
+  #executor(): Executor {
+    const remove = (id: string) => {
+      this.#note("remove");
+      this.containers.delete(id);
+    };
+    return {
+      tasks: async () => [...this.containers.keys()],
+      find: async (id) => {
+        this.#throw(this.faults.find);
+        return this.containers.get(id)?.handle(
+          (what) => this.#note(what),
+          () => remove(id),
+        );
+      },
+      start: async ({ id }) => {
+        this.#throw(this.faults.start);
+        this.#note("start");
+        await this.onStart(this.addContainer(id));
+      },
+    };
+  }
+
+  /** Records reports as a manager does. */
+  async #answer(route: unknown, body: unknown): Promise<unknown> {
+    this.#throw(this.faults.manager);
+    if (route === sendLogs) {
+      if (!this.isReaderBehind) this.batches.push(LogBatch.parse(body));
+      return { Taken: !this.isReaderBehind };
+    }
+    for (const { Task, State, Message } of TaskReports.parse(body).Tasks) {
+      this.#note(Message === "" ? State : `${State}: ${Message}`);
+      const task = ownTask(this.records, Task);
+      if (task !== undefined)
+        await this.putTask(task, mayReturn(task) ? { stillRuns: true } : { state: State });
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,143 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import type { TestContext } from "node:test";
+import { test } from "node:test";
+import type { Controller } from "../../../src/cnm/index.ts";
+import { shortId } from "../../../src/core/index.ts";
+import type { HostEngines } from "../../../src/engines/index.ts";
+import { EngineExecutor } from "../../../src/services/index.ts";
+import { taskLabel } from "../../../src/services/records.ts";
+import { temporaryFolder } from "../../store/temporary-folder.ts";
+import { taskRecord } from "./agent-scene.ts";
+
+const { signal } = new AbortController();
+const task = taskRecord({}, { Image: { Name: "box" } });
+const listed = [{ Id: "c1", Names: [`/web.1.${shortId(task.id)}`], Labels: { [taskLabel]: task.id } }];
+const inspected = (State: object) => ({
+  Id: "c1",
+  Image: "i1",
+  Config: { Tty: true },
+  State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, ...State },
+});
+
+/** Returns an executor whose Podman gives these answers, by method and path. A number is a status of failure. Other requests get `{}`. */
+async function podmanWith(t: TestContext, answers: Readonly<Record<string, unknown>>) {
+  const requests: string[] = [];
+  const server = createServer(({ method, url = "" }, response) => {
+    requests.push(`${method} ${decodeURIComponent(url)}`);
+    const answer = answers[`${method} ${url.split("?")[0]}`] ?? {};
+    if (typeof answer === "number") response.writeHead(answer).end('{"message":"no"}');
+    else response.end(typeof answer === "string" ? answer : JSON.stringify(answer));
+  });
+  const podmanSocket = join(temporaryFolder(t), "podman.sock");
+  await once(server.listen(podmanSocket), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return { requests, executor: executorAt(podmanSocket) };
+}
+
+function executorAt(podmanSocket: string): EngineExecutor {
+  return new EngineExecutor({ podmanSocket } as HostEngines, {} as Controller); // no container has a namespace here
+}
+
+test("a host without an engine has no tasks, and says how to get an engine", async () => {
+  const executor = executorAt("/not/there");
+  assert.deepEqual([await executor.tasks(), await executor.find(task.id)], [[], undefined]);
+  await assert.rejects(executor.start(task, signal), { code: "ENGINE_NOT_FOUND" });
+});
+
+for (const [Name, pulled] of [
+  ["box", "box:latest"],
+  ["host:5000/box", "host:5000/box:latest"],
+  ["box:1", "box:1"],
+] as const)
+  test(`the missing image ${Name} is pulled as ${pulled}`, async (t) => {
+    const { executor, requests } = await podmanWith(t, {
+      [`GET /images/${Name}/json`]: 404,
+      "POST /containers/create": { Id: "c1" },
+    });
+    await executor.start(taskRecord({}, { Image: { Name } }), signal);
+    assert.deepEqual(requests.slice(1), [
+      `POST /images/create?fromImage=${pulled}`,
+      "POST /containers/create?name=web.1",
+      "POST /containers/c1/start",
+    ]);
+  });
+
+test("a pull that fails says why, also if it fails late", async (t) => {
+  for (const answer of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
+    const { executor } = await podmanWith(t, { "GET /images/box/json": 404, "POST /images/create": answer });
+    await assert.rejects(executor.start(task, signal), {
+      code: "ENGINE",
+      message: "cannot pull image box: no",
+    });
+  }
+});
+
+test("a container that does not start is removed", async (t) => {
+  const { executor, requests } = await podmanWith(t, {
+    "POST /containers/create": { Id: "c1" },
+    "POST /containers/c1/start": 500,
+  });
+  await assert.rejects(executor.start(task, signal), /Podman refused POST \/containers\/c1\/start: no/);
+  assert.deepEqual([requests.length, requests.at(-1)], [4, "DELETE /containers/c1?force=1&v=1"]);
+});
+
+test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
+  const { executor, requests } = await podmanWith(t, {
+    "GET /containers/json": listed,
+    "GET /containers/c1/json": inspected({}),
+    "GET /v4.0.0/libpod/images/i1/json": { Healthcheck: { Test: ["CMD", "check"] } },
+    "POST /containers/c1/wait": { StatusCode: 3 },
+    "POST /containers/c1/exec": { Id: "e1" },
+    "GET /exec/e1/json": { ExitCode: 7 },
+    "GET /containers/c1/logs": "T1 one\n",
+  });
+  const container = (await executor.find(task.id)) ?? assert.fail();
+  assert.ok(requests[0]?.includes(`"weft.task=${task.id}"`));
+  assert.deepEqual(
+    [container.pid, container.health?.Args, container.endpoints()],
+    [4_194_304, ["check"], []],
+  );
+  assert.deepEqual([await container.wait(signal), await container.exec(["check"], signal)], [3, 7]);
+  const request = {
+    id: task.id,
+    service: task.service,
+    manager: task.id,
+    tail: 5,
+    since: 1500,
+    follow: true,
+  };
+  assert.deepEqual(await Readable.from(container.output(request, signal)).toArray(), [
+    { Time: "T1", Stream: "stdout", Text: "one" },
+  ]);
+  await container.stop(signal);
+  await container.remove();
+  assert.deepEqual(requests.slice(-5), [
+    "POST /exec/e1/start",
+    "GET /exec/e1/json",
+    "GET /containers/c1/logs?stdout=1&stderr=1&timestamps=1&tail=5&since=1.5&follow=true",
+    "POST /containers/c1/stop",
+    "DELETE /containers/c1?force=1&v=1",
+  ]);
+});
+
+test("a container that has ended has its status at once, and one that never ran has none", async (t) => {
+  for (const [Status, expected] of [
+    ["exited", 4],
+    ["created", null],
+  ] as const) {
+    const { executor, requests } = await podmanWith(t, {
+      "GET /containers/json": listed,
+      "GET /containers/c1/json": inspected({ Running: false, Status, ExitCode: 4 }),
+    });
+    const container = (await executor.find(task.id)) ?? assert.fail();
+    await container.stop(signal);
+    assert.deepEqual(
+      [container.pid, await container.wait(signal), requests.length],
+      [undefined, expected, 2],
+    );
+  }
+});

@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import type { LogQuery } from "../../../src/api/index.ts";
+import { Launcher } from "../../../src/runtime/index.ts";
+import { RuntimeExecutor } from "../../../src/services/index.ts";
+import { taskLabel } from "../../../src/services/records.ts";
+import { containerTest, withCommand } from "../../containers/container-fixture.ts";
+import { taskRecord } from "./agent-scene.ts";
+
+const { signal } = new AbortController();
+
+containerTest(
+  "weft's own runtime starts a task, finds it by its label, reads its output, and removes it",
+  async (fixture) => {
+    const queries: unknown[] = [];
+    const host = {
+      async *logs(_id: string, { tail, since, follow }: LogQuery) {
+        queries.push({ tail, since, follow });
+        yield Buffer.from("2026-01-01T00:00:00Z stderr F one\n");
+      },
+    };
+    const { registry, manager } = fixture;
+    const executor = new RuntimeExecutor({
+      registry,
+      manager,
+      host,
+      launcher: new Launcher({ root: "/not/there" }),
+    });
+    const Sandbox = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
+    const task = taskRecord({}, { Sandbox, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
+    await executor.start(task);
+    await manager.createSandbox(withCommand("other"), { start: true });
+    assert.deepEqual(
+      [await executor.tasks(), await executor.find("t2"), fixture.record("web.1").config.Ports],
+      [["t1"], undefined, ["8080:80/tcp"]],
+    );
+
+    const container = (await executor.find("t1")) ?? assert.fail();
+    assert.deepEqual([typeof container.pid, container.endpoints().length], ["number", 1]);
+    const request = {
+      id: task.id,
+      service: task.service,
+      manager: task.id,
+      tail: 5,
+      since: 1500,
+      follow: true,
+    };
+    const lines = await Readable.from(container.output(request, signal)).toArray();
+    assert.deepEqual(
+      [lines, queries],
+      [
+        [{ Time: "2026-01-01T00:00:00Z", Stream: "stderr", Text: "one" }],
+        [{ tail: 5, since: "1.5", follow: true }],
+      ],
+    );
+
+    await container.stop(signal);
+    assert.deepEqual(
+      [typeof (await container.wait(signal)), (await executor.find("t1"))?.pid],
+      ["number", undefined],
+    );
+    await container.remove();
+    assert.deepEqual(await executor.tasks(), []);
+  },
+);

@@ -1,0 +1,185 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nodeTable } from "../../../src/cluster/index.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import { ttlSeconds } from "../../../src/dns/index.ts";
+import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
+import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
+
+const away = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
+const Health = { Args: ["check"], Interval: 2, Retries: 2 };
+
+/** Starts an agent with one task. */
+async function started(task = taskRecord(), prepare = (_scene: AgentScene) => {}, service = {}) {
+  const scene = await AgentScene.create(service);
+  await scene.putTask(task);
+  prepare(scene);
+  scene.agent.start();
+  const container = () => scene.containers.get(task.id) ?? assert.fail("it has no container");
+  return { scene, task, container };
+}
+
+/** Reports that come during a request share the next one, so only the last report of a moment is sure. */
+const lastOf = (story: readonly string[]) => story.at(-1);
+
+test("a task starts, takes connections, drains before it stops, and is removed with its record", async () => {
+  const { scene, task } = await started();
+  const story = await scene.after(10_000);
+  assert.deepEqual(
+    [story[0], story.filter((line) => /start$|weight/.test(line)), lastOf(story)],
+    ["0 preparing", ["0 start", "0 weight 1"], "0 running"],
+  );
+  await scene.putTask(task, { state: "running", desiredState: "shutdown" });
+  assert.deepEqual(await scene.after(10_000), ["10000 weight 0", "12000 stop", "12000 shutdown"]);
+  await scene.putTask(task, null);
+  assert.deepEqual(await scene.after(0), ["20000 remove"]);
+});
+
+test("a task of a service without a VIP drains for as long as its address may be cached", async () => {
+  const { scene, task } = await started(taskRecord(), () => {}, { vips: [] });
+  await scene.after(0);
+  await scene.putTask(task, { state: "running", desiredState: "shutdown" });
+  assert.equal(lastOf(await scene.after(1_000_000)), `${2000 + ttlSeconds * 1000} shutdown`);
+});
+
+for (const [status, report] of [
+  [0, "complete: its command exited with status 0"],
+  [3, "failed: its command exited with status 3"],
+  [null, "failed: its command has ended without a status, as at a reboot"],
+] as const)
+  test(`a task whose command ends with ${status} is reported, and its container stays for its output`, async () => {
+    const { scene, container } = await started();
+    await scene.after(0);
+    container().exit(status);
+    assert.deepEqual(await scene.after(60_000), [`0 ${report}`]);
+  });
+
+test("the next daemon takes a running task up, and neither starts nor reports it again", async () => {
+  const task = taskRecord({ state: "running" }, { Health });
+  const { scene } = await started(task, (one) => {
+    one.addContainer(task.id).isConnected = false;
+  });
+  assert.deepEqual(await scene.after(60_000), ["0 weight 1"]);
+});
+
+test("a container that a crash has left before the report is not started twice", async () => {
+  const task = taskRecord({ state: "preparing" });
+  const { scene } = await started(task, (one) => void one.addContainer(task.id));
+  const story = await scene.after(0);
+  assert.deepEqual([story.includes("0 start"), lastOf(story)], [false, "0 running"]);
+});
+
+test("a task whose container has gone has failed, and an ended task is never started", async () => {
+  const { scene } = await started(taskRecord({ state: "running" }));
+  await scene.putTask(taskRecord({ state: "failed" }));
+  assert.deepEqual(await scene.after(0), ["0 failed: somebody removed its container"]);
+});
+
+test("an orphaned task that still runs says so once", async () => {
+  const task = taskRecord({ state: "orphaned" });
+  const { scene } = await started(task, (one) => void one.addContainer(task.id));
+  assert.deepEqual(await scene.after(60_000), ["0 weight 1", "0 running"]);
+});
+
+test("a container without a record is stopped and removed, whatever its label says", async () => {
+  const scene = await AgentScene.create();
+  scene.addContainer("any text");
+  scene.agent.start();
+  assert.deepEqual(await scene.after(0), ["0 stop", "0 remove"]);
+});
+
+test("a task takes connections only while it is healthy", async () => {
+  const { scene, container } = await started(taskRecord({}, { Health }), (one) => {
+    one.onStart = async (created) => {
+      created.healthStatus = 1;
+    };
+  });
+  assert.equal(lastOf(await scene.after(1200)), "0 starting");
+  container().healthStatus = 0;
+  assert.deepEqual(await scene.after(1000), ["1500 weight 1", "1500 running"]);
+  container().healthStatus = 7;
+  assert.deepEqual(await scene.after(60_000), [
+    "5500 weight 0",
+    "7500 stop",
+    "7500 failed: unhealthy: its health check exited with status 7",
+  ]);
+});
+
+test("a task that never gets healthy or never gets its networks fails without any connection", async () => {
+  for (const [fault, end] of [
+    [{ healthStatus: 1 }, "4000 failed: unhealthy: its health check exited with status 1"],
+    [{ isConnected: false }, "30000 failed: its engine has not connected it to weft's networks"],
+  ] as const) {
+    const { scene } = await started(taskRecord({}, { Health }), (one) => {
+      one.onStart = async (created) => void Object.assign(created, fault);
+    });
+    const story = await scene.after(60_000);
+    assert.deepEqual([story.filter((line) => line.includes("weight")), lastOf(story)], [[], end]);
+  }
+});
+
+test("a backend follows its node's weight", async () => {
+  const { scene } = await started();
+  await scene.after(0);
+  await scene.put(nodeTable, ids.node, nodeRecord(ids.node, { labels: { "weft.weight": "5" } }));
+  assert.deepEqual(await scene.after(0), ["0 weight 5"]);
+});
+
+for (const step of ["start", "catchUp"] as const)
+  test(`an error of ${step} rejects the task, with a message that a manager takes`, async () => {
+    const { scene } = await started(taskRecord(), (one) => {
+      one.faults[step] = new Error("x".repeat(600));
+    });
+    assert.equal(lastOf(await scene.after(60_000)), `0 rejected: ${"x".repeat(500)}`);
+  });
+
+test("a task waits for a manager however long, and doctor lists it only until it runs again", async () => {
+  const { scene } = await started(taskRecord(), (one) => {
+    one.faults.start = away;
+  });
+  assert.deepEqual(await scene.after(100_000), ["0 preparing"]);
+  assert.deepEqual(scene.jobs.failing(), [{ component: "services", name: "task web.1", error: away }]);
+  delete scene.faults.start;
+  assert.equal(lastOf(await scene.after(2000)), "101500 running");
+  await scene.after(20_000);
+  assert.deepEqual(scene.jobs.failing(), []);
+});
+
+test("a task whose disk is full is tried again, and has failed after 20 s of errors", async () => {
+  const { scene } = await started(taskRecord(), (one) => {
+    one.faults.start = new WeftError("DISK_FULL", "no room");
+  });
+  assert.deepEqual(await scene.after(60_000), ["0 preparing", "21500 failed: no room"]);
+});
+
+test("a report waits for a manager, and a restored manager hears it again", async () => {
+  const { scene, task } = await started(taskRecord(), (one) => {
+    one.faults.manager = away;
+  });
+  assert.deepEqual(await scene.after(10_000), ["0 start", "0 weight 1"]);
+  delete scene.faults.manager;
+  assert.deepEqual(await scene.after(10_000), ["11500 running"]);
+  await scene.putTask(task);
+  assert.deepEqual(await scene.after(0), ["20000 running"]);
+});
+
+test("eight tasks start at a time, and a request has at most 40 reports", async () => {
+  const scene = await AgentScene.create();
+  for (let i = 0; i < 50; i++) await scene.putTask(taskRecord());
+  scene.onStart = () => scene.clock.sleep(1000);
+  scene.agent.start();
+  const count = (story: readonly string[], end: string) => story.filter((line) => line.endsWith(end)).length;
+  const first = await scene.after(500);
+  assert.deepEqual([count(first, " start"), count(first, " preparing")], [8, 50]);
+  assert.equal(count(await scene.after(10_000), " running"), 50);
+});
+
+test("the end of the daemon leaves the tasks alone, and a purge removes them", async () => {
+  const { scene, task } = await started();
+  await scene.after(0);
+  scene.agent.close();
+  await scene.putTask(task, { desiredState: "shutdown" });
+  assert.deepEqual([await scene.after(60_000), scene.jobs.failing()], [[], []]);
+  await scene.agent.removeAll();
+  assert.deepEqual(await scene.after(0), ["60000 remove"]);
+});

@@ -1,0 +1,56 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { checkSpec } from "../../../src/services/manager/check-spec.ts";
+
+const Command = { Args: ["serve"] };
+const Image = { Name: "box" };
+const [mesh, host] = [
+  [{ Published: 80, Target: 80 }],
+  [{ Published: 80, Target: 80, Mode: "host" as const }],
+];
+const on = (network: object) => ({ Command, Networks: [{ Network: "front", ...network }] });
+const spec = (fields: Partial<ServiceSpecInput>) =>
+  ServiceSpec.parse({ Name: "web", Sandbox: { Command }, ...fields });
+
+const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
+  [{ Name: "w".repeat(63) }],
+  [{ Name: "w".repeat(64) }, /invalid service name/],
+  [{ Name: "web-" }, /invalid service name/],
+  [{ Constraints: ["zone=a"] }, /invalid constraint/],
+  [{ Sandbox: on({ Aliases: ["a b"] }) }, /alias/],
+  [{ Sandbox: { Command, Hostname: "{{.Zone}}" } }, /unknown placeholder/],
+  [{ Mode: "global", Replicas: 2 }, /replicas has no effect/],
+  [{ Sandbox: {} }, /needs a command or an image/],
+  [{ Sandbox: {}, Image }],
+  [{ Sandbox: { Command: { Args: ["nginx:1.27"] } } }, /use --image nginx:1.27/],
+  [{ Sandbox: { Command: { Rootfs: "/r" } }, Image }, /--rootfs has no effect/],
+  [{ Sandbox: on({ GwPriority: 1 }) }],
+  [{ Sandbox: on({ GwPriority: 1 }), Image }, /have no effect with --image/],
+  [{ Sandbox: { Command, NetworkMode: "container:x" } }, /cannot use the network/],
+  [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: host }],
+  [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: mesh }, /does not reach the network bridge/],
+  [{ Sandbox: { Command, NetworkMode: "none" }, Ports: host }, /no effect with --network none/],
+  [{ Ports: [...mesh, ...host] }, /duplicate published ports provided: 80\/tcp/],
+  [{ Ports: [{ Target: 80 }, { Target: 81 }] }],
+  [{ EndpointMode: "dnsrr", Ports: host }],
+  [{ EndpointMode: "dnsrr", Ports: mesh }, /can't be used with dnsrr/],
+  [{ Balance: "client" }],
+  [{ Balance: "client", EndpointMode: "dnsrr" }, /without a virtual IP/],
+  [{ Balance: "client", Sandbox: { Command, NetworkMode: "host" } }, /without a virtual IP/],
+  [{ Ports: host, Update: { Order: "start-first" } }],
+  [{ Mode: "global", Ports: host }],
+  [{ Mode: "global", Ports: host, Update: { Order: "start-first" } }, /use --update-order stop-first/],
+  [{ Sandbox: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot share a chosen address/],
+];
+
+test("a service's configuration is refused exactly if it cannot work", () => {
+  for (const [fields, refusal] of cases)
+    if (refusal === undefined) checkSpec(spec(fields));
+    else assert.throws(() => checkSpec(spec(fields)), refusal, JSON.stringify(fields));
+});
+
+test("a service keeps its name and its mode", () => {
+  for (const fields of [{ Name: "www" }, { Mode: "global" }] as const)
+    assert.throws(() => checkSpec(spec(fields), spec({})), /cannot change/);
+});

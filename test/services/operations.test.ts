@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { type Filters, ServiceSpec, type ServiceSpecInput, StackSpec } from "../../src/api/index.ts";
+import { HostServices } from "../../src/services/index.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
+
+const { signal } = new AbortController();
+const specOf = (Name: string, Network = "front", fields: Partial<ServiceSpecInput> = {}) =>
+  ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network }] }, ...fields });
+
+async function twoHosts() {
+  const scene = await ServiceScene.create(2);
+  const on = (number: number) => new HostServices(scene.host(number).node, scene.manager.clock);
+  return {
+    scene,
+    services: on(1),
+    onWorker: on(2),
+    during: <T>(work: Promise<T>) => scene.cluster.during(work),
+  };
+}
+
+test("users create, list, update, roll back and remove services, and see their tasks and output", async () => {
+  const { scene, services, onWorker, during } = await twoHosts();
+  await assert.rejects(onWorker.createService(specOf("web")), { code: "NOT_A_MANAGER" });
+  await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
+  await services.createService(specOf("agent", "front", { Mode: "global" }));
+  const early = await services.service("web");
+  assert.deepEqual([early.Running, early.Desired, early.Settled], [0, 2, false]);
+  await scene.pass(2);
+  const names = async (filters: Filters) => (await services.services(filters)).map(({ Spec }) => Spec.Name);
+  assert.deepEqual(
+    [await names({}), await names({ mode: ["global"] }), await names({ label: ["tier=front"] })],
+    [["agent", "web"], ["agent"], ["web"]],
+  );
+  for (const { Running, Desired, Settled, VirtualIPs, Problems } of await services.services({}))
+    assert.deepEqual([Running, Desired, Settled, VirtualIPs.front?.length, Problems], [2, 2, true, 1, []]);
+  assert.deepEqual(
+    await during(Readable.from(services.serviceLogs("web", { follow: false, signal })).toArray()),
+    [],
+  );
+
+  await services.updateService("web", { ...early.Spec, ForceUpdate: 1 }, early.Version);
+  await scene.pass(20);
+  assert.equal((await services.service("web")).UpdateStatus?.State, "completed");
+  const tasks = (await services.tasks("web")).map(
+    ({ Slot, DesiredState, State }) => `${Slot} ${DesiredState} ${State}`,
+  );
+  assert.deepEqual(tasks, [
+    "1 running running",
+    "1 shutdown shutdown",
+    "2 running running",
+    "2 shutdown shutdown",
+  ]);
+  await services.rollBackService("web");
+  assert.equal((await services.service("web")).Spec.ForceUpdate, 0);
+
+  await scene.host(2).stop();
+  const away = (await services.tasks("agent")).map(({ Node, Message }) => `${Node}: ${Message}`).sort();
+  assert.deepEqual(away, [
+    "host1: ",
+    "host2: node host2 is away: its daemon was stopped, and its containers go on",
+  ]);
+  await services.removeService("web");
+  await assert.rejects(services.service("web"), { code: "SERVICE_NOT_FOUND" });
+});
+
+test("the removal of a stack waits for its tasks, and leaves a network that another service uses", async () => {
+  const { scene, services, during } = await twoHosts();
+  const Networks = ["shop_a", "shop_b"].map((Name) => ({ Name, Driver: "overlay" }));
+  await services.deployStack(
+    "shop",
+    StackSpec.parse({ Networks, Services: [specOf("shop_web", "shop_a", { Replicas: 2 })] }),
+  );
+  await services.createService(specOf("other", "shop_b"));
+  await scene.pass(2);
+  const networks = () =>
+    scene.manager
+      .overlays()
+      .map(({ name }) => name)
+      .sort();
+  await assert.rejects(
+    during(services.removeStack("shop", signal)),
+    /network shop_b is in use by service other/,
+  );
+  assert.deepEqual([networks(), scene.tasks().flat().length], [["front", "shop_b"], 1]);
+
+  await services.removeService("other");
+  assert.deepEqual(await during(services.removeStack("shop", signal)), [
+    { Kind: "network", Name: "shop_b", Action: "removed" },
+  ]);
+  await assert.rejects(services.removeStack("shop", signal), { code: "STACK_NOT_FOUND" });
+});
