@@ -6,7 +6,7 @@ import { repositoryFolder } from "../fixture-file.ts";
 import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 
 /** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
-const commit = "20ad779bb6ea43c647297067677ea51599ef5f7f";
+const commit = "a13568cc6fabb6c3f5ef305e94f88de45a2de8bb";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
