@@ -3,6 +3,7 @@ import {
   type Clock,
   type Id,
   isWeftError,
+  type Jobs,
   type KeyedLock,
   startFailureNumber,
   WeftError,
@@ -25,6 +26,7 @@ export interface CommandLifecycleInit {
   readonly openSandboxes: OpenSandboxes;
   readonly runner: CommandRunner;
   readonly clock: Clock;
+  readonly jobs: Jobs;
   /** Held for every operation on a container, by the container's id. */
   readonly lock: KeyedLock;
   readonly emit: (action: string, record: ContainerRecord, facts?: Readonly<Record<string, string>>) => void;
@@ -62,9 +64,9 @@ export class CommandLifecycle {
   constructor(init: CommandLifecycleInit) {
     this.#init = init;
     setMaxListeners(0, this.#givenUp.signal); // one listener for each command that is being stopped
-    const { clock, lock, onError } = init;
+    const { clock, jobs, lock, onError } = init;
     this.#timers = new ContainerTimers(clock, (error) => onError("restart a command", error));
-    this.#retries = new RetryQueue({ clock, lock, onError, work: (id) => this.#saveNow(id) });
+    this.#retries = new RetryQueue({ jobs, lock, work: (id) => this.#saveNow(id) });
   }
 
   /** Returns the running command of a container. */

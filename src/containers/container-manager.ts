@@ -3,6 +3,7 @@ import { type Controller, checkName } from "../cnm/index.ts";
 import {
   type Clock,
   type Id,
+  type Jobs,
   KeyedLock,
   newId,
   type Random,
@@ -32,6 +33,7 @@ export interface ContainerManagerInit {
   readonly registry: ContainerRegistry;
   readonly runner: CommandRunner;
   readonly clock: Clock;
+  readonly jobs: Jobs;
   readonly random: Random;
   readonly config: ContainerDefaults;
   readonly emit: (event: NewEvent) => void;
@@ -48,7 +50,7 @@ export class ContainerManager implements ContainerOperations {
   readonly #commands: CommandLifecycle;
 
   constructor(init: ContainerManagerInit) {
-    const { controller, registry, runner, clock, onError } = init;
+    const { controller, registry, runner, clock, jobs, onError } = init;
     this.#init = init;
     this.#openSandboxes = new OpenSandboxes(controller, registry);
     this.#networks = new ContainerNetworks(controller, registry, this.#openSandboxes);
@@ -57,6 +59,7 @@ export class ContainerManager implements ContainerOperations {
       openSandboxes: this.#openSandboxes,
       runner,
       clock,
+      jobs,
       lock: this.#lock,
       emit: (action, record, facts) => this.#emit(action, record, facts),
       onError,

@@ -254,6 +254,7 @@ async function open(
     registry,
     runner: launcher,
     clock,
+    jobs,
     random,
     config,
     emit: (event) => events.add(event),

@@ -7,6 +7,7 @@ import { ContainerRegistry } from "../../src/containers/container-registry.ts";
 import { defaultConfig } from "../../src/daemon/config.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
 import { type World, type WorldOptions, withTwin } from "../cnm/world.ts";
+import { testJobs } from "../core/job-fixture.ts";
 import { FakeCommands } from "./fake-commands.ts";
 
 /** The containers of a daemon, with the kernel in memory and commands without processes. */
@@ -44,6 +45,7 @@ export class ContainerFixture {
       registry: this.#registry,
       runner: this.commands,
       clock: this.clock,
+      jobs: testJobs(this.clock, this.errors, { bytes: () => Uint8Array.of(0) }),
       random: this.#random,
       config: { ...defaultConfig, dns: ["192.0.2.53"] }, // must not conflict with any request
       emit: (one) => this.events.push(eventText(one)),

@@ -2,7 +2,7 @@ import { hostApplication, type Plan, type PlanRequest } from "../../api/index.ts
 import type { Controller } from "../../cnm/index.ts";
 import type { CommandRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
-import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
 import { type ClusterNetworks, HostNetworks } from "../../networks/index.ts";
 import type { Container, ContainerInit, FoundContainer, ProcessIdentity } from "../../runtime/index.ts";
 import { Host, type HostInit } from "./host.ts";
@@ -29,6 +29,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       registry,
       runner,
       clock: withoutTimers(clock), // restarts that are due are not part of the request
+      jobs: new Jobs({ clock: withoutTimers(clock), random, log: { info: () => {}, warn: () => {} } }),
       random,
       config,
       emit: () => {},

@@ -16,7 +16,7 @@ async function seen(viewers: readonly Peer[], subjects: readonly Peer[], status:
   const isDone = async () =>
     (await views()).every((view) => {
       const states: Readonly<Record<string, string>> = view;
-      return subjects.every(({ name }) => states[name] === status);
+      return subjects.every(({ name }) => status.split(" or ").includes(states[name] ?? ""));
     });
   const what = `${subjects.map(({ name }) => name).join(", ")} ${status}`;
   await within(patience, what, isDone, async () => JSON.stringify(await views(), undefined, 1));
@@ -42,7 +42,9 @@ test("Serf's and weft's agents form one cluster: members, leaves, a partition an
     // Serf says "left" only after a message of its own layer, which weft does not send.
     await seen(serf, [weft[2]], "failed");
     await serf[2].leave();
-    await seen(without(all, weft[2], serf[2]), [serf[2]], "left");
+    await seen(without(weft, weft[2]), [serf[2]], "left");
+    // weft does not pass that message on either, so by chance it reaches no other Serf agent.
+    await seen(without(serf, serf[2]), [serf[2]], "left or failed");
     await weft[2].start(serf[1].address);
     await serf[2].start(weft[0].address);
     await seen(all, all, "alive");
