@@ -65,6 +65,10 @@ function check(from, target) {
   if (!from.includes("/") || source === destination) return;
   const [a, b] = [order.indexOf(source), order.indexOf(destination)];
   if (a < 0) return breaches.push(`${from}: the folder ${source} has no place in the order`);
+  if (b < 0)
+    return breaches.push(
+      `${from} imports ${destination}: add this folder to the order in scripts/check-imports.mjs`,
+    );
   if (b < a) breaches.push(`${from} imports ${target}: an import goes down, never up`);
   if (!target.endsWith("/index.ts")) breaches.push(`${from} imports ${target}, which is not an index.ts`);
   if (!mayImport(source).includes(destination))

@@ -1,5 +1,6 @@
 import type { z } from "zod";
-import { readRecord, Table } from "../store/index.ts";
+import { WeftError } from "../core/index.ts";
+import { readRecord, Table, type Transaction } from "../store/index.ts";
 
 /** Who gets the records of a table besides the managers. With `one node`, each key begins with that node's id and a slash. */
 export type Audience = "all nodes" | "one node" | "managers";
@@ -28,6 +29,16 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     super(name, schema, indexes);
     this.audience = audience;
     this.endsWithNode = endsWithNode ?? false;
+  }
+
+  /** Also throws INTERNAL for a key with which the record would reach no node. */
+  override put(transaction: Transaction, key: string, record: R): void {
+    if (this.audience === "one node" && !key.includes("/"))
+      throw new WeftError(
+        "INTERNAL",
+        `invalid key ${this.folder}${key}: it should begin with a node's id and a slash`,
+      );
+    super.put(transaction, key, record);
   }
 
   /** Returns a node's copies as records. `copies` must never change. Throws STORE. */

@@ -60,6 +60,12 @@ export const MacText = textOf<MacAddress>("a MAC address", (text) =>
   /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
 );
 
+/** Returns what is wrong with a record that is about to be written, without its value. Undefined if {@link readRecord} will take it. */
+export function faultOf(schema: z.ZodType, record: unknown): string | undefined {
+  const wrong = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
+  return wrong && `invalid value for ${wrong.path.join(".") || "the record"}: ${wrong.message}`;
+}
+
 /**
  * Returns a stored value as a record. `name` says where the value is from. Throws STORE, without the value: it may be a secret.
  *

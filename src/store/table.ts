@@ -1,6 +1,6 @@
 import type { z } from "zod";
-import type { Unsubscribe } from "../core/index.ts";
-import { readRecord } from "./record-schema.ts";
+import { type Unsubscribe, WeftError } from "../core/index.ts";
+import { faultOf, readRecord } from "./record-schema.ts";
 import type { Store, StoreReader, Transaction } from "./store.ts";
 
 /** Returns the value by which an index finds a record. The value has no slash, and the characters of a key. */
@@ -55,7 +55,13 @@ export class Table<R, Index extends string = never> {
     );
   }
 
+  /**
+   * Throws INVALID_OPTION for a record that does not fit the schema. Its type is not enough: a schema can ask for more, and a program in
+   * JavaScript can give values of any type. One such record would keep every reader from the whole table.
+   */
   put(transaction: Transaction, key: string, record: R): void {
+    const fault = faultOf(this.schema, record);
+    if (fault !== undefined) throw new WeftError("INVALID_OPTION", fault);
     this.#index(transaction, key, record);
     transaction.put(this.folder + key, record);
   }

@@ -70,8 +70,13 @@ test("a table goes only to its audience, a watch wakes the leader's job, and the
     for (const key of Object.keys(RecordChanges.parse(answer).Records))
       if (/^(secret|own)\//.test(key)) sent.add(`${key.split("/")[0]} to ${caller.name}`);
   });
+  const { store } = manager.node.manager;
+  await assert.rejects(
+    store.transact((transaction) => own.put(transaction, one.node.records.joined.node, 1)),
+    /a node's id and a slash/,
+  );
   const key = `${one.node.records.joined.node}/x`;
-  await manager.node.manager.store.transact((transaction) => {
+  await store.transact((transaction) => {
     for (const each of [secret, own]) each.put(transaction, key, 1);
   });
   await cluster.time.run(100);

@@ -134,3 +134,10 @@ engineTest("Podman's version comes from its Debian package, or else from the pro
     ["4.3.1", "5"],
   );
 });
+
+engineTest("the removal of Podman leaves a plugin that is not weft's", async (fixture) => {
+  await add(fixture);
+  const other = put(fixture, "usr/local/lib/cni/weft-cni", "the user's own");
+  await fixture.engines.removeEngine("podman");
+  assert.equal(readFileSync(other, "utf8"), "the user's own");
+});

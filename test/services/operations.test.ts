@@ -73,6 +73,10 @@ test("the removal of a stack waits for its tasks, and leaves a network that anot
     StackSpec.parse({ Networks, Services: [specOf("shop_web", "shop_a", { Replicas: 2 })] }),
   );
   await services.createService(specOf("other", "shop_b"));
+  await services.deployStack(
+    "blog",
+    StackSpec.parse({ Networks: [{ Name: "blog_a", Driver: "overlay" }], Services: [] }),
+  );
   await scene.pass(2);
   const networks = () =>
     scene.manager
@@ -83,7 +87,7 @@ test("the removal of a stack waits for its tasks, and leaves a network that anot
     during(services.removeStack("shop", signal)),
     /network shop_b is in use by service other/,
   );
-  assert.deepEqual([networks(), scene.tasks().flat().length], [["front", "shop_b"], 1]);
+  assert.deepEqual([networks(), scene.tasks().flat().length], [["blog_a", "front", "shop_b"], 1]);
 
   await services.removeService("other");
   assert.deepEqual(await during(services.removeStack("shop", signal)), [

@@ -94,3 +94,11 @@ for (const [schema, right, wrong] of [
     for (const text of right) assert.ok(schema.safeParse(text).success, text);
     for (const text of wrong) assert.ok(!schema.safeParse(text).success, String(text));
   });
+
+test("a record that could not be read again is not written", async () => {
+  const counts = new Table("counts", recordOf({ count: z.int() }));
+  const store = new MemoryStore();
+  const put = store.transact((transaction) => counts.put(transaction, "a", { count: 1.5 }));
+  await assert.rejects(put, { code: "INVALID_OPTION", message: /^invalid value for count: / });
+  assert.equal(store.revision, 0);
+});

@@ -40,15 +40,14 @@ export async function campaign(
   };
   await jobs.add("election").repeat({ pauseMs: renewEveryMs, longestPauseMs: renewEveryMs }, async () => {
     const began = clock.monotonic();
-    try {
-      const leadership = await attempt();
-      confirmed = began;
-      if (!jobs.signal.aborted) onChange(leadership);
-    } catch (error) {
-      if (clock.monotonic() - confirmed <= silenceMs) return; // etcd loses requests during its own elections
+    const leadership = await attempt().catch((error: unknown) => {
+      if (clock.monotonic() - confirmed <= silenceMs) return undefined; // etcd loses requests during its own elections
       if (!jobs.signal.aborted) onChange("no quorum");
       throw error;
-    }
+    });
+    if (leadership === undefined || jobs.signal.aborted) return;
+    confirmed = began;
+    onChange(leadership);
   });
   if (lease !== undefined) await etcd.call("lease/revoke", { ID: lease }, attemptMs).catch(() => {}); // the lease expires anyway
 }

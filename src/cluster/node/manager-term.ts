@@ -116,7 +116,9 @@ export class ManagerTerm {
         return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
       } catch (cause) {
         if (clock.monotonic() > end)
-          throw new WeftError("STORE", `etcd does not start: ${etcd.lastWords}`, { cause });
+          throw new WeftError("STORE", `etcd does not start, or finds no quorum: ${etcd.lastWords}`, {
+            cause,
+          });
       }
       await clock.sleep(askEtcdEveryMs, this.#end.signal);
     }
@@ -125,7 +127,7 @@ export class ManagerTerm {
   async #joinElection(): Promise<void> {
     const { etcd, clock, localStore, wake } = this.#init;
     const jobs = this.#jobs;
-    await jobs.add("records from before etcd").attempt(() => replaceEntries(localStore, []));
+    void jobs.add("records from before etcd").retry({ pauseMs: 1000 }, () => replaceEntries(localStore, []));
     if (this.#open === undefined)
       await jobs
         .add("records in etcd")

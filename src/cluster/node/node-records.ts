@@ -56,6 +56,12 @@ export class NodeRecords {
 
   /** `tables` are those of tablesWith(). Throws STORE. */
   constructor(store: Store, tables: readonly AnyTable[]) {
+    // Otherwise the host would be in no cluster, without a word.
+    if (store.get("member") !== undefined)
+      throw new WeftError(
+        "STORE",
+        "this host's records of its cluster are from an earlier build of weft: start that build, run weft cluster leave --force, and upgrade again",
+      );
     this.#store = store;
     this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
     this.#member = memberTable.get(store, memberKey);

@@ -1,5 +1,5 @@
 import type { z } from "zod";
-import { type Id, WeftError } from "../../core/index.ts";
+import type { Id } from "../../core/index.ts";
 import { type StoreReader, Table, type Transaction } from "../../store/index.ts";
 
 /** A table of the store with a copy of its records in memory, from which plans are made. If they differ, the store is right. */
@@ -35,14 +35,9 @@ export class CachedTable<R extends { readonly id: Id }> {
   /**
    * Writes a record in a transaction. Call {@link set} once the transaction is durable, to make the record visible.
    *
-   * Throws INVALID_OPTION for a record that {@link load} would refuse, because the controller could not be opened again. A program
-   * in JavaScript can give options and drivers' answers of any type.
+   * Throws INVALID_OPTION for a record that {@link load} would refuse.
    */
   put(transaction: Transaction, record: R): void {
-    const issues = this.#stored.schema.safeParse(record).error?.issues ?? [];
-    const wrong = issues.find(({ code }) => code !== "unrecognized_keys");
-    if (wrong !== undefined)
-      throw new WeftError("INVALID_OPTION", `invalid value for ${wrong.path.join(".")}: ${wrong.message}`);
     this.#stored.put(transaction, record.id, record);
   }
 

@@ -1,4 +1,4 @@
-import type { Engine, Finding, NodeState } from "../../api/index.ts";
+import type { Engine, Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import type { Controller, HostDrift } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
@@ -7,10 +7,8 @@ import type { Feature, HostFacts } from "../../facts/index.ts";
 import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
-import { caFindings } from "./ca-findings.ts";
-import { pathFindings } from "./path-findings.ts";
+import { clusterFindings } from "./cluster-findings.ts";
 import { portFindings } from "./port-findings.ts";
-import { quorumFinding } from "./quorum-finding.ts";
 import { nameserverFinding, tableFindings, wayOutFindings } from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
 
@@ -63,63 +61,6 @@ async function daemonFindings(
 function jobFinding({ component, name, error }: FailingJob): Finding {
   const Advice = "weft tries again by itself; the message says what is missing";
   return { Check: `${component}: ${name}`, Level: "problem", Found: messageOf(error), Advice };
-}
-
-function clusterFindings({
-  nodes,
-  silent,
-  paths,
-  quorum,
-  unready,
-  awaitedByCa,
-  droppedEntries,
-}: NodeHealth): readonly Finding[] {
-  const Check = "cluster";
-  const others = [
-    quorumFinding(quorum),
-    ...unready.map(
-      ({ hostname, state, reason }): Finding => ({
-        Check: `${Check}: node ${hostname}`,
-        Level: state === "unready" || state === "disconnected" ? "problem" : "warning",
-        Found: `it is ${state} and gets no tasks: ${reason}`,
-        Advice: nodeAdvice[state],
-      }),
-    ),
-    ...caFindings(awaitedByCa),
-    ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
-    ...pathFindings(paths),
-  ];
-  if (silent.length === 0)
-    return [{ Check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];
-  return [
-    {
-      Check,
-      Level: "warning",
-      Found: `${silent.join(", ")} ${silent.length === 1 ? "does" : "do"} not answer`,
-      Advice:
-        "see whether weft runs there, and whether firewalls between the hosts let the cluster's ports through",
-    },
-    ...others,
-  ];
-}
-
-const nodeAdvice: Readonly<Record<NodeState, string>> = {
-  ready: "",
-  unready: "remove the cause on that node; it then takes tasks again by itself",
-  away: "start weft there before the cluster's restart grace ends, or its tasks move",
-  disconnected:
-    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
-  down: "start the node, or remove it with weft node rm",
-};
-
-function droppedFinding(count: number): Finding {
-  return {
-    Check: "cluster: gossip",
-    Level: "note",
-    Found: `${count} entries of other nodes did not count since the daemon's start`,
-    Advice:
-      "a few are normal after a failure; if the number grows, the daemon's log names the node and the reason",
-  };
 }
 
 function featureFinding({ name, available, module, neededFor }: Feature): Finding {

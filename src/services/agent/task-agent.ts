@@ -24,11 +24,11 @@ export interface TaskAgentInit {
 }
 
 /** The pauses before something that failed is tried again. Users wait for it, so they stay short. */
-const pace = { pauseMs: 500, longestPauseMs: 2000 };
-/** After errors for so long, in ms, as when its engine is dead, a task has failed. Its container is removed later. */
-const failsAfterMs = 20_000;
-/** An attempt that went on for so long, in ms, has nothing to do with the errors before it. */
-const longAttemptMs = 60_000;
+const pace = { pauseMs: 500, longestPauseMs: 1500 };
+/** After so many errors in quick succession, as when its engine is dead, a task has failed. Its container is removed later. */
+const mostFailures = 20;
+/** A task's life takes long. So an attempt that goes on for this time, in ms, counts as a success. */
+const recoveredMs = 20_000;
 
 /** Runs this host's tasks of services; task-life.ts has the steps. It works without a manager too, and reports later. */
 export class TaskAgent {
@@ -92,25 +92,20 @@ export class TaskAgent {
     };
     const context = { ...this.#init, executor, report, starts: this.#starts, signal: this.#closing.signal };
     const { clock, node } = this.#init;
-    let failingSince: number | undefined;
     const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
+    let failures = 0;
+    const recover = () => {
+      failures = 0;
+      job.succeed();
+    };
     const live = async () => {
-      const began = clock.monotonic();
       const ended = new AbortController();
-      // A task's life takes long, so its job has recovered when an attempt goes on for a while.
-      if (job.failure !== undefined)
-        clock.sleep(failsAfterMs, ended.signal).then(
-          () => job.succeed(),
-          () => {},
-        ); // it has ended before
+      if (job.failure !== undefined) clock.sleep(recoveredMs, ended.signal).then(recover, () => {}); // the attempt has ended before
       try {
         await liveTask(context, Task);
       } catch (error) {
-        const now = clock.monotonic();
-        failingSince =
-          isManagerAway(error) || now - began > longAttemptMs ? undefined : (failingSince ?? now);
-        if (now - (failingSince ?? now) >= failsAfterMs)
-          report({ State: "failed", Message: messageOf(error) });
+        failures = isManagerAway(error) ? 0 : failures + 1;
+        if (failures >= mostFailures) report({ State: "failed", Message: messageOf(error) });
         throw error;
       } finally {
         ended.abort();

@@ -96,6 +96,10 @@ test("no overlay network has a subnet that a node is connected to", async () => 
     create(store, 2),
     /no free subnet, also because node two is connected to 10\.0\.0\.0\/8/,
   );
+  await assert.rejects(
+    create(store, 2, { subnets: [{ subnet: "10.200.0.0/24" }] }),
+    /which node two is connected to/,
+  );
 });
 
 test("a worker prevents no network by what it says about its subnets or its MTU", async () => {

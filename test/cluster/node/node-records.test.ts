@@ -91,3 +91,12 @@ test("the copies are in key order, a complete message replaces them, and a resta
   await take(true, network, true);
   assert.deepEqual(known(), [[network], [network]]);
 });
+
+test("a node refuses the records of an earlier build", async () => {
+  const store = new MemoryStore();
+  await store.transact((transaction) => transaction.put("member", {}));
+  assert.throws(
+    () => new NodeRecords(store, tablesWith([])),
+    /from an earlier build of weft: start that build/,
+  );
+});

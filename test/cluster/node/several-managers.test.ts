@@ -27,7 +27,7 @@ function networksOf({ controller }: MemoryHost): readonly string[] {
   return controller.networks().map(({ name }) => name);
 }
 
-async function standings(cluster: MemoryCluster, hosts: readonly MemoryHost[]) {
+async function leaderships(cluster: MemoryCluster, hosts: readonly MemoryHost[]) {
   const quorums = await cluster.during(Promise.all(hosts.map(({ node }) => node.quorum())));
   return quorums.map(({ leadership }) => leadership).sort();
 }
@@ -35,12 +35,16 @@ async function standings(cluster: MemoryCluster, hosts: readonly MemoryHost[]) {
 test("three managers go on after the leader's death, and refuse changes without a quorum", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
-  assert.deepEqual(await standings(cluster, [one]), ["leader"]);
+  assert.deepEqual(await leaderships(cluster, [one]), ["leader"]);
   await one.kill();
   await cluster.time.run(3000);
-  assert.deepEqual(await standings(cluster, [two, three]), ["follower", "follower"], "the lease still holds");
+  assert.deepEqual(
+    await leaderships(cluster, [two, three]),
+    ["follower", "follower"],
+    "the lease still holds",
+  );
   await cluster.time.run(4000);
-  assert.deepEqual(await standings(cluster, [two, three]), ["follower", "leader"]);
+  assert.deepEqual(await leaderships(cluster, [two, three]), ["follower", "leader"]);
   await createNetwork(cluster, two, "front");
   await cluster.time.run(1000);
   assert.deepEqual(networksOf(worker), ["front"]);
@@ -64,7 +68,7 @@ test("a leader that the others do not hear loses its quorum, and catches up afte
   const [one, two, three, worker] = hosts;
   for (const other of [two, three, worker]) cluster.cut(one, other, { oneWay: true });
   await cluster.time.run(10_000);
-  assert.deepEqual(await standings(cluster, [one, two, three]), ["follower", "leader", "no quorum"]);
+  assert.deepEqual(await leaderships(cluster, [one, two, three]), ["follower", "leader", "no quorum"]);
   await createNetwork(cluster, three, "front");
   await cluster.time.run(1000);
   assert.deepEqual([one.node.manager.overlays().length, networksOf(worker)], [0, ["front"]]);
@@ -132,4 +136,14 @@ test("only the other managers may connect to etcd, until a manager has had no qu
   cluster.heal();
   await cluster.time.run(10_000);
   assert.equal(peersOf(one), guarded);
+});
+
+test("no node is promoted while a manager is silent, although the others have a quorum", async () => {
+  const { cluster, hosts } = await threeManagers("silent voter");
+  const [one, , three, worker] = hosts;
+  await three.kill();
+  await assert.rejects(
+    cluster.during(one.node.setRole(idOf(worker), "manager")),
+    /manager host3 does not answer/,
+  );
 });

@@ -215,3 +215,12 @@ dockerTest("only stopped containers are connected to a network that comes back",
   await docker.createNetwork("back");
   assert.deepEqual(host.engine.bodies, [{ Container: "stopped", EndpointConfig: { Aliases: ["stopped"] } }]);
 });
+
+dockerTest("Docker gets no network that only has options for others", async (_docker, host) => {
+  await host.createNetwork("options", { ConfigOnly: true });
+  await host.engines.docker?.sync();
+  assert.deepEqual(
+    [namesInDocker(host), (await host.engines.engines())[0]?.Problems],
+    [["app", "docker_gwbridge"], []],
+  );
+});

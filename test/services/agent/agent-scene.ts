@@ -76,7 +76,13 @@ class ScriptedContainer {
   isConnected = true;
   backend: Backend | undefined;
   lines: readonly string[] = [];
-  readonly #ended = new AbortController();
+  #ended = new AbortController();
+
+  /** Lets the agent's waits fail, as a restart of the engine does. */
+  interrupt(): void {
+    this.#ended.abort();
+    this.#ended = new AbortController();
+  }
 
   exit(status: number | null): void {
     this.status = status;
@@ -99,7 +105,7 @@ class ScriptedContainer {
       endpoints: () => [endpoint as unknown as Endpoint], // the agent uses nothing else of an endpoint
       wait: async (signal) => {
         if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
-        return this.status ?? null;
+        return this.status === undefined ? assert.fail("the engine has ended") : this.status;
       },
       exec: async () => this.healthStatus,
       async *output() {

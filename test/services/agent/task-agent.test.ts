@@ -140,16 +140,16 @@ test("a task waits for a manager however long, and doctor lists it only until it
   assert.deepEqual(await scene.after(100_000), ["0 preparing"]);
   assert.deepEqual(scene.jobs.failing(), [{ component: "services", name: "task web.1", error: away }]);
   delete scene.faults.start;
-  assert.equal(lastOf(await scene.after(2000)), "101500 running");
+  assert.equal(lastOf(await scene.after(2000)), "100500 running");
   await scene.after(20_000);
   assert.deepEqual(scene.jobs.failing(), []);
 });
 
-test("a task whose disk is full is tried again, and has failed after 20 s of errors", async () => {
+test("a task whose disk is full is tried again, and has failed after 20 errors", async () => {
   const { scene } = await started(taskRecord(), (one) => {
     one.faults.start = new WeftError("DISK_FULL", "no room");
   });
-  assert.deepEqual(await scene.after(60_000), ["0 preparing", "21500 failed: no room"]);
+  assert.deepEqual(await scene.after(60_000), ["0 preparing", "27000 failed: no room"]);
 });
 
 test("a report waits for a manager, and a restored manager hears it again", async () => {
@@ -158,7 +158,7 @@ test("a report waits for a manager, and a restored manager hears it again", asyn
   });
   assert.deepEqual(await scene.after(10_000), ["0 start", "0 weight 1"]);
   delete scene.faults.manager;
-  assert.deepEqual(await scene.after(10_000), ["11500 running"]);
+  assert.deepEqual(await scene.after(10_000), ["10500 running"]);
   await scene.putTask(task);
   assert.deepEqual(await scene.after(0), ["20000 running"]);
 });
@@ -182,4 +182,18 @@ test("the end of the daemon leaves the tasks alone, and a purge removes them", a
   assert.deepEqual([await scene.after(60_000), scene.jobs.failing()], [[], []]);
   await scene.agent.removeAll();
   assert.deepEqual(await scene.after(0), ["60000 remove"]);
+});
+
+test("a running task survives short outages of its engine, however many they are", async () => {
+  const task = taskRecord({ state: "running" });
+  const { scene, container } = await started(task, (one) => void one.addContainer(task.id));
+  await scene.after(0);
+  for (let outage = 0; outage < 10; outage++) {
+    scene.faults.find = new Error("socket hang up");
+    container().interrupt();
+    await scene.after(5000);
+    assert.equal(scene.jobs.failing().length, 1);
+    delete scene.faults.find;
+    assert.match((await scene.after(30_000)).join(), /^\d+ weight 1$/);
+  }
 });

@@ -26,3 +26,17 @@ test("a task that does not run is replaced first, and counts against the update'
   await world.run(5000);
   assert.deepEqual([updated(world), world.running.length], [1, 3]);
 });
+
+test("the same request again continues a paused update", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2, Restart: { Delay: 0 } });
+  await world.run(2000);
+  world.fault = () => "no such program";
+  await world.put(changed);
+  await world.run(5000);
+  assert.equal(world.services.all()[0]?.update?.state, "paused");
+  world.fault = () => undefined;
+  await world.put(changed);
+  await world.run(60_000);
+  assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [2, "completed"]);
+});
