@@ -21,7 +21,14 @@ new GenericContainer("box").withNetworkMode("app").withCommand(["httpd", "-f", "
 runDockerTests(newestDocker, {
   async "Testcontainers for Node gets a mapped port and connects"({ sh, createNetwork }) {
     const folder = keptFolder(path.join(cacheFolder(), testcontainers), (empty) =>
-      execFileSync("npm", ["install", "--prefix", empty, "--ignore-scripts", "--silent", testcontainers]),
+      execFileSync("npm", [
+        "install",
+        "--prefix",
+        empty,
+        "--ignore-scripts",
+        "--loglevel=error",
+        testcontainers,
+      ]),
     );
     await createNetwork("app");
     // Its helper for cleaning up is an image from the Internet.
