@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { request } from "node:http";
 import { connect, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -139,7 +140,10 @@ test("a host that was cut off refuses changes, and catches up although etcd has 
   await other.transact((transaction) => transaction.delete("old"));
   for (let i = 0; i < 2; i++) await increment(other);
   const { revision } = (await direct.call("kv/range", everything)).header;
-  await direct.call("kv/compaction" as "kv/txn", { revision }); // weft itself never makes this call
+  // weft itself never makes this call, so its client does not know it.
+  const compaction = request({ socketPath: socket, method: "POST", path: "/v3/kv/compaction", agent: false });
+  const [answer] = await once(compaction.end(JSON.stringify({ revision })), "response");
+  assert.equal(answer.resume().statusCode, 200);
   isCut = false;
   await until("the host has caught up", () => away.revision === other.revision);
   assert.deepEqual([...away.range("")], [{ key: "count", value: 2 }]);

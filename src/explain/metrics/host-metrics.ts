@@ -20,7 +20,7 @@ export async function hostMetrics({
   jobs,
 }: MeasuredParts): Promise<readonly MetricValue[]> {
   const statuses = Array.from(registry.all(), statusOf);
-  const failing = jobs.failing();
+  const jobsHelp = "1 for each background job whose last run has failed.";
   return [
     gauge("networks", "Number of networks.", controller.networks().length),
     ...["created", "running", "restarting", "exited"].map((status) =>
@@ -28,10 +28,9 @@ export async function hostMetrics({
         status,
       }),
     ),
-    gauge("jobs_failing", "Number of background jobs whose last run has failed.", failing.length),
-    ...failing.map(({ component, name }) =>
-      gauge("job_failing", "1 for each background job whose last run has failed.", 1, { component, name }),
-    ),
+    // Without a sample, a sum over the jobs would have no value while all is well.
+    gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
+    ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
     counter(
       "gossip_dropped_entries_total",
       "Number of entries of gossip that were invalid, or that the managers' records contradict.",

@@ -11,17 +11,20 @@ containerTest("the metrics and doctor list a job while it fails", async ({ world
     hostMetrics({ controller, registry, jobs, node: { droppedEntries: 0 } }),
   );
   const lines = async () =>
-    (await metrics.text()).match(/^weft_(jobs?_failing|sandboxes\{status="running).*/gm);
+    (await metrics.text()).match(/^weft_(jobs_failing|sandboxes\{status="running).*/gm);
   const job = jobs.group(new AbortController().signal, "cluster").add("keys");
   job.fail(new Error("no quorum"));
   assert.deepEqual(await lines(), [
     'weft_sandboxes{status="running"} 1',
-    "weft_jobs_failing 1",
-    'weft_job_failing{component="cluster",name="keys"} 1',
+    'weft_jobs_failing{component="",name=""} 0',
+    'weft_jobs_failing{component="cluster",name="keys"} 1',
   ]);
   const daemon = { controller, dns: [], root: "/", cluster: undefined, engines: [], jobs: jobs.failing() };
   const finding = (await diagnose(world.bare.facts, daemon)).find(({ Check }) => Check === "cluster: keys");
   assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
   job.succeed();
-  assert.deepEqual(await lines(), ['weft_sandboxes{status="running"} 1', "weft_jobs_failing 0"]);
+  assert.deepEqual(await lines(), [
+    'weft_sandboxes{status="running"} 1',
+    'weft_jobs_failing{component="",name=""} 0',
+  ]);
 });
