@@ -95,3 +95,14 @@ test("the removal of a stack waits for its tasks, and leaves a network that anot
   ]);
   await assert.rejects(services.removeStack("shop", signal), { code: "STACK_NOT_FOUND" });
 });
+
+test("the removal of a stack does not wait for the tasks of its next deployment", async () => {
+  const { scene, services, during } = await twoHosts();
+  const stack = StackSpec.parse({ Networks: [], Services: [specOf("shop_web")] });
+  await services.deployStack("shop", stack);
+  await scene.pass(2);
+  const removal = services.removeStack("shop", signal);
+  await scene.pass(0.5);
+  await services.deployStack("shop", stack);
+  assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
+});

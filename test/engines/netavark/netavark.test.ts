@@ -139,18 +139,20 @@ test("create creates the network in weft, which then chooses the addresses", asy
 });
 
 test("create takes the network that weft still has, unless it differs", async () => {
-  const existing = (Subnet: string) => ({
+  const existing = (Subnet: string, Internal = true) => ({
     createNetwork: () =>
       Promise.reject(new WeftError("NETWORK_EXISTS", "network with name two already exists")),
     network: async () => ({
       ...sampleNetwork,
-      Internal: true,
+      Internal,
       IPAM: { ...sampleNetwork.IPAM, Config: [{ Subnet }] },
     }),
   });
   assert.deepEqual((await netavark(["create"], network, existing("10.9.0.0/24"))).answer, recorded);
-  const { status, answer } = await netavark(["create"], network, existing("10.8.0.0/24"));
-  assert.deepEqual([status, answer], [1, { error: "network with name two already exists" }]);
+  for (const other of [existing("10.8.0.0/24"), existing("10.9.0.0/24", false)]) {
+    const { status, answer } = await netavark(["create"], network, other);
+    assert.deepEqual([status, answer], [1, { error: "network with name two already exists" }]);
+  }
 });
 
 test("create refuses settings that would have no effect", async () => {
