@@ -138,7 +138,8 @@ function runWithCoverage(files) {
 
 function runHere(files, nodeOptions = [], variables = {}) {
   // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start. Tests start it thousands of times.
-  const { NODE_EXTRA_CA_CERTS: _, ...env } = { ...process.env, ...variables };
+  const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
+  if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/npm-environment.ts
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
   const atOnce = options.full ? together.long : together.quick;
   const args = [

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import { repositoryFolder } from "../fixture-file.ts";
+import { npmEnvironment } from "../npm-environment.ts";
 import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 
 /** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
@@ -23,7 +24,7 @@ export function versionBefore(): string {
       throw new Error(
         `git cannot read commit ${commit}, the version before: use a clone with the whole history (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
       );
-    const options = { cwd: empty, stdio: "pipe" } as const;
+    const options = { cwd: empty, stdio: "pipe", env: npmEnvironment } as const;
     execFileSync("tar", ["-xf", archive], options);
     execFileSync("npm", ["ci", "--include=dev", "--prefer-offline", "--no-audit"], options);
     execFileSync(process.execPath, ["scripts/bundle.mjs"], options);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { needsKernel } from "../../needs-kernel.ts";
+import { npmEnvironment } from "../../npm-environment.ts";
 import { newestDocker } from "../../peers/docker-releases.ts";
 import { cacheFolder, keptFolder } from "../../vm/kept-folder.ts";
 import { runDockerTests } from "./docker-scene.ts";
@@ -21,14 +22,11 @@ new GenericContainer("box").withNetworkMode("app").withCommand(["httpd", "-f", "
 runDockerTests(newestDocker, {
   async "Testcontainers for Node gets a mapped port and connects"({ sh, createNetwork }) {
     const folder = keptFolder(path.join(cacheFolder(), testcontainers), (empty) =>
-      execFileSync("npm", [
-        "install",
-        "--prefix",
-        empty,
-        "--ignore-scripts",
-        "--loglevel=error",
-        testcontainers,
-      ]),
+      execFileSync(
+        "npm",
+        ["install", "--prefix", empty, "--ignore-scripts", "--loglevel=error", testcontainers],
+        { env: npmEnvironment },
+      ),
     );
     await createNetwork("app");
     // Its helper for cleaning up is an image from the Internet.
