@@ -143,7 +143,7 @@ export class Job {
     this.#dueInMs = Math.max(0, ms);
   }
 
-  /** Forgets the last failure. Work that runs for long, such as a stream, calls this as soon as it makes progress. */
+  /** Forgets the last failure. A long run, such as a stream, calls this method after its first progress. */
   succeed(): void {
     if (this.#loggedReason !== undefined) this.group.parts.log.info(this.#logFields, "works again");
     this.#failure = undefined;

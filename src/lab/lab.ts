@@ -141,7 +141,7 @@ export class Lab {
   }
 
   /**
-   * Restarts a node as a power failure would: its processes, its network and its /run are gone, and its other files stay.
+   * Restarts a node as a power failure would. The node loses its processes, its network and /run, and keeps all other files.
    * Then starts its daemon. Throws as {@link start} does.
    */
   async reboot(name: string): Promise<void> {

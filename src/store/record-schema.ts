@@ -69,7 +69,7 @@ export function faultOf(schema: z.ZodType, record: unknown): string | undefined 
 /**
  * Returns a stored value as a record. `name` says where the value is from. Throws STORE, without the value: it may be a secret.
  *
- * A record with unknown fields is from a newer weft. It keeps them, so that this weft does not lose them when it changes the record.
+ * A record with unknown fields is from a newer weft. The result keeps these fields, so that a change by this weft loses none.
  */
 export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
   const result = schema.safeParse(value);

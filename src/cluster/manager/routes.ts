@@ -65,7 +65,7 @@ export const managerRoutes = {
     body: NodeFacts,
     run: (session, facts) => session.update(facts),
   }),
-  /** Records that the node is alive, what it has applied, and what hinders it. */
+  /** Records a node's heartbeat, with its applied revisions and its hindrance. */
   heartbeat: route({
     method: "POST",
     path: "/v1/heartbeat",
