@@ -6,7 +6,7 @@ import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
 import { restarted } from "./keyring.ts";
 import { openKeys } from "./node-keys.ts";
-import { statusTables } from "./node-status.ts";
+import { type NodeStatus, silenceTable, statusTables } from "./node-status.ts";
 import { nodeTable, overlayTable, removedManagerTable } from "./records.ts";
 
 const format = "weft cluster 2";
@@ -42,6 +42,12 @@ export async function readBackup(file: Uint8Array): Promise<Store> {
   }
 }
 
+/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
+const notHeardYet: NodeStatus = {
+  state: "disconnected",
+  reason: "it has not yet reached the manager that has restored the cluster",
+};
+
 /** Changes the records of a backup so that the node `manager` is the only manager. The other managers become workers. */
 export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
   const now = clock.now();
@@ -58,6 +64,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       // The node may have a newer certificate than the backup knows, and says again how it is.
       openKeys(transaction, node);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
+      if (node.id !== manager) silenceTable.put(transaction, node.id, notHeardYet);
     }
     removedManagerTable.delete(transaction, manager);
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
