@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { test } from "node:test";
+import { keyOf } from "../../../src/cluster/identity/certificates.ts";
+import { createSigningRequest, type Role } from "../../../src/cluster/identity/index.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { facts } from "./manager-fixture.ts";
+
+const newRequest = async () => (await createSigningRequest()).request;
+
+async function newCluster() {
+  const manager = new Manager(new MemoryStore(), systemClock, systemRandom, []);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  const { authority } = manager;
+  const join = async (role: Role, number: number) =>
+    authority.join(authority.joinToken(role), { SigningRequest: await newRequest(), Node: facts(number) });
+  return { manager, authority, join, first: await join("manager", 1) };
+}
+
+test("a token that is replaced while the certificate is signed admits nobody", async () => {
+  const { manager, authority } = await newCluster();
+  const request = { SigningRequest: await newRequest(), Node: facts(2) };
+  const joining = authority.join(authority.joinToken("worker"), request);
+  await Promise.all([
+    assert.rejects(joining, { code: "JOIN_TOKEN_REFUSED" }),
+    authority.rotateToken("worker"),
+  ]);
+  assert.equal(manager.nodes().length, 1);
+});
+
+test("replacing the token of one role keeps the other role's token", async () => {
+  const { authority } = await newCluster();
+  const ofManagers = authority.joinToken("manager");
+  assert.equal(authority.roleOfToken(await authority.rotateToken("worker")), "worker");
+  assert.equal(authority.roleOfToken(ofManagers), "manager");
+});
+
+test("a manager's certificate is renewed only by that manager itself, not for whoever holds its key", async () => {
+  const { authority, first } = await newCluster();
+  const holder = { id: first.Node, key: keyOf(first.Certificate) };
+  await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REFUSED" });
+  await authority.renew({ id: first.Node }, await newRequest());
+});
+
+test("only a manager gets a certificate for etcd, and it names the manager's address", async () => {
+  const { authority, join, first } = await newCluster();
+  const worker = await join("worker", 2);
+  await assert.rejects(authority.certifyEtcd(worker.Node, await newRequest()), { code: "NOT_A_MANAGER" });
+  const { Certificate } = await authority.certifyEtcd(first.Node, await newRequest());
+  assert.equal(new X509Certificate(Certificate).checkIP("192.0.2.1"), "192.0.2.1");
+});

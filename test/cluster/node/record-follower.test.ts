@@ -1,0 +1,95 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RecordFollower, type RecordFollowerInit } from "../../../src/cluster/node/record-follower.ts";
+import { Events, newId, parseAddress, systemRandom, WeftError } from "../../../src/core/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+import { nodeRecord } from "../manager/node-fixture.ts";
+import { ClusterTime } from "./cluster-time.ts";
+import { DaemonLife } from "./daemon-life.ts";
+
+type Node = ReturnType<typeof nodeRecord>;
+/** The manager sends this node's record, or the stream fails, or the node turns to another manager. */
+type Message = Node | Error | "turn";
+
+/** Returns a follower whose host takes 100 ms for a repair. */
+function follower() {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const own = nodeRecord(newId(systemRandom), { mtu: 1500 });
+  const messages = new Events<Message>();
+  const seen = { connects: [] as number[], repairs: [] as number[], removals: 0 };
+  const next = () => new Promise<Message>((resolve) => messages.subscribe(resolve));
+  const records = {
+    own,
+    nodes: [own],
+    take: async (node: Node) => Object.assign(records, { own: node, nodes: [node] }),
+  };
+  const managers = {
+    hasTurned: false,
+    async *records() {
+      seen.connects.push(time.monotonic());
+      for (let message = await next(); message !== "turn"; message = await next()) {
+        if (message instanceof Error) throw message;
+        yield message;
+      }
+      managers.hasTurned = true;
+    },
+  };
+  const repair = () => {
+    seen.repairs.push(time.monotonic());
+    return clock.sleep(100);
+  };
+  const fake: unknown = {
+    records,
+    managers,
+    controller: { repair },
+    clock,
+    jobs: testJobs(clock),
+    onRecords: async () => {},
+    onRemoved: () => seen.removals++,
+  };
+  const subject = new RecordFollower(fake as RecordFollowerInit); // it uses nothing else of the records and the managers
+  subject.run();
+  const send = async (message: Message, thenMs: number) => {
+    await time.run(0);
+    messages.emit(message);
+    await time.run(thenMs);
+  };
+  return { subject, own, seen, send, time };
+}
+
+test("the time without records counts from the loss of the stream until the next records", async () => {
+  const { subject, own, send, time } = follower();
+  await send(own, 5000);
+  assert.equal(subject.unfollowedMs, 0);
+  await send(new Error("lost"), 1000);
+  const sinceReconnect = subject.unfollowedMs;
+  await time.run(3000);
+  assert.equal(subject.unfollowedMs - sinceReconnect, 3000);
+  await send(own, 10);
+  assert.deepEqual([subject.unfollowedMs, subject.job.failure], [0, undefined]);
+});
+
+test("a node that has turned to another manager connects at once, and only its removal is reported as one", async () => {
+  const { seen, send } = follower();
+  await send("turn", 10);
+  assert.deepEqual(seen.connects, [0, 0]);
+  await send(new WeftError("MANAGER_UNREACHABLE", "lost"), 2000);
+  assert.equal(seen.removals, 0);
+  await send(new WeftError("NODE_REMOVED", "removed"), 10);
+  assert.equal(seen.removals, 1);
+});
+
+test("the host is repaired after a new address of its tunnels, but not after other records", async () => {
+  const { own, seen, send } = follower();
+  await send({ ...own, hostname: "other" }, 1000);
+  await send({ ...own, vtep: parseAddress("192.0.2.9") }, 1000);
+  assert.deepEqual(seen.repairs, [1000]);
+});
+
+test("an MTU that changes all the time gets a twentieth of the host's time, and the last change is followed", async () => {
+  const { own, seen, send, time } = follower();
+  for (let mtu = 1400; mtu < 1410; mtu++) await send({ ...own, mtu }, 100);
+  await time.run(10_000);
+  assert.deepEqual(seen.repairs, [250, 250 + 100 + 2000 + 250]);
+});

@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Network } from "../../../src/cnm/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import { DockerIpam, type DockerIpamInit } from "../../../src/engines/docker/docker-ipam.ts";
+import { ClusterTime } from "../../cluster/node/cluster-time.ts";
+import { DaemonLife } from "../../cluster/node/daemon-life.ts";
+
+test("a reservation ends a minute after its own beginning, also if its address was reserved before", async () => {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const releases: number[] = [];
+  const reserveAddress = async () => ({
+    address: "10.66.0.2/24",
+    release: async () => void releases.push(time.monotonic()),
+  });
+  // A reservation uses nothing else of the network and the daemon.
+  const network = { id: "app", reserveAddress } as unknown as Network;
+  const init: unknown = { clock, signal: new AbortController().signal, onError: assert.ifError };
+  const ipam = new DockerIpam(init as DockerIpamInit);
+
+  await ipam.reserve(network, 4, undefined);
+  await time.run(30_000);
+  await ipam.release(network, parseAddress("10.66.0.2"));
+  await ipam.reserve(network, 4, undefined);
+  await time.run(120_000);
+  assert.deepEqual(releases, [30_000, 90_000]);
+});
