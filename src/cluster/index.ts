@@ -20,10 +20,11 @@ export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf 
 export type { AwaitedNode } from "./manager/rotation.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
 export { addOverlay } from "./manager/subnets.ts";
-export { ClusterNode, type NodeEndpoint, type NodeHealth } from "./node/cluster-node.ts";
+export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";
+export type { NodeHealth } from "./node/node-health.ts";
 export { NodeRecords } from "./node/node-records.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";

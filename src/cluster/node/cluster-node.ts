@@ -8,9 +8,7 @@ import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
 import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
-import type { NodeStatus } from "../manager/node-status.ts";
 import { votersAmong } from "../manager/records.ts";
-import type { AwaitedNode } from "../manager/rotation.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { OverlayRequest } from "../manager/subnets.ts";
 import { tablesWith } from "../manager/tables.ts";
@@ -20,11 +18,11 @@ import { firstManager, type HostAddresses, restoredManager } from "./first-manag
 import { Managers } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
+import { healthOf, type NodeHealth } from "./node-health.ts";
 import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { NodeRecords, notInCluster } from "./node-records.ts";
-import type { NodePath } from "./paths.ts";
 import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
@@ -58,23 +56,6 @@ export interface JoinOptions {
 
 /** An endpoint of an overlay network, with the host name of its node. */
 export type NodeEndpoint = RemoteRecord & { readonly hostname: string };
-
-/** How a host's part in its cluster is. */
-export interface NodeHealth {
-  /** The number of nodes in the cluster. */
-  readonly nodes: number;
-  /** The host names of the nodes that gossip does not hear. */
-  readonly silent: readonly string[];
-  /** The nodes that take no tasks. A worker knows only of itself. */
-  readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
-  /** What a replacement of the CA waits for. Undefined if none is under way, and on a worker. */
-  readonly awaitedByCa: readonly AwaitedNode[] | undefined;
-  /** How many entries of gossip did not count since the daemon's start. */
-  readonly droppedEntries: number;
-  readonly quorum: Quorum;
-  /** The ways to the nodes that answer. */
-  readonly paths: readonly NodePath[];
-}
 
 /**
  * This host as a node of a cluster, or as a host that can become one. It connects the controller with the cluster.
@@ -270,20 +251,7 @@ export class ClusterNode {
 
   /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster. */
   async health(): Promise<NodeHealth | undefined> {
-    const session = this.#session;
-    if (session === undefined) return undefined;
-    await session.tunnels.keepPorts({ again: true });
-    const [quorum] = await Promise.all([this.quorum(), session.checkPaths({ again: true })]);
-    const nodes = this.#records.nodes;
-    return {
-      quorum,
-      nodes: nodes.length,
-      silent: nodes.filter(({ id }) => !this.isAlive(id)).map(({ hostname }) => hostname),
-      unready: session.unready(),
-      awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
-      droppedEntries: this.droppedEntries,
-      paths: session.paths.all().filter(({ node }) => this.isAlive(node.id)),
-    };
+    return this.#session && healthOf(this.#quorumParts, this);
   }
 
   /** How many entries of gossip did not count since the daemon's start. */

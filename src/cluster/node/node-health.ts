@@ -1,0 +1,41 @@
+import type { Id } from "../../core/index.ts";
+import type { NodeStatus } from "../manager/node-status.ts";
+import type { AwaitedNode } from "../manager/rotation.ts";
+import type { NodePath } from "./paths.ts";
+import { type Quorum, type QuorumParts, quorumOf } from "./quorum.ts";
+
+/** How a host's part in its cluster is. */
+export interface NodeHealth {
+  /** The number of nodes in the cluster. */
+  readonly nodes: number;
+  /** The host names of the nodes that gossip does not hear. */
+  readonly silent: readonly string[];
+  /** The nodes that take no tasks. A worker knows only of itself. */
+  readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
+  /** What a replacement of the CA waits for. Undefined if none is under way, and on a worker. */
+  readonly awaitedByCa: readonly AwaitedNode[] | undefined;
+  /** How many entries of gossip did not count since the daemon's start. */
+  readonly droppedEntries: number;
+  readonly quorum: Quorum;
+  /** The ways to the nodes that answer. */
+  readonly paths: readonly NodePath[];
+}
+
+/** Checks the tunnels' ports, the managers and the ways to the other nodes anew, which can take some seconds. */
+export async function healthOf(
+  parts: QuorumParts,
+  gossip: { isAlive(node: Id): boolean; readonly droppedEntries: number },
+): Promise<NodeHealth> {
+  const { session, records } = parts;
+  await session.tunnels.keepPorts({ again: true });
+  const [quorum] = await Promise.all([quorumOf(parts), session.checkPaths({ again: true })]);
+  return {
+    quorum,
+    nodes: records.nodes.length,
+    silent: records.nodes.filter(({ id }) => !gossip.isAlive(id)).map(({ hostname }) => hostname),
+    unready: session.unready(),
+    awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
+    droppedEntries: gossip.droppedEntries,
+    paths: session.paths.all().filter(({ node }) => gossip.isAlive(node.id)),
+  };
+}
