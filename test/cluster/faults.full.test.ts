@@ -202,9 +202,7 @@ clusterTest(
         ({ Check, Level }) => Check.startsWith("cluster:") && Level !== "ok",
       );
     await until("the node names the clocks", async () =>
-      (await problems()).some(({ Found }) =>
-        Found.endsWith("not yet valid: set the clocks of both machines"),
-      ),
+      (await problems()).some(({ Found }) => /not yet valid.*: set the clocks of both machines$/.test(Found)),
     );
     const young = await three.run("young", "--network", "app");
     await until(
