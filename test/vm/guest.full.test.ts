@@ -175,3 +175,13 @@ for (const signal of ["SIGINT", "SIGKILL"] as const)
     const after = readdirSync(tmpdir()).filter((name) => name.startsWith("weft-guest-"));
     assert.deepEqual(after, before);
   });
+
+test("a guest that does not boot in time boots once more, and then fails", async () => {
+  let printed = "";
+  const output = (chunk: Buffer) => {
+    printed += chunk;
+  };
+  const command = { command: ["true"], folder: "/", limitMs: 600_000, bootLimitMs: 1, output };
+  await assert.rejects(runInGuest(debianKernel(quiet), command), /has not booted after 0.001 seconds$/);
+  assert.equal(printed, "the guest has not booted after 0.001 seconds: it boots once more\n");
+});

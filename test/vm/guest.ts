@@ -18,6 +18,8 @@ export interface GuestCommand {
   readonly env?: Readonly<Record<string, string>>;
   /** How long the guest may take, ms. */
   readonly limitMs: number;
+  /** How long the guest may take until it begins the command, ms. Default: two minutes. A boot takes some seconds. */
+  readonly bootLimitMs?: number;
   /** Ends the guest before its time. */
   readonly signal?: AbortSignal;
   /** Takes what the guest prints, as it comes. */
@@ -35,12 +37,26 @@ const firstModules = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
  * without one, and when its time is over. Nothing of it is left then, nor when this process is killed.
  */
 export async function runInGuest(kernel: DebianKernel, command: GuestCommand): Promise<number> {
+  try {
+    return await bootAndRun(kernel, command);
+  } catch (error) {
+    if (!(error instanceof BootHang)) throw error;
+    command.output(Buffer.from(`${error.message}: it boots once more\n`));
+    return bootAndRun(kernel, command);
+  }
+}
+
+/** With several emulated processors, QEMU 7.2 rarely hangs in the kernel's early boot. The command has not begun then. */
+class BootHang extends Error {}
+
+async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<number> {
   // Both files have no name any more once they are open: qemu finds them by their descriptors, 3 and 4.
   const disk = namelessFile(memoryDisk(diskFiles(kernel, command)));
   const log = namelessFile(Buffer.alloc(0));
+  const readLog = () => readFileSync(`/proc/self/fd/${log}`, "utf8");
   try {
-    await runQemu(kernel, command, [disk, log]);
-    const said = readFileSync(`/proc/self/fd/${log}`, "utf8");
+    await runQemu(kernel, command, [disk, log], () => /^booted\r?$/m.test(readLog()));
+    const said = readLog();
     const [, status] = /^status (\d+)\r?$/m.exec(said) ?? [];
     if (status !== undefined) return Number(status);
     throw new Error(`the guest ended without an exit status; its console's last words:\n${lastLines(said)}`);
@@ -52,19 +68,20 @@ export async function runInGuest(kernel: DebianKernel, command: GuestCommand): P
 
 async function runQemu(
   { image }: DebianKernel,
-  { limitMs, signal, output }: GuestCommand,
+  command: GuestCommand,
   fds: readonly number[],
+  hasBooted: () => boolean,
 ): Promise<void> {
   // It hears of the end of this process from the kernel, however that comes.
   const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...machine(image)];
   const child = spawn(findProgram("setpriv"), args, { stdio: ["ignore", "pipe", "pipe", ...fds] });
-  child.stdout?.on("data", output);
-  child.stderr?.on("data", output);
+  child.stdout?.on("data", command.output);
+  child.stderr?.on("data", command.output);
   const ended = once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>; // what "close" tells
-  const killer = killWhen(child, limitMs, signal);
+  const killer = killWhen(child, command, hasBooted);
   try {
     const [code, by] = await ended;
-    if (killer.reason !== undefined) throw new Error(killer.reason);
+    if (killer.reason !== undefined) throw killer.reason;
     if (code !== 0) throw new Error(`qemu-system-x86_64 ended with ${by ?? code}`);
   } finally {
     killer.stop();
@@ -72,23 +89,31 @@ async function runQemu(
 }
 
 /** Kills the guest when its time is over or somebody wants its end, and says which it was. */
-function killWhen(child: ChildProcess, limitMs: number, signal: AbortSignal | undefined) {
-  const killer = { reason: undefined as string | undefined, stop };
-  const kill = (reason: string) => {
+function killWhen(
+  child: ChildProcess,
+  { limitMs, bootLimitMs = 120_000, signal }: GuestCommand,
+  hasBooted: () => boolean,
+) {
+  const killer = { reason: undefined as Error | undefined, stop };
+  const kill = (reason: Error) => {
     killer.reason ??= reason;
     child.kill("SIGKILL");
   };
-  const interrupted = () => kill("the guest was killed: the run was interrupted");
+  const interrupted = () => kill(new Error("the guest was killed: the run was interrupted"));
   const limit = setTimeout(
-    () => kill(`the guest was killed: it was not done after ${limitMs / 1000} seconds`),
+    () => kill(new Error(`the guest was killed: it was not done after ${limitMs / 1000} seconds`)),
     limitMs,
   );
+  const bootLimit = setTimeout(() => {
+    if (!hasBooted()) kill(new BootHang(`the guest has not booted after ${bootLimitMs / 1000} seconds`));
+  }, bootLimitMs);
   signal?.addEventListener("abort", interrupted);
   if (signal?.aborted) interrupted();
   return killer;
 
   function stop(): void {
     clearTimeout(limit);
+    clearTimeout(bootLimit);
     signal?.removeEventListener("abort", interrupted);
   }
 }

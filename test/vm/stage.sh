@@ -19,6 +19,7 @@ ulimit -H -n 524288
 stty -F /dev/ttyS0 -opost
 hostname guest
 ip link set lo up
+echo booted >/dev/ttyS1
 (run_command </dev/null >/dev/ttyS0 2>&1)
 echo "status $?" >/dev/ttyS1
 # Setting a line waits until it has sent all.
