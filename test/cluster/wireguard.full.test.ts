@@ -19,7 +19,9 @@ after(() => rmSync(folder, { recursive: true }));
 async function wg(node: TestNode, input: string, ...args: readonly string[]): Promise<string> {
   const child = node.start("wg", args, { stdio: ["pipe", "pipe", "inherit"] });
   assert.ok(child.stdin !== null && child.stdout !== null);
-  child.stdin.end(input);
+  // A command that needs no input may have ended already, and even an empty write would fail then.
+  if (input === "") child.stdin.destroy();
+  else child.stdin.end(input);
   return (await text(child.stdout)).trim();
 }
 
