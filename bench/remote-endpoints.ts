@@ -1,4 +1,3 @@
-import { EndpointGossip } from "../src/cluster/node/endpoint-gossip.ts";
 import type { Controller, RemoteNews } from "../src/cnm/index.ts";
 import {
   type Id,
@@ -7,13 +6,10 @@ import {
   parseAddress,
   parseInterfaceAddress,
   parseIpv4,
-  systemRandom,
 } from "../src/core/index.ts";
 import { type OverlayFacts, overlayOption } from "../src/drivers/index.ts";
-import { systemTimers } from "../src/gossip/index.ts";
 import { plug } from "../test/e2e/lan.ts";
 import { withHost } from "../test/e2e/test-host.ts";
-import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";
 import { memoryInUse } from "./measure.ts";
 
 /** The name of this part of the bench. */
@@ -27,7 +23,7 @@ const more = 100;
 const nodes = 50;
 const vtep = parseAddress("192.168.57.1");
 
-/** Lets a node hear of many endpoints on other nodes. */
+/** Lets a node's controller hear of many endpoints on other nodes. Other parts of the bench measure the gossip that brings them. */
 export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
   const figures: Record<string, string> = {};
   const overlay: OverlayFacts = {
@@ -67,64 +63,17 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
       await time("  all nodes fall silent", () => host.controller.hear(news.map(silence)));
       await time("  all nodes return", () => host.controller.hear(news));
       await time("  a comparison with the kernel", () => noDrift(host.controller));
-      const { other, join } = await gossipOf(news);
-      const told = other.endpoints(network.id).map((endpoint) => ({ news: "endpoint", endpoint }) as const);
-      await host.controller.hear(told);
+      await host.controller.hear(Array.from({ length: more }, (_, i) => end(newsOf(network.id, count + i))));
       await host.controller.close();
       await time("  a start of the daemon's controller", () => host.open());
-      await time("  and until it has heard of all endpoints again", () => join(host.controller, network.id));
+      await time("  and until it has heard of all endpoints again", () => host.controller.hear(news));
       await noDrift(host.controller);
-      await other.close();
       await time("  all endpoints end", () => host.controller.hear(news.map(end)));
     },
     { overlay },
   );
   return figures;
 }
-
-/**
- * Starts the gossip of another node, which knows all endpoints. The returned function lets a controller's node join it, and
- * resolves when that node knows them too.
- */
-async function gossipOf(endpoints: readonly Endpoint[]) {
-  const wires = new MemoryNetwork(systemTimers, systemRandom);
-  const log = { warn: () => {}, info: () => {} };
-  const environment = { timers: systemTimers, random: systemRandom, log };
-  const start = (number: number) => {
-    const address = parseAddress(`192.168.57.${number}`);
-    const transport = wires.transport({ address, port });
-    const keys = [Buffer.alloc(32, 1)];
-    const node = idOf(`d${number}`);
-    const gossip = new EndpointGossip({
-      node,
-      vtep: address,
-      epoch: () => "0".repeat(28),
-      transport,
-      environment,
-      keys,
-      isNode: () => true,
-      nodeAt: (address) => address,
-      onChange: () => {},
-      onInvalid: () => {},
-    });
-    gossip.start();
-    return gossip;
-  };
-  const other = start(2);
-  for (const { endpoint } of endpoints) other.tell(endpoint);
-  const join = async (controller: Controller, network: Id) => {
-    const own = start(1);
-    await own.join([{ address: parseAddress("192.168.57.2"), port }]);
-    await own.joinNetwork(network);
-    while (own.endpoints(network).length < endpoints.length)
-      await new Promise((resolve) => setTimeout(resolve, 5));
-    await controller.hear(own.endpoints(network).map((endpoint) => ({ news: "endpoint", endpoint })));
-    await own.close();
-  };
-  return { other, join };
-}
-
-const port = 7946;
 
 /** Formats the figures as lines of text. */
 export function remoteEndpointsTable(figures: RemoteEndpointsFigures): readonly string[] {
