@@ -43,6 +43,12 @@ export async function waitUntil(
   return true;
 }
 
+/** Resolves with the result of `work`, or with undefined after `ms`. The work goes on then. */
+export function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
+  const done = new AbortController();
+  return Promise.race([work, clock.sleep(ms, done.signal).then(() => undefined)]).finally(() => done.abort());
+}
+
 /** A source of random bytes, injected so that tests are repeatable. */
 export interface Random {
   /** Returns `length` random bytes. */

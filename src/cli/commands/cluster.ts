@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
-import { familyOf, parseDuration, parsePrefix } from "../../core/index.ts";
+import { familyOf, parseDuration, parsePrefix, systemClock, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { idText, type Listing, listingRenderer } from "../text/listing.ts";
@@ -132,7 +132,19 @@ function restoreCommand(command: Command, context: CliContext): void {
       await context.print(
         `This host is now node ${idText(NodeId, false)}, the only manager of the restored cluster.\n`,
       );
+      await waitForNodes(context);
     });
+}
+
+/** Waits until each node has found a restored manager or is down, and names the others. New tasks would all run on this host before. */
+async function waitForNodes(context: CliContext): Promise<void> {
+  const missing = async () => (await context.client.nodes()).filter(({ Status }) => Status !== "ready");
+  const isSettled = async () => (await missing()).every(({ Status }) => Status !== "disconnected");
+  if (!(await isSettled())) await context.print("Waiting for the other nodes …\n");
+  await waitUntil(systemClock, { withinMs: 15_000, everyMs: 250 }, isSettled);
+  await context.printWarnings(
+    (await missing()).map(({ Hostname, Status, Message }) => `node ${Hostname} is ${Status}: ${Message}`),
+  );
 }
 
 function leaveCommand(command: Command, context: CliContext): void {

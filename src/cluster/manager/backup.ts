@@ -5,8 +5,10 @@ import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../..
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
 import { restarted } from "./keyring.ts";
+import type { Manager } from "./manager.ts";
 import { openKeys } from "./node-keys.ts";
-import { type NodeStatus, silenceTable, statusTables } from "./node-status.ts";
+import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status.ts";
+import { removeNode } from "./nodes.ts";
 import { nodeTable, overlayTable, removedManagerTable } from "./records.ts";
 
 const format = "weft cluster 2";
@@ -42,11 +44,19 @@ export async function readBackup(file: Uint8Array): Promise<Store> {
   }
 }
 
-/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
-const notHeardYet: NodeStatus = {
-  state: "disconnected",
-  reason: "it has not yet reached the manager that has restored the cluster",
-};
+/**
+ * Removes the nodes of a backup that had one of `addresses`. A new host has these addresses now, so those nodes are gone, and the new
+ * host can take their names.
+ */
+export function removeNodesAt({ store, tables }: Manager, addresses: readonly string[]): Promise<void> {
+  return store.transact((transaction) => {
+    for (const { membership: _, ...node } of nodeTable.list(transaction)) {
+      if (!addresses.includes(node.address) && !addresses.includes(node.vtep)) continue;
+      nodeTable.put(transaction, node.id, node); // a voter cannot be removed
+      removeNode(transaction, tables, node.id);
+    }
+  });
+}
 
 /** Changes the records of a backup so that the node `manager` is the only manager. The other managers become workers. */
 export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
@@ -63,8 +73,10 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
       // The node may have a newer certificate than the backup knows, and says again how it is.
       openKeys(transaction, node);
+      const status = statusOf(transaction, node.id);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
-      if (node.id !== manager) silenceTable.put(transaction, node.id, notHeardYet);
+      if (node.id !== manager)
+        silenceTable.put(transaction, node.id, status.state === "down" ? status : notHeardYet);
     }
     removedManagerTable.delete(transaction, manager);
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.

@@ -16,6 +16,12 @@ const NodeStatus = recordOf({
 });
 export type NodeStatus = z.infer<typeof NodeStatus>;
 
+/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
+export const notHeardYet: NodeStatus = {
+  state: "disconnected",
+  reason: "it has not yet reached the manager that has restored the cluster",
+};
+
 /** The times after which a silent node loses its tasks, in ms. */
 export const LivenessTimes = recordOf({
   /** Without a heartbeat for so long, a node gets no new tasks. If its host is dead, it loses its running tasks too. */

@@ -3,7 +3,14 @@ import type { Store } from "../../store/index.ts";
 import type { HostSigns } from "../host-probes.ts";
 import type { HeardNodes } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
-import { goodbyeTable, type LivenessTimes, type NodeStatus, silenceTable, statusOf } from "./node-status.ts";
+import {
+  goodbyeTable,
+  type LivenessTimes,
+  type NodeStatus,
+  notHeardYet,
+  silenceTable,
+  statusOf,
+} from "./node-status.ts";
 import { type NodeRecord, nodeTable } from "./records.ts";
 
 /** What one look at the nodes needs besides the records. */
@@ -23,6 +30,8 @@ interface SilentNode extends HostSigns {
   readonly heard: number;
   /** Whether its daemon has said goodbye. */
   readonly isAway: boolean;
+  /** Whether the node has said nothing since the cluster was restored. */
+  readonly isUnheard: boolean;
 }
 
 /** The time between two looks, in ms. */
@@ -98,7 +107,7 @@ export class NodeWatch {
     let hearsOthers = false;
     for (const node of nodes) {
       const { id } = node;
-      const { state } = statusOf(this.#store, id);
+      const { state, reason } = statusOf(this.#store, id);
       if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
       if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
         verdicts.set(id, undefined);
@@ -106,7 +115,13 @@ export class NodeWatch {
       } else if (state !== "down") {
         const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
         const signs = probe(node);
-        silent.push({ ...signs, id, heard, isAway: state === "away" });
+        silent.push({
+          ...signs,
+          id,
+          heard,
+          isAway: state === "away",
+          isUnheard: reason === notHeardYet.reason,
+        });
         hearsOthers ||= now - signs.answered < times.heartbeatTimeout / 2;
       }
       if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
@@ -116,7 +131,10 @@ export class NodeWatch {
     this.#lastLook = now;
     if (hearsOthers || hasStalled) this.#lastHearing = now;
     // If several nodes fall silent at once and nobody is left, this manager is more likely cut off than they are dead.
-    const doubtsItself = !hearsOthers && silent.length > 1 && now - this.#lastHearing < times.restartGrace;
+    // Nodes that it has not heard since a restore have not fallen silent: their loss is why the user has restored.
+    const fallenSilent = silent.filter(({ isUnheard }) => !isUnheard);
+    const doubtsItself =
+      !hearsOthers && fallenSilent.length > 1 && now - this.#lastHearing < times.restartGrace;
     // After a shorter timeout was set, the nodes first have to hear of it.
     if (doubtsItself || hasStalled || !hasQuorum || times.heartbeatTimeout < this.#timeout) this.#deaf = now;
     this.#timeout = times.heartbeatTimeout;
@@ -134,7 +152,7 @@ export class NodeWatch {
     now: number,
     doubtsItself: boolean,
   ): NodeStatus | undefined {
-    const { id, heard, isAway, answered, accepted, refusedSince } = node;
+    const { id, heard, isAway, isUnheard, answered, accepted, refusedSince } = node;
     const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
     if (!isOverdue()) return undefined;
     if (doubtsItself)
@@ -148,7 +166,7 @@ export class NodeWatch {
     if (!isAway && isOverdue(refusedSince) && heard > this.#deaf)
       return { state: "down", reason: "its daemon has ended without a word" };
     if (now - heard > restartGrace) return { state: "down", reason: "its daemon has not returned in time" };
-    if (isAway) return undefined;
+    if (isAway || isUnheard) return undefined;
     const reason = isOverdue(accepted)
       ? "its daemon has ended, and no manager has heard why"
       : "its daemon runs, but no manager hears it";

@@ -1,6 +1,14 @@
 import { join } from "node:path";
 import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../cnm/index.ts";
-import { type Clock, type Id, isWeftError, type Jobs, type Random, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  type Id,
+  isWeftError,
+  type Jobs,
+  type Random,
+  WeftError,
+  within,
+} from "../../core/index.ts";
 import { hostParts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
@@ -341,7 +349,7 @@ export class ClusterNode {
     await this.#records.putMember(member);
     if (this.#controller !== undefined) this.start(this.#controller);
     const session = this.#joined;
-    await Promise.race([session.ready, this.#init.clock.sleep(readyTimeoutMs)]);
+    await within(this.#init.clock, readyTimeoutMs, session.ready);
     let problem = session.startFailure;
     if (member.management === undefined && this.#records.own?.role === "manager")
       problem ??= await untilRoleTaken(this.#quorumParts, member.node, "manager").catch(

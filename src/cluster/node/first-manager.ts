@@ -1,7 +1,7 @@
 import { isIpv4, parseAddress, WeftError } from "../../core/index.ts";
 import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
-import { readBackup, takeOver } from "../manager/backup.ts";
+import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
 import { recordsFor } from "../manager/record-stream.ts";
 import { nodeTable } from "../manager/records.ts";
@@ -73,7 +73,10 @@ export async function restoredManager(
   const store = await readBackup(backup);
   const manager = new Manager(store, clock, random, features);
   const { ca } = manager.authority;
-  if (former !== undefined) checkRestore(manager, records, addresses);
+  if (former === undefined) {
+    const { Address, DataAddress } = await nodeFacts(host, addresses);
+    await removeNodesAt(manager, [Address, DataAddress]);
+  } else checkRestore(manager, records, addresses);
 
   const node = former ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random);

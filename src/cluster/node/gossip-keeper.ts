@@ -1,5 +1,5 @@
 import { hkdfSync } from "node:crypto";
-import { deepEqual, type IpAddress, isId, type Random } from "../../core/index.ts";
+import { deepEqual, type IpAddress, isId, type Random, within } from "../../core/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
 import type { NodeLog } from "./node-log.ts";
@@ -17,6 +17,8 @@ export interface GossipKeeperInit
 
 /** How many nodes that do not answer are asked to gossip at a time. */
 const maxContacts = 3;
+/** How long a node that starts waits for them, in ms. A host that is off never answers. */
+const firstContactMs = 1500;
 
 /** Keeps this node in the gossip, and makes the gossip and IPsec use the cluster's keys. */
 export class GossipKeeper {
@@ -45,7 +47,7 @@ export class GossipKeeper {
     const gossip = this.gossip ?? (await this.#open(own, fabric.gossipPort, keys));
     await this.#keepEncryption(gossip, fabric.keyring.revision, own.vtep);
     const contacted = this.#contactSilent(gossip, fabric.gossipPort);
-    if (isNew) await contacted;
+    if (isNew) await within(this.#init.clock, firstContactMs, contacted);
   }
 
   /** Stops the gossip. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */

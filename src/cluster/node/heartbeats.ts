@@ -1,4 +1,13 @@
-import { type Clock, deepEqual, type Id, type Job, type Jobs, newId, type Random } from "../../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  type Job,
+  type Jobs,
+  newId,
+  type Random,
+  within,
+} from "../../core/index.ts";
 import { defaultTimes, heartbeatsPerTimeout } from "../manager/node-status.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller } from "../manager-route.ts";
@@ -56,12 +65,8 @@ export class Heartbeats {
       bytes += Buffer.byteLength(JSON.stringify(entry));
       return bytes <= goodbyeBytes;
     });
-    const done = new AbortController();
-    const said = managers.call(managerRoutes.goodbye, { Run: this.#run, Reason, Endpoints });
-    return Promise.race([
-      said.then(() => true),
-      clock.sleep(goodbyeMs, done.signal).then(() => false),
-    ]).finally(() => done.abort());
+    const said = managers.call(managerRoutes.goodbye, { Run: this.#run, Reason, Endpoints }).then(() => true);
+    return (await within(clock, goodbyeMs, said)) ?? false;
   }
 
   get #everyMs(): number {

@@ -1,4 +1,4 @@
-import { type Clock, type Id, isWeftError, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, WeftError, within } from "../../core/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
@@ -98,9 +98,7 @@ export class Managers implements ManagerCaller {
   /** Turns away from a manager that gossip no longer hears, or hears at another address. The stream of records would take much longer to notice. */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) => this.#hostOf(node) === this.#current && !this.#isAlive(node);
-    const managers = this.#nodes("manager");
-    if ((managers.length > 1 && managers.some(isSilent)) || this.#movedHosts().length > 0)
-      await this.#search();
+    if (this.#nodes("manager").some(isSilent) || this.#movedHosts().length > 0) await this.#search();
   }
 
   /** Returns the managers that answer. */
@@ -146,7 +144,7 @@ export class Managers implements ManagerCaller {
 
   /** Looks for a manager with a quorum. If there is none, asks at other hosts: the managers may have moved, or may all have been replaced. */
   async #search(): Promise<void> {
-    if (await this.#within(askNextAfterMs * this.#hosts().length, this.#findQuorum())) return;
+    if (await within(this.#init.clock, askNextAfterMs * this.#hosts().length, this.#findQuorum())) return;
     const silent = this.#someSilent().filter(({ role }) => role === "worker");
     // A worker that gossip hears may have been promoted meanwhile, so each search asks another one.
     const workers = this.#nodes("worker");
@@ -176,7 +174,7 @@ export class Managers implements ManagerCaller {
       return undefined;
     };
     try {
-      return await this.#within(surveyMs, first());
+      return await within(this.#init.clock, surveyMs, first());
     } catch (error) {
       if (isWeftError(error, "NODE_REMOVED")) throw error;
       return undefined; // the recorded managers get their turn, and the next search may find the host again
@@ -204,21 +202,14 @@ export class Managers implements ManagerCaller {
     }));
     const timely = await Promise.all(
       statuses.map((status) =>
-        this.#within(
+        within(
+          this.#init.clock,
           surveyMs,
           status.catch(() => undefined), // no manager answers there
         ),
       ),
     );
     return timely.flatMap((status) => status ?? []);
-  }
-
-  /** Resolves with the result of `work`, or with undefined after `ms`. */
-  #within<T>(ms: number, work: Promise<T>): Promise<T | undefined> {
-    const done = new AbortController();
-    return Promise.race([work, this.#init.clock.sleep(ms, done.signal).then(() => undefined)]).finally(() =>
-      done.abort(),
-    );
   }
 
   /** Resolves with the first answer, which may be a refusal. Throws the most telling error if all managers are away. */
@@ -234,7 +225,8 @@ export class Managers implements ManagerCaller {
       })
       .then(() => ({ at: host, answer }));
     if (next === undefined) return own;
-    const early = await this.#within(
+    const early = await within(
+      this.#init.clock,
       askNextAfterMs,
       own.catch(() => undefined), // Promise.any() below gets the error
     );
