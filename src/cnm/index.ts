@@ -14,7 +14,7 @@ export type { RemoteNews } from "./endpoints/remote-endpoints.ts";
 export type { Reservation } from "./endpoints/reserve-address.ts";
 export type { KernelFigures } from "./metrics/counted-kernel.ts";
 export type { ControllerStats } from "./metrics/stats.ts";
-export { checkName, isName, sameName } from "./names.ts";
+export { checkHostname, checkName, isName, sameName } from "./names.ts";
 export type { DefaultBridge } from "./networks/default-bridge.ts";
 export type { EngineFolders } from "./networks/engine-files.ts";
 export { Network, type NetworkStatus } from "./networks/network.ts";

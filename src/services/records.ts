@@ -2,7 +2,7 @@ import { z } from "zod";
 import { HealthCheck, ServicePort, ServiceSpec, TaskImage, TaskSandbox, TaskState } from "../api/index.ts";
 import { VirtualService } from "../balancer/index.ts";
 import { ClusterTable } from "../cluster/index.ts";
-import type { Id } from "../core/index.ts";
+import { type Id, shortId } from "../core/index.ts";
 import { arrayOf, IdText, recordOf } from "../store/index.ts";
 import { ClosedPort } from "./protocol.ts";
 
@@ -112,6 +112,11 @@ export const taskTable = new ClusterTable({
   audience: "one node",
   indexes: { service: ({ service }) => service },
 });
+
+/** Returns the name of a task of a service, such as web.1.0123456789ab. */
+export function taskName(service: string, slot: number, id: Id): string {
+  return `${service}.${slot === 0 ? "" : `${slot}.`}${shortId(id)}`;
+}
 
 /** Returns the key of a task's record. */
 export function taskKey({ id, node }: { readonly id: string; readonly node?: Id | undefined }): string {

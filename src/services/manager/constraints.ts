@@ -1,5 +1,5 @@
 import type { NodeRecord } from "../../cluster/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { isId, shortId, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../records.ts";
 
 /** A condition for the nodes of a service, such as `node.labels.zone==a`. */
@@ -10,7 +10,7 @@ interface Constraint {
 }
 
 const fields = new Map<string, Constraint["read"]>([
-  ["node.id", ({ id }) => id],
+  ["node.id", ({ id }) => shortId(id)],
   // A host that joins with the name of another node must not get the tasks that are meant for that node.
   ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
   ["node.role", ({ role }) => role],
@@ -27,7 +27,12 @@ export function parseConstraint(text: string): Constraint {
       "INVALID_REQUEST",
       `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with node.id, node.hostname, node.role or node.labels.KEY, and == or !=`,
     );
-  return { read, isEqual: operator === "==", value };
+  // `weft node ls` prints short ids.
+  return {
+    read,
+    isEqual: operator === "==",
+    value: key === "node.id" && isId(value) ? shortId(value) : value,
+  };
 }
 
 /** Whether a node fulfils a service's constraints, and takes or keeps tasks. */

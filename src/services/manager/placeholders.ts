@@ -1,35 +1,46 @@
-import type { TaskSandbox } from "../../api/index.ts";
+import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
-import { WeftError } from "../../core/index.ts";
-import type { ServiceRecord, TaskRecord } from "../records.ts";
+import { checkHostname } from "../../cnm/index.ts";
+import { type Id, shortId, WeftError } from "../../core/index.ts";
+import { type ServiceRecord, type TaskRecord, taskName } from "../records.ts";
 
 /** A task that has got its node. */
 interface PlacedTask {
-  readonly service: ServiceRecord;
-  readonly task: TaskRecord;
-  readonly node: NodeRecord;
+  readonly service: Pick<ServiceRecord, "id" | "spec">;
+  readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "sandbox">;
+  readonly node: Pick<NodeRecord, "id" | "hostname">;
 }
 
-/** The names are Docker's (docs.docker.com/engine/swarm/services, "Create services using templates"). */
+/**
+ * The names are Docker's (docs.docker.com/engine/swarm/services, "Create services using templates"). The ids are the short ones of the
+ * listings, because a whole id fills a host name.
+ */
 const values = new Map<string, (placed: PlacedTask) => string>([
-  [".Service.ID", ({ service }) => service.id],
+  [".Service.ID", ({ service }) => shortId(service.id)],
   [".Service.Name", ({ service }) => service.spec.Name],
-  [".Node.ID", ({ node }) => node.id],
+  [".Node.ID", ({ node }) => shortId(node.id)],
   [".Node.Hostname", ({ node }) => node.hostname],
-  [".Task.ID", ({ task }) => task.id],
+  [".Task.ID", ({ task }) => shortId(task.id)],
   [".Task.Name", ({ task }) => task.name],
   [".Task.Slot", ({ task }) => String(task.slot)],
 ]);
 const placeholder = /\{\{([^{}]*)\}\}/g;
 
-/** Throws INVALID_REQUEST if a text has a placeholder that weft does not know. */
-export function checkPlaceholders(text: string): void {
-  for (const [whole, name = ""] of text.matchAll(placeholder))
+/** Throws INVALID_REQUEST if a service's host name has an unknown placeholder, and INVALID_NAME if its last task could not have the name. */
+export function checkTaskHostname(spec: ServiceSpec): void {
+  for (const [whole, name = ""] of spec.Sandbox.Hostname.matchAll(placeholder))
     if (!values.has(name.trim()))
       throw new WeftError(
         "INVALID_REQUEST",
         `unknown placeholder ${whole}: use one of ${[...values.keys()].join(", ")}`,
       );
+  const id = "0".repeat(64) as Id; // only its length matters
+  const slot = spec.Mode === "global" ? 0 : spec.Replicas;
+  const task = { id, slot, name: taskName(spec.Name, slot, id), sandbox: spec.Sandbox };
+  checkHostname(
+    "hostname",
+    filledSandbox({ service: { id, spec }, task, node: { id, hostname: "n" } }).Hostname,
+  );
 }
 
 /** Returns a task's sandbox with values for the placeholders in its host name and its variables. Other braces stay. */

@@ -40,13 +40,14 @@ export function place(
     const free = ready.filter(({ id }) => load.hasPortsFor(id, task));
     const [best] = free.toSorted(
       (a, b) =>
-        load.rejectedAt(a.id, task) - load.rejectedAt(b.id, task) ||
+        Number(load.isAvoided(a.id, task)) - Number(load.isAvoided(b.id, task)) ||
         load.count(a.id, task.service) - load.count(b.id, task.service) ||
+        load.rejectedAt(a.id, task) - load.rejectedAt(b.id, task) ||
         load.count(a.id) - load.count(b.id) ||
         a.number - b.number,
     );
     if (best === undefined) {
-      board.change(task, { message: whyUnplaced(board, fitting, ready) });
+      board.change(task, { message: whyUnplaced(board, task, fitting, ready) });
       continue;
     }
     board.change(task, {
@@ -59,37 +60,74 @@ export function place(
   }
 }
 
-function whyUnplaced(board: TaskBoard, [first]: readonly NodeRecord[], ready: readonly NodeRecord[]): string {
+function whyUnplaced(
+  board: TaskBoard,
+  task: TaskRecord,
+  [first]: readonly NodeRecord[],
+  ready: readonly NodeRecord[],
+): string {
   if (first === undefined) return "no node that takes tasks fulfils its constraints";
-  if (ready.length > 0) return "no node that takes tasks has its published ports free";
+  const isInTheWay = (other: TaskRecord) =>
+    slotKey(other) === slotKey(task) &&
+    other.desiredState === "running" &&
+    !hasEnded(other) &&
+    ready.some(({ id }) => id === other.node);
+  const remedy = board.of(task.service).some(isInTheWay)
+    ? ", and the task that it replaces still runs: use --update-order stop-first"
+    : "";
+  if (ready.length > 0) return `no node that takes tasks has its published ports free${remedy}`;
   const { state, reason } = board.statusOf(first.id);
   return `no node that fulfils its constraints is ready: node ${first.hostname} is ${state}: ${reason}`;
+}
+
+/** Returns what tasks with the same configuration have in common. */
+function kindOf({ service, version }: TaskRecord): string {
+  return `${service} ${version}`;
 }
 
 /** Counts what runs on each node. */
 class NodeLoad {
   readonly #counts = new Map<string, number>();
   readonly #ports = new Set<string>();
-  readonly #rejections = new Map<string, number>();
+  /** When each node has last rejected a task, by {@link kindOf} and node. */
+  readonly #rejections = new Map<string, Map<Id | undefined, number>>();
+  /** Whether a node has got a task to run, by node and {@link kindOf}. Absent while it has none. */
+  readonly #hasStarted = new Map<string, boolean>();
 
   constructor(board: TaskBoard) {
     for (const task of board.all) if (task.node !== undefined && !hasEnded(task)) this.add(task.node, task);
     for (const task of board.all) {
-      const { state, node, service, version, changed } = task;
+      const { state, node, changed } = task;
       if ((state === "rejected" && board.now - changed < avoidMs) || isIgnored(task, board.now))
-        this.#rejections.set(`${node} ${service} ${version}`, changed);
+        this.#rejections.set(
+          kindOf(task),
+          (this.#rejections.get(kindOf(task)) ?? new Map()).set(node, changed),
+        );
     }
   }
 
   /** Returns when a node has lately rejected such a task, in ms since 1970, or 0. The node may lack the program or the port. */
-  rejectedAt(node: Id, { service, version }: TaskRecord): number {
-    return this.#rejections.get(`${node} ${service} ${version}`) ?? 0;
+  rejectedAt(node: Id, task: TaskRecord): number {
+    return this.#rejections.get(kindOf(task))?.get(node) ?? 0;
   }
 
-  add(node: Id, { service, ports, desiredState }: TaskRecord): void {
+  /**
+   * Whether a node comes last for a task. After rejections, a node that still tries its first such task is no better than those that
+   * have rejected one. Otherwise it would get all tasks, also if the cause is gone everywhere.
+   */
+  isAvoided(node: Id, task: TaskRecord): boolean {
+    const rejections = this.#rejections.get(kindOf(task));
+    if (rejections === undefined) return false;
+    return rejections.has(node) || this.#hasStarted.get(`${node} ${kindOf(task)}`) === false;
+  }
+
+  add(node: Id, task: TaskRecord): void {
+    const { service, ports, desiredState, state } = task;
     for (const key of desiredState === "running" ? [node, `${node} ${service}`] : [])
       this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
     for (const { Published, Protocol } of ports) this.#ports.add(`${node} ${Published} ${Protocol}`);
+    const key = `${node} ${kindOf(task)}`;
+    this.#hasStarted.set(key, this.#hasStarted.get(key) === true || state === "running");
   }
 
   /** Returns how many tasks a node has, of one service or at all. */

@@ -10,7 +10,15 @@ import {
 import { compareGateways } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import { type ServiceRecord, serviceTable, taskTemplate, virtualIdOf, virtualTable } from "../records.ts";
+import {
+  type ServiceRecord,
+  serviceTable,
+  taskKey,
+  taskTable,
+  taskTemplate,
+  virtualIdOf,
+  virtualTable,
+} from "../records.ts";
 import { checkSpec } from "./check-spec.ts";
 
 /** What a change of a service needs besides the records. */
@@ -66,6 +74,9 @@ export function putService(
       : changed(previous, spec, now);
   putVirtuals(transaction, service, networks);
   serviceTable.put(transaction, service.id, service);
+  // The change may be the remedy for a waiting task. Until the next placement, nobody shall read the former reason.
+  for (const task of taskTable.find(transaction, "service", service.id))
+    if (task.state === "pending") taskTable.put(transaction, taskKey(task), { ...task, message: "" });
   return service;
 }
 
@@ -123,7 +134,9 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
     spec.ForceUpdate === service.spec.ForceUpdate &&
     deepEqual(spec.Constraints, service.spec.Constraints) &&
     deepEqual(taskTemplate(spec), taskTemplate(service.spec));
-  return keepsTasks ? { ...next, previous } : { ...next, previous, taskVersion: version, update };
+  if (!keepsTasks) return { ...next, previous, taskVersion: version, update };
+  const triesAnotherWay = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
+  return triesAnotherWay ? { ...next, previous, update } : { ...next, previous };
 }
 
 interface ServiceNetwork {

@@ -1,5 +1,12 @@
 import type { Id } from "../../core/index.ts";
-import { mayReturn, type ServiceRecord, type TaskRecord, taskLabel, taskTemplate } from "../records.ts";
+import {
+  mayReturn,
+  type ServiceRecord,
+  type TaskRecord,
+  taskLabel,
+  taskName,
+  taskTemplate,
+} from "../records.ts";
 import type { TaskBoard } from "./task-board.ts";
 
 /** What the manager has to know besides its records. */
@@ -49,7 +56,7 @@ export class ServiceTasks {
     const label = { "weft.service": Name, [taskLabel]: id };
     board.add({
       id,
-      name: `${Name}.${place.slot === 0 ? "" : `${place.slot}.`}${id.slice(0, 12)}`,
+      name: taskName(Name, place.slot, id),
       service: service.id,
       slot: place.slot,
       ...(place.onlyNode && { onlyNode: place.onlyNode }),

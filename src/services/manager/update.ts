@@ -45,4 +45,18 @@ export function continueUpdate(tasks: ServiceTasks): void {
   }
   const free = Parallelism === 0 ? running.length : Math.max(0, Parallelism - busy.length - idle.length);
   for (const task of running.slice(0, free)) tasks.replace(task, { startFirst: Order === "start-first" });
+  if (Order === "stop-first") stopPredecessors(tasks);
+}
+
+/** Stops the outdated tasks that have a successor already. They are left from a step with the order start-first, which may be stuck. */
+function stopPredecessors(tasks: ServiceTasks): void {
+  const { taskVersion } = tasks.service;
+  for (const slot of tasks.slots().values()) {
+    const newest = slot.at(-1);
+    if (newest?.version !== taskVersion) continue;
+    for (const task of slot.filter(({ version }) => version !== taskVersion)) {
+      tasks.stop(task);
+      if (newest.state === "pending") tasks.board.change(newest, { after: task.id, message: "" });
+    }
+  }
 }

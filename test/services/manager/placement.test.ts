@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { worldOf } from "./service-world.ts";
+import { shortId } from "../../../src/core/index.ts";
+import { type ServiceWorld, worldOf } from "./service-world.ts";
 
 test("a node that has rejected a task comes last for its service, but only for ten minutes", async () => {
   for (const [laterMs, expected] of [
@@ -19,4 +20,69 @@ test("a node that has rejected a task comes last for its service, but only for t
     const second = world.running.find(({ slot }) => slot === 2);
     assert.equal(world.nodes.find(({ id }) => id === second?.node)?.hostname, expected);
   }
+});
+
+/** Returns how many tasks run on each node. */
+const spreadOf = ({ nodes, running }: ServiceWorld) =>
+  nodes.map(({ id }) => running.filter(({ node }) => node === id).length);
+
+test("when the cause of rejections is gone, the tasks are spread as if there had been none", async () => {
+  for (const nodes of [2, 3, 5])
+    for (const Replicas of [2, 3, 7])
+      for (const faultMs of [1000, 4000, 12_000]) {
+        const world = await worldOf(nodes);
+        world.faultState = "rejected";
+        world.fault = () => "no such program";
+        await world.put({ Replicas, Restart: { Delay: 2 } });
+        await world.run(faultMs);
+        world.fault = () => undefined;
+        await world.run(12_000);
+        const spread = spreadOf(world);
+        const input = `${Replicas} tasks, ${faultMs} ms: ${spread}`;
+        assert.equal(world.running.length, Replicas, input);
+        assert.ok(Math.max(...spread) - Math.min(...spread) <= 1, input);
+      }
+});
+
+test("all tasks find the one node that takes them, however many nodes reject them", async () => {
+  for (const Replicas of [1, 4]) {
+    const world = await worldOf(4);
+    world.faultState = "rejected";
+    world.fault = ({ node }) => (node === world.nodes[3]?.id ? undefined : "no such program");
+    await world.put({ Replicas, Restart: { Delay: 0 } });
+    await world.run(10_000);
+    assert.deepEqual(spreadOf(world), [0, 0, 0, Replicas]);
+  }
+});
+
+test("nodes that have all rejected a task get it again in turn", async () => {
+  const world = await worldOf(2);
+  const tried: string[] = [];
+  world.faultState = "rejected";
+  world.fault = ({ node }) => String(tried.push(world.nodes.find(({ id }) => id === node)?.hostname ?? ""));
+  await world.put({ Restart: { Delay: 0 } });
+  await world.run(5000);
+  assert.deepEqual(tried.slice(0, 4), ["host1", "host2", "host1", "host2"]);
+});
+
+test("placeholders and the constraint node.id have the ids of the listings", async () => {
+  for (const length of [12, 64]) {
+    const world = await worldOf(2);
+    const node = world.nodes[1]?.id ?? assert.fail();
+    const Hostname = "{{.Service.Name}}-{{.Service.ID}}-{{.Task.ID}}-{{.Node.ID}}";
+    const Constraints = [`node.id==${node.slice(0, length)}`];
+    await world.put({ Constraints, Sandbox: { Hostname, Command: { Args: ["httpd"] } } });
+    await world.run(1000);
+    const { service, id, sandbox } = world.running[0] ?? assert.fail();
+    assert.equal(sandbox.Hostname, ["web", ...[service, id, node].map(shortId)].join("-"));
+  }
+});
+
+test("a service is refused if no task could have its host name", async () => {
+  const world = await worldOf(1);
+  for (const Hostname of [`${"a".repeat(52)}-{{.Task.ID}}`, "{{.Task.Slot}}-", "a b", "{{.Task.Name}}..x"])
+    await assert.rejects(
+      world.put({ Sandbox: { Hostname, Command: { Args: ["httpd"] } } }),
+      /invalid hostname/,
+    );
 });

@@ -40,3 +40,41 @@ test("the same request again continues a paused update", async () => {
   await world.run(60_000);
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [2, "completed"]);
 });
+
+const problemsOf = ({ services }: ServiceWorld) => services.status(services.all())[0]?.problems ?? [];
+
+for (const [remedy, more] of Object.entries({
+  "stop-first": {},
+  "stop-first and --force": { ForceUpdate: 1 },
+}))
+  for (const Replicas of [1, 2])
+    test(`an update of ${Replicas} tasks that waits for their own ports names the remedy, and follows ${remedy}`, async () => {
+      const world = await worldOf(Replicas);
+      const Ports = [{ Published: 8088, Target: 80, Mode: "host" }] as const;
+      await world.put({ Replicas, Ports: [...Ports], Update: { Order: "start-first" } });
+      await world.run(2000);
+      await world.put(changed);
+      await world.run(5000);
+      assert.match(problemsOf(world).join(), /ports free, .*: use --update-order stop-first$/);
+
+      await world.put({ Update: { Order: "stop-first" }, ...more });
+      world.onStep = () => assert.deepEqual(problemsOf(world), []); // a command that waits would fail
+      world.onStep();
+      await world.run(20_000);
+      assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [Replicas, "completed"]);
+    });
+
+test("new options for updates continue a paused update, and a new number of tasks does not", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2, Restart: { Delay: 0 }, Update: { Order: "start-first" } });
+  await world.run(2000);
+  world.fault = () => "the old task has the lock";
+  await world.put(changed);
+  await world.run(2000);
+  world.fault = () => undefined;
+  await world.put({ Replicas: 3 });
+  assert.equal(world.services.all()[0]?.update?.state, "paused");
+  await world.put({ Update: { Order: "stop-first" } });
+  await world.run(30_000);
+  assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [3, "completed"]);
+});
