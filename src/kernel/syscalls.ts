@@ -112,6 +112,8 @@ export const TCP_USER_TIMEOUT = 18;
 export const IP_PKTINFO = 8;
 /** Lets a socket bind an address that the host lacks. Works for IPv6 too. */
 export const IP_FREEBIND = 15;
+/** Lets a socket receive from all IPv4 multicast groups that the host has joined. */
+export const IP_MULTICAST_ALL = 49;
 export const IPV6_V6ONLY = 26;
 export const IPV6_RECVPKTINFO = 49;
 export const IPV6_PKTINFO = 50;

@@ -83,6 +83,8 @@ export class LinuxPortSockets implements PortSockets {
     try {
       fd = openSocket(all);
       this.#serveIpv4Too(fd, true);
+      // An IPv4 socket has this option from the start, but an IPv6 socket does not.
+      if (protocol === "udp") sys.setsockopt(fd, sys.IPPROTO_IP, sys.IP_MULTICAST_ALL, 1);
       reserve(fd, all);
       return fd;
     } catch (error) {

@@ -279,7 +279,7 @@ test("UDP answers to a broadcast or multicast come from an address of the link",
     const four = await bindUdp(sandbox, sandboxAddress);
     four.setBroadcast(true);
     const six = await bindUdp(sandbox, "::");
-    for (const address of ["10.9.0.255", "255.255.255.255"])
+    for (const address of ["10.9.0.255", "255.255.255.255", "224.0.0.1"])
       assert.equal(await ask(four, "who is there", 5353, address), "WHO IS THERE from 10.9.0.1:5353");
     assert.match(await ask(six, "hello", 5353, "ff02::1"), /^HELLO from fe80::.*:5353$/);
     await Promise.all([four, six, server].map(closed));

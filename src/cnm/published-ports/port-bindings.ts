@@ -87,7 +87,33 @@ function portRequests(sandbox: SandboxRecord, paths: IngressPaths): readonly Por
     }
     if (hostAddresses.length > 0) requests.push({ spec, hostAddresses });
   }
-  return requests.sort((a, b) => allocationRank(a.spec) - allocationRank(b.spec));
+  return joinAddresses(requests).sort((a, b) => allocationRank(a.spec) - allocationRank(b.spec));
+}
+
+/**
+ * Joins the requests that differ only in their host addresses, so that weft chooses one port for all of them. Requests for the same
+ * address stay apart: they ask for several ports.
+ */
+function joinAddresses(requests: readonly PortRequest[]): PortRequest[] {
+  const alike = new Map<string, PortRequest[]>();
+  for (const request of requests) {
+    const { spec, hostAddresses } = request;
+    const key = `${targetOf(spec)} ${spec.hostPorts?.first} ${spec.hostPorts?.last}`;
+    const group = alike.get(key) ?? [];
+    alike.set(key, group);
+    const other = group.find((one) => !shareAddress(one, request));
+    if (other === undefined) group.push(request);
+    else
+      group[group.indexOf(other)] = { ...other, hostAddresses: [...other.hostAddresses, ...hostAddresses] };
+  }
+  return [...alike.values()].flat();
+}
+
+function shareAddress(a: PortRequest, b: PortRequest): boolean {
+  const at = (hostAddress: IpAddress): HostPort => ({ protocol: a.spec.protocol, hostAddress, hostPort: 0 });
+  return a.hostAddresses.some((one) =>
+    b.hostAddresses.some((other) => hostPortsConflict(at(one), at(other))),
+  );
 }
 
 /** Ranges that end early come before those that end late, because they have less choice. */

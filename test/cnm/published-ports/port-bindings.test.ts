@@ -44,3 +44,29 @@ for (const [ports, bindings] of choices)
       await sandbox.connect(second, { priority: 1 });
       assert.deepEqual(texts(sandbox.ports()), bindings);
     }));
+
+const chosenPorts: readonly (readonly [ports: readonly string[], differentPorts: number])[] = [
+  [["0.0.0.0::80", "[::]::80"], 1],
+  [["[::]::53/udp", "0.0.0.0::53/udp"], 1],
+  [["127.0.0.1::80", "127.0.0.2::80", "[::1]::80"], 1],
+  [["127.0.0.1:8000:443", "127.0.0.1:8000-8010:80", "[::1]:8000-8010:80"], 2],
+  [["0.0.0.0::80-81", "[::]::80-81"], 2],
+  [["0.0.0.0::80", "0.0.0.0::80", "[::]::80", "[::]::80"], 1],
+  [["0.0.0.0::80", "127.0.0.1::80"], 2],
+  [["80", "[::1]::80"], 2],
+];
+
+test("a port gets the same host port on all of its addresses, and keeps it on another network", () =>
+  withTwin(async ({ controller }) => {
+    const first = await controller.createNetwork("bridge", "n1");
+    const second = await controller.createNetwork("bridge", "n2");
+    for (const [ports, differentPorts] of chosenPorts) {
+      const sandbox = await controller.createSandbox("c1", { ports, endpoints: [{ network: first }] });
+      const chosen = new Set(sandbox.ports().map(({ hostPort, port }) => `${hostPort}:${port}`));
+      assert.equal(chosen.size, differentPorts, ports.join(" "));
+      const before = sandbox.ports().map(formatHostPort).sort();
+      await sandbox.connect(second, { priority: 1 });
+      assert.deepEqual(sandbox.ports().map(formatHostPort).sort(), before);
+      await sandbox.delete();
+    }
+  }));
