@@ -4,7 +4,13 @@ import type { CommandRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
 import { type ClusterNetworks, HostNetworks } from "../../networks/index.ts";
-import type { Container, ContainerInit, FoundContainer, ProcessIdentity } from "../../runtime/index.ts";
+import {
+  type Container,
+  type ContainerInit,
+  type FoundContainer,
+  type ProcessIdentity,
+  parseSignal,
+} from "../../runtime/index.ts";
 import { Host, type HostInit } from "./host.ts";
 
 /** The parts of the real host that a plan needs. */
@@ -135,7 +141,10 @@ class PlannedRunner implements CommandRunner {
     const exited = new Promise<number>((resolve) => {
       end = resolve;
     });
+    let isKilled = false;
     const signal = (name: string) => {
+      if (isKilled) return; // no process is left that could get it
+      isKilled = parseSignal(name) === parseSignal("SIGKILL");
       this.steps.push({ Step: "signal", Object: `process ${process.pid}`, Value: { signal: name } });
     };
     return {

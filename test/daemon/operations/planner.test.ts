@@ -55,3 +55,18 @@ containerTest("a plan refuses to create an overlay network", async (fixture) => 
     message: "a dry run cannot change the cluster, because other hosts take part in it",
   });
 });
+
+containerTest("a plan lists each signal once", async (fixture) => {
+  await fixture.manager.createSandbox(withCommand("web"), { start: true });
+  const requests = [
+    ["DELETE", "/v1/sandboxes/web?force=true", "SIGKILL"],
+    ["POST", "/v1/sandboxes/web/kill", "SIGKILL"],
+    ["POST", "/v1/sandboxes/web/stop", "SIGTERM"],
+    ["POST", "/v1/sandboxes/web/restart", "SIGTERM"],
+  ] as const;
+  for (const [Method, Path, signal] of requests) {
+    const { Steps } = await planRequest(partsOf(fixture), { Method, Path });
+    const signals = Steps.filter(({ Step }) => Step === "signal").map(({ Value }) => Value);
+    assert.deepEqual(signals, [{ signal }], Path);
+  }
+});
