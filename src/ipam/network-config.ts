@@ -25,7 +25,7 @@ export const defaultGatewayName = { 4: "DefaultGatewayIPv4", 6: "DefaultGatewayI
 
 /** One subnet of a network as the user writes it; an entry of Docker's `IPAM.Config`. */
 export const SubnetConfig = recordOf({
-  /** A subnet in CIDR notation, or `0.0.0.0/24` for any subnet of that size. Any subnet when not given. */
+  /** A subnet in CIDR notation, or `0.0.0.0/24` for any subnet of that size. Any subnet for `0.0.0.0/0`, `::/0`, or when not given. */
   subnet: z.string().optional(),
   /** The part of the subnet that addresses are chosen from, in CIDR notation. */
   ipRange: z.string().optional(),
@@ -111,6 +111,8 @@ function parseSubnet(
     return undefined;
   }
   if (!subnet.canonical) problems.push(`invalid subnet ${text}: it should be ${subnet.prefix}`);
+  const namesAddresses = ipRange !== "" || gateway !== "" || Object.keys(auxAddresses).length > 0;
+  if (lengthOf(subnet.prefix) === 0 && !namesAddresses) return anyPool(family);
   return {
     family,
     subnet: subnet.prefix,

@@ -19,6 +19,11 @@ describe("parseNetworkConfig", () => {
     assert.deepEqual(parseNetworkConfig(config([], false, false)), []);
   });
 
+  it("takes a subnet of the length 0 for any subnet", () => {
+    const subnets = [{ subnet: "::/0" }, { subnet: "0.0.0.0/0" }];
+    assert.deepEqual(parseNetworkConfig(config(subnets)), parseNetworkConfig(config([])));
+  });
+
   it("reads all parts, IPv4 first, in their canonical forms", () => {
     const subnets = [
       { subnet: "FD00:0::/64", gateway: "fd00:0:0:0::1" },
