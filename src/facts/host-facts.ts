@@ -105,6 +105,11 @@ export interface HostFacts {
   sysctl(key: string, netnsPath?: string): string | undefined;
   /** Returns the links, except lo and weft's own, whose sysctl `net/ipvN/conf/LINK/KEY` is not 0. Sorted. */
   linksWith(family: Family, key: "forwarding" | "force_forwarding"): readonly string[];
+  /**
+   * Returns the links, weft's too, that have an IPv4 address and whose `forwarding` is off. The host forwards no IPv4 packet
+   * that arrives there. Throws KernelError.
+   */
+  linksWithoutForwarding(): readonly string[];
   /** Returns the text of the host's resolv.conf, or an empty text if there is none. */
   resolvConf(): string;
   /**

@@ -254,6 +254,14 @@ export class LinuxFacts implements HostFacts {
     );
   }
 
+  linksWithoutForwarding(): readonly string[] {
+    const withAddress = new Set(listAddresses(this.#socket, { family: 4 }).map(({ link }) => link));
+    return listLinks(this.#socket)
+      .filter(({ index, flags }) => withAddress.has(index) && (flags & IFF_LOOPBACK) === 0)
+      .map(({ name }) => name)
+      .filter((name) => this.sysctl(`net/ipv4/conf/${name}/forwarding`) === "0");
+  }
+
   resolvConf(): string {
     const text = readIfPossible(this.#resolvConfPath) ?? "";
     const stub = /^nameserver[ \t]+127\.0\.0\.53[ \t]*$/m.test(text);

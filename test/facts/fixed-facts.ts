@@ -188,6 +188,11 @@ export class FixedFacts implements HostFacts {
     return names.filter((name) => name !== undefined).sort();
   }
 
+  linksWithoutForwarding(): readonly string[] {
+    const pattern = /^net\/ipv4\/conf\/(?!(?:all|default|lo)\/)([^/]+)\/forwarding$/;
+    return [...this.sysctls].flatMap(([key, value]) => (value === "0" ? (pattern.exec(key)?.[1] ?? []) : []));
+  }
+
   resolvConf(): string {
     return this.resolvConfText;
   }

@@ -9,7 +9,12 @@ import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
 import { portFindings } from "./port-findings.ts";
-import { nameserverFinding, tableFindings, wayOutFindings } from "./reach-findings.ts";
+import {
+  linkForwardingFindings,
+  nameserverFinding,
+  tableFindings,
+  wayOutFindings,
+} from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
 
 /** The parts of a running daemon that {@link diagnose} checks. */
@@ -32,9 +37,10 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
   return [
     ...facts.features().map(featureFinding),
     ...runtimeFindings(),
-    ...wayOutFindings(facts, forwards),
+    ...wayOutFindings(facts),
     await nameserverFinding(facts, daemon?.dns ?? []),
     ...forwardingFindings(facts, forwards),
+    ...(forwards ? linkForwardingFindings(facts) : []),
     ...firewallFindings(facts),
     bridgeNetfilterFinding(facts),
     ...tableFindings(facts),

@@ -1,17 +1,14 @@
 import { Resolver } from "node:dns/promises";
 import type { Finding } from "../../api/index.ts";
 import { type Family, isLinkLocal } from "../../core/index.ts";
-import { type HostFacts, parseResolvConf, type WayOut } from "../../facts/index.ts";
+import { type HostFacts, isForwarding, parseResolvConf, type WayOut } from "../../facts/index.ts";
 
 /** Checks whether the host itself has a way to the Internet: without it, its sandboxes have none either. */
-export function wayOutFindings(
-  facts: Pick<HostFacts, "wayOut" | "downLinks" | "sysctl">,
-  forwards: boolean,
-): readonly Finding[] {
+export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): readonly Finding[] {
   const families = [4, 6] as const;
   const findings = families.flatMap((family) => {
     const way = facts.wayOut(family);
-    return way === undefined ? [] : [wayOutFinding(facts, family, way, forwards)];
+    return way === undefined ? [] : [wayOutFinding(family, way)];
   });
   if (findings.length > 0) return findings;
   const Check = "way out";
@@ -35,12 +32,7 @@ export function wayOutFindings(
   ];
 }
 
-function wayOutFinding(
-  facts: Pick<HostFacts, "sysctl">,
-  family: Family,
-  { link, gateway, source }: WayOut,
-  forwards: boolean,
-): Finding {
+function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Finding {
   const Check = `way out: IPv${family}`;
   const problem = (Found: string, Advice: string): Finding => ({ Check, Level: "problem", Found, Advice });
   const { name, kind, ours, running } = link;
@@ -60,14 +52,36 @@ function wayOutFinding(
       `${name}, which has only the automatic address ${source}: no DHCP server has answered`,
       "check the DHCP server, or give the interface an address",
     );
-  const forwarding = `net/ipv4/conf/${name}/forwarding`;
-  const isOff = facts.sysctl("net/ipv4/ip_forward") === "1" && facts.sysctl(forwarding) === "0";
-  if (family === 4 && forwards && isOff)
-    return problem(
-      `${name}, where forwarding is off: answers to sandboxes are dropped`,
-      `sysctl -w ${forwarding}=1, and remove what turns it off`,
-    );
   return { Check, Level: "ok", Found: gateway === undefined ? name : `${name}, by ${gateway}`, Advice: "" };
+}
+
+/** Reports the links on which forwarding is off although the host forwards. Only IPv4 has such a switch for each link. */
+export function linkForwardingFindings(
+  facts: Pick<HostFacts, "sysctl" | "linksWithoutForwarding">,
+): readonly Finding[] {
+  if (!isForwarding(facts, 4)) return [];
+  const finding = (link: string, Found: string): Finding => ({
+    Check: `forwarding: ${link}`,
+    Level: "problem",
+    Found,
+    Advice: `sysctl -w net/ipv4/conf/${link}/forwarding=1, and remove what turns it off`,
+  });
+  const findings = facts
+    .linksWithoutForwarding()
+    .map((link) =>
+      finding(
+        link,
+        "off: the host forwards no packets from there, so published ports and connections of sandboxes fail",
+      ),
+    );
+  if (facts.sysctl("net/ipv4/conf/default/forwarding") === "0")
+    findings.push(
+      finding(
+        "default",
+        "off: the host will forward no packets from new links, such as the bridge of a new network",
+      ),
+    );
+  return findings;
 }
 
 /** Reports tables of the kernel that are nearly full. The kernel drops packets when they are full. */

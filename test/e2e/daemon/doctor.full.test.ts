@@ -46,7 +46,7 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
       assert.deepEqual(await complaints(daemon), []);
 
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "0");
-      assert.match((await complaints(daemon)).join(), /^way out: IPv4: up0, where forwarding is off/);
+      assert.match((await complaints(daemon)).join(), /^forwarding: up0: off/);
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "1");
 
       const name = linksIn(netns).find((link) => link.startsWith("veth")) ?? "";

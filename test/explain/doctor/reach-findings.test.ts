@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
 import {
+  linkForwardingFindings,
   nameserverFinding,
   tableFindings,
   wayOutFindings,
@@ -24,13 +25,11 @@ const gateway = parseAddress("192.0.2.1");
 const router6 = parseAddress("fe80::1");
 
 /** Returns the findings of a host as `CHECK LEVEL: FOUND`. */
-function found(ways: { readonly 4?: WayOut; readonly 6?: WayOut }, more: Partial<FixedFacts> = {}, off = "") {
+function found(ways: { readonly 4?: WayOut; readonly 6?: WayOut }, more: Partial<FixedFacts> = {}) {
   const facts = Object.assign(new FixedFacts(), more);
   if (ways[4] !== undefined) facts.waysOut.set(4, ways[4]);
   if (ways[6] !== undefined) facts.waysOut.set(6, ways[6]);
-  facts.sysctls.set("net/ipv4/ip_forward", "1");
-  facts.sysctls.set(`net/ipv4/conf/${off}/forwarding`, "0");
-  return wayOutFindings(facts, true).map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
+  return wayOutFindings(facts).map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
 }
 
 const table: readonly (readonly [
@@ -76,11 +75,19 @@ for (const [what, ways, expected] of table)
     for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? "", pattern);
   });
 
-test("the way out: an interface that is down, or that does not forward", () => {
+test("the way out: an interface that is down", () => {
   assert.match(found({}, { down: ["eth1"] }).join(), /^way out problem: .* eth1 is down$/);
-  assert.match(
-    found({ 4: { link: eth0, gateway } }, {}, "eth0").join(),
-    /problem: eth0, where forwarding is off/,
+});
+
+test("each link that does not forward is named while the host forwards", () => {
+  const facts = new FixedFacts();
+  const links = ["eth1", "weft0", "default"];
+  for (const link of links) facts.sysctls.set(`net/ipv4/conf/${link}/forwarding`, "0");
+  assert.deepEqual(linkForwardingFindings(facts), []);
+  facts.sysctls.set("net/ipv4/ip_forward", "1");
+  assert.deepEqual(
+    linkForwardingFindings(facts).map(({ Check, Level }) => `${Check} ${Level}`),
+    links.map((link) => `forwarding: ${link} problem`),
   );
 });
 
