@@ -93,10 +93,9 @@ export class DnsService {
    * Sets the upstream servers for names that the networks of `sandbox` do not know. May be called before {@link serve}.
    * Until the first call, nothing is forwarded. Lookups that have already started are not affected.
    */
-  forward(sandbox: Id, { servers, ndots, search, ownNetns }: Forwarding): void {
+  forward(sandbox: Id, { servers, search, ownNetns }: Forwarding): void {
     const forwarding: Forwarding = {
       servers: servers.map((server) => ({ ...server })),
-      ...(ndots === undefined ? {} : { ndots }),
       ...(search === undefined ? {} : { search: [...search] }),
       ...(ownNetns === undefined ? {} : { ownNetns }),
     };

@@ -33,7 +33,7 @@ const unknown: Resolution = { kind: "unknown" };
  * The answer for a name that exists but has no record of the wanted type. It contains no SOA record, so clients do not
  * cache it (RFC 2308 §2.2).
  */
-export const noData: Answer = { kind: "answer", rcode: rcode.NOERROR, authoritative: true, records: [] };
+const noData: Answer = { kind: "answer", rcode: rcode.NOERROR, authoritative: true, records: [] };
 const noSuchName: Answer = { kind: "answer", rcode: rcode.NXDOMAIN, authoritative: true, records: [] };
 const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authoritative: false, records: [] };
 

@@ -2,7 +2,7 @@ import type { DnsCounters } from "./counters.ts";
 import type { NameView } from "./name-view.ts";
 import { rcode, readUint16, type Transport } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
-import { asksForBareName, noData, type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
+import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
 import { answerLimit, encodeAnswer, encodeRefusal } from "./response.ts";
 
 /** A complete response message, or undefined if no response is sent. */
@@ -23,25 +23,15 @@ export interface ForwardRequest {
 /** Asks upstream servers. Returns a complete response with the query's id, or undefined if forwarding was cancelled. */
 export type Forward = (request: ForwardRequest) => Reply | Promise<Reply>;
 
-/** Forwards queries that the sandbox's networks cannot answer. */
-export interface Upstreams {
-  readonly forward: Forward;
-  /**
-   * Whether A and AAAA queries for names without a dot are answered here instead of being forwarded. See
-   * Forwarding.ndots.
-   */
-  readonly keepsBareNames: boolean;
-}
-
 export interface ResponderInit {
   /** Returns the sandbox's current view. */
   readonly view: () => NameView;
   readonly random: RandomBelow;
   readonly counters: DnsCounters;
   /**
-   * Returns the sandbox's current upstream servers. Without any, `resolveUnknown` answers queries for unknown names.
+   * Returns how to ask the sandbox's upstream servers. Without any, `resolveUnknown` answers queries for unknown names.
    */
-  readonly upstreams?: () => Upstreams | undefined;
+  readonly upstreams?: () => Forward | undefined;
 }
 
 /** Creates the function that answers the queries of one sandbox. */
@@ -76,10 +66,9 @@ function answer(init: ResponderInit, message: Uint8Array, transport: Transport):
   const view = init.view();
   let resolution = resolve(query.question, view, init.random);
   if (resolution.kind === "unknown") {
-    const upstreams = init.upstreams?.();
-    if (upstreams === undefined) resolution = resolveUnknown(query.question.name, view);
-    else if (upstreams.keepsBareNames && asksForBareName(query.question)) resolution = noData;
-    else return upstreams.forward({ query, transport });
+    const forward = init.upstreams?.();
+    if (forward === undefined) resolution = resolveUnknown(query.question.name, view);
+    else return forward({ query, transport });
   }
   return encodeAnswer(query, resolution, answerLimit(query, transport));
 }

@@ -16,7 +16,7 @@ function tenDotOne(count: number): readonly string[] {
   return Array.from({ length: count }, (_, i) => `10.1.${i >> 8}.${i & 255}`);
 }
 
-function responder(forward?: Forward, keepsBareNames = false) {
+function responder(forward?: Forward) {
   const table = new NameTable();
   table.publish(net.id, idOf(11), { names: ["Web"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net.id, idOf(12), { names: ["many"], addresses: addresses(...tenDotOne(300)) });
@@ -24,8 +24,7 @@ function responder(forward?: Forward, keepsBareNames = false) {
   const view = createView(table, [net]);
   const counters = newCounters();
   const init = { view: () => view, random: seeded(7), counters };
-  const upstreams = forward === undefined ? undefined : { forward, keepsBareNames };
-  return { respond: createResponder({ ...init, upstreams: () => upstreams }), counters };
+  return { respond: createResponder({ ...init, upstreams: () => forward }), counters };
 }
 
 async function ask(message: Buffer, transport: Transport = "udp") {
@@ -159,23 +158,14 @@ test("only queries for unknown names are forwarded", async () => {
   assert.deepEqual([counters.tcpMessages, counters.udpMessages, counters.replies[0]], [1, 1, 2]);
 });
 
-test("A and AAAA queries for names without a dot are not forwarded if keepsBareNames is set", async () => {
+test("an unknown name is forwarded, with or without a dot", async () => {
   const forward: Forward = () => Buffer.from([1, 2, 0x81, 0x85]);
-  const table: readonly (readonly [name: string, type: RecordType, keeps: boolean, forwarded: boolean])[] = [
-    ["nobody", "A", true, false],
-    ["nobody", "AAAA", true, false],
-    ["nobody", "MX", true, true],
-    ["nobody.org", "A", true, true],
-    [".", "A", true, true],
-    ["nobody", "A", false, true],
-  ];
-  for (const [name, type, keeps, forwarded] of table) {
-    const reply = await responder(forward, keeps).respond(queryFor(name, type), "udp");
-    assert.equal(reply?.length === 4, forwarded, `${name} ${type}`);
-    if (forwarded) continue;
-    const { rcode, answers } = decodeResponse(reply);
-    assert.deepEqual([rcode, answers], ["NOERROR", []]);
-  }
+  const types: readonly RecordType[] = ["A", "AAAA", "MX"];
+  for (const name of ["printer", "printer.org", "."])
+    for (const type of types) {
+      const reply = await responder(forward).respond(queryFor(name, type), "udp");
+      assert.equal(reply?.length, 4, `${name} ${type}`);
+    }
 });
 
 test("an exception is answered with SERVFAIL and counted", async () => {

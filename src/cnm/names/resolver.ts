@@ -18,7 +18,7 @@ import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "..
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import type { EndpointAttachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { fullHostname, resolverOptions, searchDomains } from "../sandboxes/sandbox-files.ts";
+import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
@@ -46,7 +46,6 @@ export interface ForwardingSpec {
   readonly netns: NetnsRef;
   /** The `netns` of each server is a NetnsRef here, not a path. */
   readonly servers: readonly UpstreamServer[];
-  readonly ndots?: number;
   readonly search: readonly string[];
 }
 
@@ -84,13 +83,11 @@ export function resolverPlan(
       ...sandbox.extraHosts.map(({ name, address }) => ({ alias: name, address })),
     ],
   };
-  const ndots = ndotsOf(sandbox);
   const forwarding: ForwardingSpec = {
     sandbox: id,
     netns,
     servers: upstreamServers(sandbox, attachments, netns),
     search: searchDomains(sandbox),
-    ...(ndots === undefined ? {} : { ndots }),
   };
   const within = [netnsIdentityOf(netns)]; // the same for all, so that they are replaced together
   const table = sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port);
@@ -122,12 +119,6 @@ function upstreamServers(
     ...server,
     netns: hostNetns,
   }));
-}
-
-/** Returns the `ndots` that the user or the host has set, or undefined for weft's own default. */
-function ndotsOf(sandbox: SandboxRecord): number | undefined {
-  const option = resolverOptions(sandbox).findLast((one) => one.startsWith("ndots:"));
-  return option === undefined ? undefined : Number(option.slice("ndots:".length));
 }
 
 /**
@@ -177,12 +168,11 @@ export function nameHandlers(
   pathOf: (netns: NetnsRef) => string,
 ): readonly HeldHandler[] {
   const forward = async ({ spec }: HeldObject) => {
-    const { sandbox, netns, servers, ndots, search } = spec as ForwardingSpec; // only resolverPlan makes this type
+    const { sandbox, netns, servers, search } = spec as ForwardingSpec; // only resolverPlan makes this type
     dns.forward(sandbox, {
       servers: servers.map((server) => ({ ...server, netns: pathOf(server.netns) })),
       ownNetns: pathOf(netns),
       search,
-      ...(ndots === undefined ? {} : { ndots }),
     });
   };
   // The resolver replaces a former view or publication in one step, so `change` can do the same as `acquire`.

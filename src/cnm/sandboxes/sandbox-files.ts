@@ -72,7 +72,7 @@ export function searchDomains({ dnsSearch, hostResolvConf }: SandboxRecord): rea
 }
 
 /** Returns the user's resolver options for a sandbox, or else the host's. */
-export function resolverOptions({ dnsOptions, hostResolvConf }: SandboxRecord): readonly string[] {
+function resolverOptions({ dnsOptions, hostResolvConf }: SandboxRecord): readonly string[] {
   const options = dnsOptions.length > 0 ? dnsOptions : parseResolvConf(hostResolvConf).options;
   return options.filter(isValidOption);
 }

@@ -2,7 +2,7 @@ import type { Id } from "../../core/index.ts";
 import { FairShare } from "../fair-share.ts";
 import { rcode, recordType } from "../protocol.ts";
 import { copyQuery, type Query } from "../query.ts";
-import type { ForwardRequest, Reply, Upstreams } from "../responder.ts";
+import type { Forward, ForwardRequest, Reply } from "../responder.ts";
 import { answerLimit, encodeRefusal } from "../response.ts";
 import { AnswerCache, type CacheLimits, defaultCacheLimits } from "./answer-cache.ts";
 import { encodeClientAnswer } from "./client-answer.ts";
@@ -58,7 +58,7 @@ interface SandboxForwarding {
   readonly set: UpstreamSet;
   /** Includes the sandbox's share of the sockets. */
   readonly tools: LookupTools;
-  readonly upstreams: Upstreams;
+  readonly forward: Forward;
 }
 
 /** A query that waits for a lookup. */
@@ -111,22 +111,19 @@ export class Forwarder {
         sandbox,
         set: this.#sets.acquire(servers),
         tools: { ...this.#init, places: this.#sockets.of(sandbox) },
-        upstreams: {
-          keepsBareNames: (forwarding.ndots ?? 0) > 0,
-          forward: withSearch((request) => {
-            const current = this.#sandboxes.get(sandbox); // a search has several queries, and `own` may be gone meanwhile
-            return current === undefined ? undefined : this.#forward(current, request);
-          }, forwarding.search ?? []),
-        },
+        forward: withSearch((request) => {
+          const current = this.#sandboxes.get(sandbox); // a search has several queries, and `own` may be gone meanwhile
+          return current === undefined ? undefined : this.#forward(current, request);
+        }, forwarding.search ?? []),
       };
       this.#sandboxes.set(sandbox, own);
     }
     if (before !== undefined) this.#sets.release(before.set);
   }
 
-  /** Returns the upstream servers of `sandbox`, or undefined if it has none. */
-  upstreamsOf(sandbox: Id): Upstreams | undefined {
-    return this.#sandboxes.get(sandbox)?.upstreams;
+  /** Returns how to ask the upstream servers of `sandbox`, or undefined if it has none. */
+  upstreamsOf(sandbox: Id): Forward | undefined {
+    return this.#sandboxes.get(sandbox)?.forward;
   }
 
   /** Removes `sandbox`. Its waiting queries get no answer. Lookups that no other sandbox waits for are cancelled. */

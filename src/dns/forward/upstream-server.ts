@@ -21,16 +21,7 @@ export interface UpstreamServer {
 export interface Forwarding {
   /** In the order in which they are asked. If the list is empty, nothing is forwarded. */
   readonly servers: readonly UpstreamServer[];
-  /**
-   * The resolver option `ndots`, if the user or the host has set it. If it is above 0, A and AAAA queries for names
-   * without a dot get an empty answer and are not forwarded, so that the client goes on to its search domains. Docker
-   * does the same (moby: daemon/libnetwork/resolver.go, serveDNS).
-   */
-  readonly ndots?: number;
-  /**
-   * The sandbox's search domains. Names without a dot are also looked up in them, unless `ndots` is above 0 and the
-   * client does so.
-   */
+  /** The sandbox's search domains. Names without a dot are also looked up in them. */
   readonly search?: readonly string[];
   /**
    * Path of the sandbox's own network namespace. In it, {@link resolverAddress} is this resolver, which must not ask

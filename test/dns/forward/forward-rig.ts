@@ -31,7 +31,7 @@ export class ForwardRig {
 
   /** Forwards a query of the sandbox `who`. Returns the encoded answer. */
   async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
-    return this.forwarder.upstreamsOf(who)?.forward({ query: asking(query), transport });
+    return this.forwarder.upstreamsOf(who)?.({ query: asking(query), transport });
   }
 
   /** Forwards a query of the sandbox `who`. Returns the decoded answer. */

@@ -13,7 +13,7 @@ const query = queryFor("www.example.org");
 
 test("a forwarded query has weft's EDNS size, a name in lower case, and the client's RD, CD and DO flags", () => {
   const { sockets, forwarder } = new ForwardRig([a]);
-  const forward = forwarder.upstreamsOf(sandbox)?.forward;
+  const forward = forwarder.upstreamsOf(sandbox);
   void forward?.({
     query: asking(queryFor("wWw.Example.org", "A", opt(4096, { flags: 0x8000 }))),
     transport: "udp",
@@ -73,7 +73,7 @@ test("cached answers have decreasing TTLs and expire", async () => {
   await first;
   rig.timers.advance(20_999);
   const upstreams = rig.forwarder.upstreamsOf(sandbox);
-  const reply = upstreams?.forward({ query: asking(query), transport: "udp" });
+  const reply = upstreams?.({ query: asking(query), transport: "udp" });
   assert.ok(reply instanceof Uint8Array, "no turn of the event loop");
   const [record] = decodeResponse(reply).answers ?? [];
   assert.equal(record !== undefined && "ttl" in record ? record.ttl : 0, 40);
@@ -338,17 +338,4 @@ test("zone transfers, TKEY and TSIG queries are refused", async () => {
     assert.equal((await rig.ask(queryFor("example.org", type))).rcode, "REFUSED", type);
   }
   assert.equal(rig.sockets.sent.length, 0);
-});
-
-test("names without a dot are forwarded unless ndots is set", () => {
-  const rig = new ForwardRig([a]);
-  for (const [ndots, keeps] of [
-    [undefined, false],
-    [0, false],
-    [1, true],
-    [5, true],
-  ] as const) {
-    rig.forwarder.set(sandbox, { servers: servers(a), ...(ndots === undefined ? {} : { ndots }) });
-    assert.equal(rig.forwarder.upstreamsOf(sandbox)?.keepsBareNames, keeps);
-  }
 });
