@@ -14,7 +14,7 @@ export function planVip(
 ): readonly KernelObject[] {
   const family = familyOf(vip);
   const own = targets.filter(({ address }) => familyOf(address) === family);
-  // A sandbox's table has no other client, so a single slot keeps the sandbox with the same task.
+  // The sandbox counts as one client, also if it forwards for others. So a single slot keeps the sandbox with the same task.
   const slots = balance === "client" ? slotsByKey([netns], own) : slotsInTurn(own);
   return serviceObjects(
     netns,

@@ -53,7 +53,7 @@ const addressType = { ip: "ipv4_addr", ip6: "ipv6_addr" } as const;
 const slotType = { integer: 32, order: "host" } as const;
 const slotField = { numgen: "inc", modulus: 1 } as const;
 
-/** The tables that translate VIPs in a client's namespace. They translate all protocols and ports. */
+/** The tables that translate VIPs in a client's namespace. They translate all protocols and ports, also in forwarded packets. */
 export const vipTables: Readonly<Record<Family, BalancerTable>> = { 4: vipTable("ip"), 6: vipTable("ip6") };
 
 /** The tables that lead a host's ports of the routing mesh to tasks. The client's address stays. */
@@ -65,6 +65,7 @@ export const meshTables: Readonly<Record<Family, BalancerTable>> = {
 function vipTable(family: TableFamily): BalancerTable {
   const [address, field] = [addressType[family], `${family} daddr` as const];
   const vip = payload(field);
+  const entry = rules(family, [[verdictMap(vip, "services")]]);
   return {
     family,
     table: serviceTableName,
@@ -77,7 +78,8 @@ function vipTable(family: TableFamily): BalancerTable {
       },
     },
     chains: {
-      output: { hook: natHook("output"), rules: rules(family, [[verdictMap(vip, "services")]]) },
+      prerouting: { hook: natHook("prerouting"), rules: entry },
+      output: { hook: natHook("output"), rules: entry },
       ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
     },
   };

@@ -17,7 +17,12 @@ export interface Call {
   /** The client's own address and port. Several calls may have the same. */
   readonly from?: readonly [address: string, port: number];
   readonly patienceMs?: number;
+  /** The mark that the client's socket gives its packets. */
+  readonly mark?: number;
 }
+
+/** Of asm-generic/socket.h. */
+const SO_MARK = 36;
 
 /** Opens a socket of the family of `address` that does not block. Node itself has no SCTP. */
 export function openSocket(place: Place, address: string, protocol: PortProtocol): number {
@@ -33,10 +38,11 @@ export type Ask = () => Promise<string>;
 
 /** Runs `work` with one flow from a namespace, and closes the flow afterwards. */
 export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => Promise<T>): Promise<T> {
-  const { address, port = taskPort, protocol = "tcp", from, patienceMs = 30_000 } = call;
+  const { address, port = taskPort, protocol = "tcp", from, mark, patienceMs = 30_000 } = call;
   const what = `${protocol} from ${place.name} to ${address} port ${port}`;
   const fd = openSocket(place, address, protocol);
   try {
+    if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
     if (from !== undefined) sys.bind(fd, socketAddress(parseAddress(from[0]), from[1]), what);
     sys.connectNow(fd, socketAddress(parseAddress(address), port), what);
     return await work(async () => {

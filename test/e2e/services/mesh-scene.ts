@@ -60,6 +60,24 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
             }),
           );
         });
+      await t.test("the task's own marks do not change where its packets go", async () => {
+        await serve(placeAt("neighbour", neighbour.path), neighbourAddresses);
+        const task = placeAt("task", three.sandbox.key);
+        for (const { family, protocol } of ways)
+          for (const mark of [1, 0x100, 51_820, 0x8_0000, 0x7fff_ffff])
+            assert.equal(
+              await ask(task, { protocol, mark, address: neighbourAddresses[family] }),
+              `neighbour ${underlayOf(3)[family]}`,
+            );
+      });
+      await t.test("the task's own rules may set and check the marks of answers", async () => {
+        const chain = (hook: string, rule: string) =>
+          `chain ${hook} { type filter hook ${hook} priority 200; meta l4proto { tcp, udp, sctp } ${rule}; };`;
+        const chains = [chain("output", "meta mark set 7"), chain("postrouting", "meta mark != 7 drop")];
+        await runProgram(three.sandbox.key, "nft", [`table inet own { ${chains.join(" ")} }`]);
+        await assertAnswers();
+        await runProgram(three.sandbox.key, "nft", ["delete table inet own"]);
+      });
       await t.test("a deleted link of the task comes back with its table", async () => {
         await runProgram(three.sandbox.key, "ip", ["link", "delete", "eth0"]);
         assert.deepEqual(await three.host.controller.repair(), []);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runProgram } from "../../peers/programs.ts";
+import { placeAt } from "../../place.ts";
 import { families } from "../attack.ts";
 import { ask, converse } from "./conversation.ts";
 import { taskOf } from "./task-servers.ts";
@@ -52,6 +53,26 @@ test("a VIP spreads flows over its tasks", (t) =>
       assert.equal(await hasVip(), false);
     });
     assert.deepEqual(await host.controller.drift(), []);
+  }));
+
+test("a VIP works for the clients of a sandbox that is their gateway", () =>
+  withVip(async ({ host, client: gateway }) => {
+    const { controller } = host;
+    const ipam = { subnets: [{ subnet: "10.89.0.0/24" }, { subnet: "fd89::/64" }] };
+    const network = await controller.createNetwork("bridge", "lan", { ipv6: true, internal: true, ipam });
+    const inner = { ipv4Address: "10.89.0.9", ipv6Address: "fd89::9" };
+    await (await network.createEndpoint("inner", inner)).join(controller.sandbox("client"));
+    const { key } = await controller.createSandbox("behind", { endpoints: [{ network }] });
+    for (const via of Object.values(inner))
+      await runProgram(key, "ip", ["route", "add", "default", "via", via]);
+    await runProgram(gateway.path, "sysctl", ["net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"]);
+    const masquerade = "chain out { type nat hook postrouting priority 100; masquerade; }";
+    await runProgram(gateway.path, "nft", [`table inet own { ${masquerade}; }`]);
+    const behind = placeAt("behind", key);
+    await weigh(host, "a", 1);
+    for (const call of calls) assert.equal(await ask(behind, call), `a ${gateway[call.family]}`);
+    await controller.sandbox("a").endpoints()[0]?.leave();
+    for (const call of calls) await assert.rejects(ask(behind, call), { errnoName: "ECONNREFUSED" });
   }));
 
 for (const family of families)
