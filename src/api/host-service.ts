@@ -154,6 +154,8 @@ export interface ServiceOperations {
   service(reference: string): Promise<Service>;
   /** Returns the tasks by their slots, and in each slot the newest first. */
   tasks(service: string): Promise<readonly Task[]>;
+  /** Returns the tasks of all services. The filters are `id`, `name`, `service`, `node`, `label`, `state` and `desired-state`. */
+  clusterTasks(filters: Filters): Promise<readonly Task[]>;
   /** `version` is the service's version that `spec` is based on. */
   updateService(reference: string, spec: ServiceSpec, version: number): Promise<void>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */

@@ -35,6 +35,7 @@ export {
   parseFlag,
   parsePorts,
   parseWord,
+  wordKey,
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";
 export * from "./schema/index.ts";

@@ -32,7 +32,8 @@ export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) =
       typeof holds === "function" ? (thing: T) => holds(thing, value) : holds.read(value),
     );
     if (isNegated) return (thing: T) => !ofValues.some((ofValue) => ofValue(thing));
-    if (key === "label") return (thing: T) => ofValues.every((ofValue) => ofValue(thing));
+    if (key === "label" || key === "node.label")
+      return (thing: T) => ofValues.every((ofValue) => ofValue(thing));
     return (thing: T) => ofValues.some((ofValue) => ofValue(thing));
   });
   return (thing) => tests.every((test) => test(thing));
@@ -98,6 +99,20 @@ export function parseWord(key: string, value: string, known: readonly string[]):
     "INVALID_OPTION",
     `invalid filter ${key}=${value}: it should be one of ${known.join(", ")}`,
   );
+}
+
+/** Returns a filter whose value is one of the `known` words, in any case. `wordOf` returns an item's word. */
+export function wordKey<T>(
+  key: string,
+  known: readonly string[],
+  wordOf: (thing: T) => string,
+): FilterKey<T> {
+  return {
+    read: (value) => {
+      const word = parseWord(key, value.toLowerCase(), known);
+      return (thing) => wordOf(thing) === word;
+    },
+  };
 }
 
 /**

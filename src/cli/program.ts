@@ -41,9 +41,11 @@ import { WeftCommand } from "./weft-command.ts";
 
 interface CommandEntry {
   readonly name: string;
+  /** The name that the command has in Docker. */
+  readonly alias?: string;
   readonly summary: string;
   /** Adds the command's options and its action. */
-  readonly configure: (command: Command, context: CliContext) => void;
+  readonly configure: (command: WeftCommand, context: CliContext) => void;
 }
 
 const otherHeading = "Other:";
@@ -60,7 +62,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "top", summary: "List the processes of a sandbox", configure: topCommand },
     {
       name: "inspect",
-      summary: "Print details of sandboxes and networks as JSON",
+      summary: "Print details of any object as JSON",
       configure: inspectCommand,
     },
     { name: "attach", summary: "Attach this terminal to a running command", configure: attachCommand },
@@ -73,7 +75,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "sandbox", summary: "Manage sandboxes", configure: sandboxCommand },
   ],
   "Cluster:": [
-    { name: "cluster", summary: "Create, join or leave a cluster of hosts", configure: clusterCommand },
+    {
+      name: "cluster",
+      alias: "swarm",
+      summary: "Create, join or leave a cluster of hosts",
+      configure: clusterCommand,
+    },
     { name: "node", summary: "Manage the nodes of the cluster", configure: nodeCommand },
     { name: "service", summary: "Run containers on the cluster's nodes", configure: serviceCommand },
     { name: "stack", summary: "Run the services of a Compose file", configure: stackCommand },
@@ -116,9 +123,10 @@ const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
 
 /** Runs a command line and prints its error. Returns the exit status. */
 export async function runCli(
-  argv: readonly string[],
+  words: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
+  const argv = withoutContainerWord(words);
   const context = new CliContext(environment);
   try {
     await perform(argv, context);
@@ -185,9 +193,10 @@ export function weftProgram(context: CliContext, only?: string): Command {
     })
     .addHelpText("after", topExamples);
   for (const [heading, entries] of Object.entries(commands))
-    for (const { name, summary, configure } of entries) {
+    for (const { name, alias, summary, configure } of entries) {
       const command = program.command(name).description(summary).helpGroup(heading);
-      if (only === undefined || only === name) configure(command, context);
+      if (alias !== undefined) command.alias(alias);
+      if (only === undefined || only === name || only === alias) configure(command, context);
     }
   for (const [name, configure] of Object.entries(hiddenCommands))
     configure(program.command(name, { hidden: true }), context);
@@ -206,6 +215,15 @@ Examples:
   weft rm -f hello && weft network rm web            remove everything
 
 Run \`weft COMMAND --help\` for more about a command.`;
+
+/** Turns Docker's long form of a command into the short one: `container stop` into `stop`, and `container ls` into `ps`. */
+function withoutContainerWord(argv: readonly string[]): readonly string[] {
+  const commandWords = commandsIn(argv);
+  const [first, second = "--help", ...rest] = commandWords;
+  if (first !== "container") return argv;
+  const shortNames: Readonly<Record<string, string>> = { ls: "ps", list: "ps", remove: "rm" };
+  return [...argv.slice(0, -commandWords.length), shortNames[second] ?? second, ...rest];
+}
 
 /** Returns the words of `argv` from the first one that is not an option of weft itself. */
 function commandsIn(argv: readonly string[]): readonly string[] {

@@ -3,6 +3,7 @@ import type { Filters } from "../api/index.ts";
 import { parseByteSize } from "../core/index.ts";
 import type { CliEnvironment } from "./context.ts";
 import { UsageError } from "./failures.ts";
+import { adviceFor } from "./lacking-words.ts";
 
 /**
  * A command that also takes switches in Docker's form (`--internal=false`, `--rm=true`), and that reports a wrong command
@@ -10,6 +11,7 @@ import { UsageError } from "./failures.ts";
  */
 export class WeftCommand extends Command {
   #endsAtOperand = false;
+  #hasOptionsAfterName = false;
 
   override createCommand(name?: string): WeftCommand {
     return new WeftCommand(name);
@@ -21,6 +23,9 @@ export class WeftCommand extends Command {
       .replace(/^error: /, "")
       .replaceAll(/\s*\n\s*/g, " ")
       .replace(/\.$/, "");
+    const [, kind, word = ""] = /^unknown (command|option) '([^'=]+)/.exec(line) ?? [];
+    const advice = adviceFor(commandPath(this), word);
+    if (advice !== undefined) throw new UsageError(`unknown ${kind} '${word}': ${advice}`);
     throw new UsageError(`${line}; see \`${commandPath(this)} --help\``);
   }
 
@@ -29,8 +34,18 @@ export class WeftCommand extends Command {
     return super.passThroughOptions(passThrough);
   }
 
+  /** Like {@link passThroughOptions}, but the first operand is a name, which options may follow. They end at the second operand. */
+  passThroughAfterName(): this {
+    this.#hasOptionsAfterName = true;
+    return this.passThroughOptions();
+  }
+
   override parseOptions(argv: string[]): ReturnType<Command["parseOptions"]> {
-    return super.parseOptions(this.#withoutSwitchValues(argv));
+    const parsed = super.parseOptions(this.#withoutSwitchValues(argv));
+    const [name, ...rest] = parsed.operands;
+    if (!this.#hasOptionsAfterName || name === undefined) return parsed;
+    const { operands, unknown } = super.parseOptions(this.#withoutSwitchValues(rest));
+    return { operands: [name, ...operands], unknown };
   }
 
   /** Replaces `--flag=true` by `--flag`, and `--flag=false` by `--no-flag` if that option exists, or by nothing. */
@@ -43,18 +58,18 @@ export class WeftCommand extends Command {
       const { option, takesNext } = optionOf(this, word);
       const equals = word.indexOf("=");
       if (option !== undefined && !option.required && !option.optional && equals > 0)
-        result.push(...this.#switchWords(word.slice(0, equals), word.slice(equals + 1)));
+        result.push(...this.#switchWords(option, word.slice(0, equals), word.slice(equals + 1)));
       else result.push(word);
       if (takesNext) result.push(...argv.slice(++at, at + 1));
     }
     return result;
   }
 
-  #switchWords(name: string, value: string): string[] {
+  #switchWords(option: Option, name: string, value: string): string[] {
     if (["true", "1", "t"].includes(value.toLowerCase())) return [name];
     // Commander refuses the word as an unknown option.
     if (!["false", "0", "f"].includes(value.toLowerCase())) return [`${name}=${value}`];
-    const negative = `--no-${name.replace(/^-+/, "")}`;
+    const negative = `--no-${option.name()}`;
     return this.options.some(({ long }) => long === negative) ? [negative] : [];
   }
 }
@@ -106,7 +121,7 @@ export interface FieldOption<Value> {
   readonly flags: string;
   readonly help: string;
   readonly isHidden?: boolean;
-  /** Reads the option's text. `former` is the value from the option's earlier uses. A switch has no text and sets true. */
+  /** Reads the option's text. `former` is the value from the option's earlier uses. A switch has no text. Without this function it sets true, or false as `--no-NAME`. */
   parse?(text: string, former: Value | undefined, environment: CliEnvironment): Value;
 }
 
@@ -167,6 +182,11 @@ export function hidden<Value>(option: FieldOption<Value>): FieldOption<Value> {
   return { ...option, isHidden: true };
 }
 
+/** Returns an option under the name that it has in Docker, such as `--env-add`. The help does not list it. */
+export function renamed<Value>(name: string, option: FieldOption<Value>): FieldOption<Value> {
+  return hidden({ ...option, flags: option.flags.replace(/^.*--[\w-]+/, name) });
+}
+
 /** Adds the options of a table to `command`, under `heading` in its help. */
 export function addFieldOptions(
   command: Command,
@@ -177,7 +197,10 @@ export function addFieldOptions(
   for (const [field, fieldOptions] of Object.entries(options)) {
     for (const { flags, help, isHidden = false, parse } of [fieldOptions].flat()) {
       const option = new Option(flags, help).hideHelp(isHidden).helpGroup(heading);
-      if (parse !== undefined) option.argParser((value, former) => parse(value, former, environment));
+      if (parse !== undefined) {
+        option.argParser((value, former) => parse(value, former, environment));
+        option.negate = false; // commander would give the field of `--no-NAME` the default true
+      }
       // Commander stores the value under this name. Options for the same field share one value.
       option.attributeName = () => field;
       command.addOption(option);

@@ -14,6 +14,7 @@ export {
 } from "./feature.ts";
 export { assignAddresses, freeAll } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
+export { findNode } from "./manager/find-node.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf } from "./manager/records.ts";

@@ -23,10 +23,15 @@ export class ContainerRegistry {
   readonly #unwritten = new Set<Id>();
   /** A name is taken as soon as the creation begins. */
   readonly #names = new Map<string, Id>();
+  readonly #adviceFor: (reference: string) => string | undefined;
 
-  /** Reads the records from the store. Throws STORE for a record that does not fit the schema. */
-  constructor(own: OwnRecords) {
+  /**
+   * Reads the records from the store. `adviceFor` says what else an unknown name may mean. Throws STORE for a record that does not fit
+   * the schema.
+   */
+  constructor(own: OwnRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
     this.#own = own;
+    this.#adviceFor = adviceFor;
     for (const { key, value } of own.range()) {
       const record = readRecord(ContainerRecord, `of container ${key}`, value);
       this.#records.set(record.id, record);
@@ -63,8 +68,9 @@ export class ContainerRegistry {
   find(reference: string): ContainerRecord {
     const id = this.#names.get(reference) ?? findByPrefix(this.#records.keys(), reference);
     const record = id === undefined ? undefined : this.#records.get(id);
-    if (record === undefined) throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${reference}`);
-    return record;
+    if (record !== undefined) return record;
+    const advice = this.#adviceFor(reference);
+    throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${reference}${advice ? `; ${advice}` : ""}`);
   }
 
   /** Returns the record of a container that existed before. Throws SANDBOX_NOT_FOUND if it has been removed since. */

@@ -241,6 +241,7 @@ export const errorCatalogue = {
     "The manager reaches no majority of the managers, so the cluster takes no changes. `weft doctor` says what to do.",
   ),
   KEYS_CHANGING: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
+  TASK_NOT_FOUND: entry("NotFound", "No task of a service has this name or id."),
   SERVICE_NOT_FOUND: entry("NotFound", "The cluster has no service with this name or id."),
   SERVICE_EXISTS: entry("Conflict", "The cluster has a service with this name already."),
   SERVICE_CHANGED: entry("Conflict", "Somebody else changed the service at the same time. Try again."),

@@ -26,6 +26,7 @@ import {
   RuntimeExecutor,
   serviceFeature,
   TaskAgent,
+  whereTasksRun,
 } from "../services/index.ts";
 import {
   controllerOptions,
@@ -246,7 +247,7 @@ async function open(
   const launcher = new Launcher({ root: realpathSync(root) }); // the OCI runtime refuses symbolic links
   undo.push(() => launcher.close());
 
-  const registry = new ContainerRegistry(controller.own("sandboxes"));
+  const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
   const onError = (what: string, error: unknown) =>
     log.error({ component: "sandboxes", what, err: error }, "failed");
   const manager = new ContainerManager({

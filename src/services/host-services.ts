@@ -10,15 +10,17 @@ import type {
   Task,
   TaskOutput,
 } from "../api/index.ts";
-import { filterBy, hasLabel, identityKeys } from "../api/index.ts";
+import { filterBy, hasLabel, identityKeys, wordKey } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
-import { type Clock, type Id, namingPart, parseTime, shortId, timeText, WeftError } from "../core/index.ts";
+import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
 import { overlayRequest } from "../networks/index.ts";
 import { sandboxRequest } from "./agent/runtime-executor.ts";
 import { Services } from "./manager/services.ts";
-import { hasEnded, type ServiceRecord, type TaskRecord, taskTable } from "./records.ts";
+import { type ServiceRecord, taskTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
+import { findTasks, taskViews } from "./task-list.ts";
+import { tasksCalled } from "./task-names.ts";
 
 /** The operations on the services of the cluster. They need a manager. */
 export class HostServices implements ServiceOperations {
@@ -41,7 +43,7 @@ export class HostServices implements ServiceOperations {
     const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ spec }, value) => hasLabel(spec.Labels, value),
-      mode: ({ spec }, value) => spec.Mode === value,
+      mode: wordKey("mode", ["replicated", "global"], ({ spec }) => spec.Mode),
     });
     const found = services
       .all()
@@ -56,35 +58,12 @@ export class HostServices implements ServiceOperations {
   }
 
   async tasks(reference: string): Promise<readonly Task[]> {
-    const services = this.#services;
-    const service = services.find(reference);
-    const nodes = new Map(this.#node.manager.nodes().map(({ id, hostname }) => [id, hostname]));
-    const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? shortId(node)));
-    const trouble = (task: TaskRecord) => {
-      const status =
-        task.node === undefined || hasEnded(task) ? undefined : this.#node.manager.statusOf(task.node);
-      return status === undefined || status.state === "ready"
-        ? ""
-        : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
-    };
-    return taskTable
-      .find(this.#node.manager.store, "service", service.id)
-      .toSorted(
-        (a, b) =>
-          a.slot - b.slot || (a.onlyNode ?? "").localeCompare(b.onlyNode ?? "") || b.created - a.created,
-      )
-      .map((task) => ({
-        Id: task.id,
-        Name: task.name,
-        Service: service.spec.Name,
-        Slot: task.slot,
-        Node: hostname(task),
-        DesiredState: task.desiredState,
-        State: task.state,
-        Message: task.message || trouble(task),
-        Created: timeText(task.created),
-        Changed: timeText(task.changed),
-      }));
+    const { id } = this.#services.find(reference);
+    return taskViews(this.#node, taskTable.find(this.#node.manager.store, "service", id));
+  }
+
+  async clusterTasks(filters: Filters): Promise<readonly Task[]> {
+    return taskViews(this.#node, findTasks(this.#node, filters));
   }
 
   async *serviceLogs(
@@ -92,14 +71,21 @@ export class HostServices implements ServiceOperations {
     { tail, since, follow, signal }: LogQuery,
   ): AsyncIterable<TaskOutput> {
     const services = this.#services;
+    const isService = services.all().some(({ spec }) => spec.Name === reference);
+    const [task] = isService ? [] : tasksCalled(services.tasks(), reference);
     const request = {
-      service: services.find(reference).id,
+      service: task?.service ?? services.find(reference).id,
       manager: this.#node.records.joined.node,
       follow,
       tail,
       since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
-    yield* services.logs.read(request, signal);
+    for await (const line of services.logs.read(request, signal)) {
+      // The reference may name one task or one slot, and a slot gets new tasks.
+      const isWanted =
+        task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);
+      if (isWanted) yield line;
+    }
   }
 
   async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {

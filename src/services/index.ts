@@ -7,3 +7,4 @@ export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
 export { serviceFeature } from "./service-feature.ts";
+export { whereTasksRun } from "./task-names.ts";

@@ -118,6 +118,11 @@ export function taskName(service: string, slot: number, id: Id): string {
   return `${service}.${slot === 0 ? "" : `${slot}.`}${shortId(id)}`;
 }
 
+/** Returns the name of a task's service, which may have been removed. A service's name has no dot. */
+export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
+  return name.slice(0, name.indexOf("."));
+}
+
 /** Returns the key of a task's record. */
 export function taskKey({ id, node }: { readonly id: string; readonly node?: Id | undefined }): string {
   return `${node ?? "waiting"}/${id}`;

@@ -167,12 +167,13 @@ export const sampleWebService: Service = {
   ClosedPorts: [],
 };
 
-const sampleTask: Task = {
+export const sampleTask: Task = {
   Id: id,
   Name: "web.1.1f1f1f1f1f1f",
   Service: "web",
   Slot: 1,
   Node: "east",
+  Networks: ["app"],
   DesiredState: "running",
   State: "running",
   Message: "",
@@ -270,6 +271,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     services: async () => [sampleWebService],
     service: async () => sampleWebService,
     tasks: async () => [sampleTask],
+    clusterTasks: async () => [sampleTask],
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },

@@ -229,7 +229,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
   ["exec", 125, "missing required argument 'sandbox'; see `weft exec --help`"],
   ["exec db", 125, "missing required argument 'command'; see `weft exec --help`"],
   ["exec -it db true", 125, "the input device is not a TTY"],
-  ["exec -d db true", 125, "unknown option '-d'; see `weft exec --help`"],
+  ["exec -d db true", 125, "unknown option '-d': weft exec always runs in the foreground"],
   [
     "sandbox create x",
     2,

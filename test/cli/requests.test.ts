@@ -359,7 +359,7 @@ for (const [line, ...expected] of table) {
       service: { plan },
     });
     assert.deepEqual(withoutUndefined(calls), withoutUndefined(expected));
-    assert.equal(stderr.replace("weft: warning: slow\n", ""), "");
+    assert.equal(stderr.replace(/^(weft: warning: slow|Joining the cluster at east:2377 …)\n/, ""), "");
     assert.equal(status, 0);
   });
 }

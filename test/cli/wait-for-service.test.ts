@@ -30,6 +30,6 @@ const cases: readonly (readonly [string, Partial<Service>, string])[] = [
 for (const [what, fields, error] of cases)
   test(`the wait for a service ${what} ${error === "" ? "reports no failure" : "fails"}`, async () => {
     const service = async () => ({ ...sampleWebService, ...fields });
-    const { status, stderr } = await weft(["service", "scale", "web=2"], { service: { service } });
+    const { status, stderr } = await weft(["service", "scale", "-q", "web=2"], { service: { service } });
     assert.deepEqual([status, stderr], [error === "" ? 0 : 1, error]);
   });

@@ -168,7 +168,7 @@ clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) 
     /rolled-back: .* exited with status 3/,
   );
   assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
-  assert.match(await one.ok("service", "ls"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);
+  assert.match(await one.ok("service", "ls", "--no-trunc"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);
 });
 
 clusterTest("a service that cannot work says why", async ({ nodes: [one, two] }) => {

@@ -69,7 +69,7 @@ clusterTest(
     const service = "{ command: busybox sleep 1d, stop_grace_period: 0s }";
     const deploy = (services: string) => {
       const file = `{ services: { ${services} }, networks: { default: { external: true, name: shared } } }`;
-      return shell(lab, one, `echo '${file}' | weft stack deploy --prune -c - app 2>&1; echo status $?`);
+      return shell(lab, one, `echo '${file}' | weft stack deploy -q --prune -c - app 2>&1; echo status $?`);
     };
     assert.match(await deploy(`a: ${service}`), /service app_a: network shared not found.*status 1/s);
     await one.ok("network", "create", "-d", "overlay", "shared");

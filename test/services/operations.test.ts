@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { type Filters, ServiceSpec, type ServiceSpecInput, StackSpec } from "../../src/api/index.ts";
-import { HostServices } from "../../src/services/index.ts";
+import { HostServices, whereTasksRun } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
 const { signal } = new AbortController();
@@ -105,4 +105,37 @@ test("the removal of a stack does not wait for the tasks of its next deployment"
   await scene.pass(0.5);
   await services.deployStack("shop", stack);
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
+});
+
+test("users filter the tasks of all services, and learn where a task runs and who is a manager", async () => {
+  const { scene, services, onWorker } = await twoHosts();
+  const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
+  await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
+  await services.createService(specOf("db", "front", on("host1")));
+  await scene.pass(2);
+  const cases: readonly (readonly [Filters, string])[] = [
+    [{}, "db,web"],
+    [{ node: ["self"] }, "db"],
+    [{ node: ["host2"] }, "web"],
+    [{ service: ["web", "db"], "desired-state": ["Running"] }, "db,web"],
+    [{ label: ["tier=front"] }, "web"],
+    [{ name: ["db.1"] }, "db"],
+    [{ "state!": ["running"] }, ""],
+  ];
+  for (const [filters, expected] of cases)
+    assert.equal((await services.clusterTasks(filters)).map(({ Service }) => Service).join(), expected);
+  await assert.rejects(services.clusterTasks({ node: ["host9"] }), { code: "NODE_NOT_FOUND" });
+  await assert.rejects(services.clusterTasks({ state: ["up"] }), { code: "INVALID_OPTION" });
+  await assert.rejects(onWorker.clusterTasks({}), /run this command on a manager: host1 \(.+\)$/);
+
+  const [{ Name, Id, Networks } = assert.fail()] = await services.tasks("web");
+  assert.deepEqual(Networks, ["front"]);
+  const where = (host: number, name: string) => whereTasksRun(scene.host(host).node, name) ?? "";
+  for (const name of ["web", "web.1", Name, Id, Id.slice(0, 12)]) {
+    assert.match(where(1, name), new RegExp(`^task ${Name} runs on host2: `));
+    assert.match(where(2, name), new RegExp(`^task ${Name} runs on this node: `));
+  }
+  assert.match(where(1, "web.2"), /^service web runs no such task: /);
+  assert.match(where(2, "db.1"), /^service db runs no such task on this node: .* on a manager$/);
+  assert.deepEqual([where(1, "we"), where(2, "webs.1"), where(1, "")], ["", "", ""]);
 });

@@ -221,7 +221,11 @@ export class WeftClient extends BaseClient {
   /** Lists a service's tasks by slot, and in each slot the newest first. Ended tasks are there for a while. */
   readonly tasks = (service: string): Promise<readonly api.Task[]> =>
     this.json("GET", "/v1/services/{service}/tasks", { reference: service });
-  /** Returns the output of a service's tasks on all nodes. */
+  /** Lists the tasks of all services, by service and slot. */
+  readonly clusterTasks = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Task[]> => this.json("GET", "/v1/tasks", { query });
+  /** Returns the output of a service's tasks on all nodes, or of one task. */
   readonly serviceLogs = (
     service: string,
     query?: {

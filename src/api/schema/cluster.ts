@@ -17,6 +17,16 @@ const DataPathAddr = z.string().optional().meta({
   description: "The host's address for the packets of overlay networks. Default: AdvertiseAddr.",
 });
 
+const CertificateExpiry = z
+  .number()
+  .int()
+  .min(3600)
+  .meta({ description: "The lifetime of the nodes' certificates in seconds." });
+
+const Availability = z.enum(["active", "pause", "drain"]).meta({
+  description: "Whether the node takes tasks of services: active: yes; pause: no new ones; drain: none.",
+});
+
 /** The settings of a new cluster and its first manager; the body of POST /v1/cluster/init. */
 export const ClusterInit = z
   .strictObject({
@@ -44,6 +54,8 @@ export const ClusterInit = z
     DefaultAddrPools: z.array(AddressPool).default([]).meta({
       description: "Default: subnets of /24 from 10.0.0.0/8, and IPv6 subnets of the cluster's own.",
     }),
+    CertificateExpiry: CertificateExpiry.optional(),
+    Availability: Availability.optional(),
   })
   .meta({ id: "ClusterInit" });
 export type ClusterInit = z.infer<typeof ClusterInit>;
@@ -73,12 +85,6 @@ export const ClusterMembership = z
   .strictObject({ ClusterId: z.string(), NodeId: z.string() })
   .meta({ id: "ClusterMembership" });
 export type ClusterMembership = z.infer<typeof ClusterMembership>;
-
-const CertificateExpiry = z
-  .number()
-  .int()
-  .min(3600)
-  .meta({ description: "The lifetime of the nodes' certificates in seconds." });
 
 const HeartbeatTimeout = z.number().min(3).max(3600).meta({
   description:
@@ -133,10 +139,6 @@ export type NodeRole = z.infer<typeof NodeRole>;
 /** What a host needs to join a cluster. Both fields are those of {@link ClusterJoin}. */
 export const JoinToken = z.strictObject({ Token: z.string(), Manager: z.string() }).meta({ id: "JoinToken" });
 export type JoinToken = z.infer<typeof JoinToken>;
-
-const Availability = z.enum(["active", "pause", "drain"]).meta({
-  description: "Whether the node takes tasks of services: active: yes; pause: no new ones; drain: none.",
-});
 
 /** The keys by which the nodes of a cluster encrypt what they send to each other. */
 export const ClusterKeys = z

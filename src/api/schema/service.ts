@@ -216,11 +216,15 @@ export const Task = z
     Service: z.string(),
     Slot: z.number().int().meta({ description: "Counts a service's replicas from 1. 0 for mode global." }),
     Node: z.string().meta({ description: "The node's hostname. Empty while no node has the task." }),
+    Networks: z.array(z.string()).meta({ description: "The names of its networks." }),
     DesiredState: z.enum(["running", "shutdown"]),
     State: TaskState,
     Message: z.string().meta({ description: "Why the task waits or has ended." }),
     Created: Time,
     Changed: Time,
+    NotBefore: Time.optional().meta({
+      description: "The end of the pause before it replaces an ended task.",
+    }),
   })
   .meta({ id: "Task" });
 export type Task = z.infer<typeof Task>;

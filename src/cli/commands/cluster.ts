@@ -5,7 +5,16 @@ import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole 
 import { familyOf, parseDuration, parsePrefix, systemClock, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
-import { idText, type Listing, listingRenderer } from "../text/listing.ts";
+import { choice } from "../options/service-options.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  idText,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
+import { Progress } from "../text/progress.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import {
   addFieldOptions,
@@ -41,17 +50,26 @@ export function clusterCommand(command: Command, context: CliContext): void {
     .command("rotate")
     .description("Replace the keys now; weft does it every 12 hours by itself")
     .action(() => context.client.rotateClusterKeys());
+  caCommand(command.command("ca"), context);
+}
+
+function caCommand(command: Command, context: CliContext): void {
+  const rotate = async () => {
+    await context.client.rotateClusterCa();
+    await context.printWarnings([
+      "the replacement goes on in the background: weft doctor on a manager shows it. After a theft, follow the steps in SECURITY.md before you change secrets",
+    ]);
+  };
   command
-    .command("ca")
-    .description("Manage the certificate authority of the cluster")
     .command("rotate")
     .description("Replace the authority, the certificates of all nodes, and the join tokens")
-    .action(async () => {
-      await context.client.rotateClusterCa();
-      await context.printWarnings([
-        "the replacement goes on in the background: weft doctor on a manager shows it. After a theft, follow the steps in SECURITY.md before you change secrets",
-      ]);
-    });
+    .action(rotate);
+  command
+    .description("Manage the certificate authority of the cluster")
+    .option("--rotate", "The same as the command rotate")
+    .action((options: { readonly rotate?: boolean }) =>
+      options.rotate === true ? rotate() : command.help(),
+    );
 }
 
 /** The options of `weft cluster init` by the field of the API request that they set. */
@@ -78,6 +96,16 @@ const initOptions = {
     help: "TCP and UDP port by which all hosts talk to each other (default: 7946)",
     parse: count,
   },
+  CertificateExpiry: {
+    flags: "--cert-expiry <duration>",
+    help: "Lifetime of the nodes' certificates (default: 2160h)",
+    parse: seconds,
+  },
+  Availability: choice("--availability <availability>", "Whether this node takes tasks", [
+    "active",
+    "pause",
+    "drain",
+  ]),
 } satisfies OptionsFor<Omit<ClusterInitInput, "DefaultAddrPools">>;
 
 function initCommand(command: Command, context: CliContext): void {
@@ -108,7 +136,10 @@ function joinCommand(command: Command, context: CliContext): void {
       if (Token === undefined)
         throw new UsageError("--token is missing: on a manager, `weft cluster join-token worker` prints it");
       const token = Token === "-" ? await context.readLine() : Token;
-      const { NodeId } = await context.client.joinCluster({ Token: token, Manager: manager, ...addresses });
+      const { NodeId } = await new Progress(context.environment).during(
+        `Joining the cluster at ${manager}`,
+        () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),
+      );
       await context.print(`This host is now node ${idText(NodeId, false)} of the cluster.\n`);
       await warnOfQuorum(context);
     });
@@ -122,7 +153,8 @@ export async function warnOfQuorum(context: CliContext): Promise<void> {
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
-  const { DataPathPort: _, GossipPort: __, ...options } = initOptions;
+  const { AdvertiseAddr, ListenAddr, DataPathAddr } = initOptions;
+  const options = { AdvertiseAddr, ListenAddr, DataPathAddr };
   addFieldOptions(command, context.environment, "Options for a new host:", options)
     .description("Make this host the only manager of the cluster in a backup")
     .argument("<file>", "File from `weft cluster backup`")
@@ -243,16 +275,14 @@ const keyListing: Listing<ClusterKeys["Keys"][number] & Omit<ClusterKeys, "Keys"
 };
 
 function listKeysCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
+  addFormatOption(addColumnFilter(command, keyListing))
     .description("List the keys, without their secrets")
-    .action(async (options: { readonly format?: string }) => {
+    .action(async (options: ListingOptions) => {
       const render = listingRenderer(keyListing, options);
       const { Keys, ...state } = await context.client.clusterKeys();
+      const keys = Keys.map((key) => ({ ...key, ...state }));
       await context.print(
-        render(
-          Keys.map((key) => ({ ...key, ...state })),
-          context.environment.now(),
-        ),
+        render(await filteredByColumns(keyListing, keys, options), context.environment.now()),
       );
     });
 }
@@ -273,9 +303,10 @@ function addPoolOptions(command: Command): Command {
 }
 
 /** Returns the API's field for the options. IPv6 subnets always have /64. Throws UsageError and INVALID_PREFIX. */
-function poolsOf({ defaultAddrPool: blocks = [], defaultAddrPoolMaskLength: length }: PoolOptions): {
+function poolsOf({ defaultAddrPool = [], defaultAddrPoolMaskLength: length }: PoolOptions): {
   readonly DefaultAddrPools?: AddressPool[];
 } {
+  const blocks = defaultAddrPool.flatMap((text) => text.split(","));
   const pools = blocks.map((Base) => ({
     Base,
     Size: familyOf(parsePrefix(Base)) === 4 ? (length ?? 24) : 64,

@@ -1,7 +1,13 @@
 import { Argument, type Command } from "commander";
 import type { Engine, EngineChanges, EngineName } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
-import { type Listing, listingRenderer } from "../text/listing.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
 /** `weft engine …`. */
@@ -28,11 +34,11 @@ export function engineCommand(command: Command, context: CliContext): void {
     .description("Remove weft's networks from an engine")
     .argument("<engine>")
     .action(async (name: string) => report(await context.client.removeEngine(name)));
-  addFormatOption(command.command("ls").alias("list"))
+  addFormatOption(addColumnFilter(command.command("ls").alias("list"), listing))
     .description("List the engines that use weft's networks")
-    .action(async (options: { readonly format?: string }) => {
+    .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
-      const engines = await context.client.engines();
+      const engines = await filteredByColumns(listing, await context.client.engines(), options);
       await context.print(render(engines, context.environment.now()));
       await context.printWarnings(engines.flatMap(({ Problems }) => Problems));
     });

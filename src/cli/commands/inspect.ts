@@ -1,29 +1,64 @@
-import type { Command } from "commander";
-import { isWeftError } from "../../core/index.ts";
+import { type Command, Option } from "commander";
+import type { Task } from "../../api/index.ts";
+import { isWeftError, WeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
+import { idText } from "../text/listing.ts";
 import { addFormatOption, parseTemplate, renderTemplate } from "../text/template.ts";
 
-/** `weft inspect`. If a sandbox and a network have the same name, it prints the sandbox. */
+/** How to find each kind of object. If several objects have a name, the first kind wins. */
+const finders = {
+  sandbox: ({ client }, name) => client.sandbox(name),
+  network: ({ client }, name) => client.network(name),
+  service: ({ client }, name) => client.service(name),
+  node: ({ client }, name) => client.node(name),
+  task: findTask,
+} satisfies Record<string, (context: CliContext, name: string) => Promise<unknown>>;
+
+interface InspectOptions {
+  readonly format?: string;
+  readonly type?: keyof typeof finders | "container";
+}
+
+/** `weft inspect`. */
 export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .argument("<name...>", "Names or IDs of sandboxes or networks")
-    .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
-      const { client } = context;
-      await printObjects(context, names, format, async (name) => {
-        try {
-          return await client.sandbox(name);
-        } catch (error) {
-          if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
-        }
-        try {
-          return await client.network(name);
-        } catch (error) {
-          if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error;
-          throw new ExitError(1, `no such sandbox or network: ${name}`);
-        }
-      });
+    .argument("<name...>", "Names or IDs of sandboxes, networks, services, nodes or tasks")
+    .addOption(
+      new Option("--type <type>", "Look only for this kind").choices([...Object.keys(finders), "container"]),
+    )
+    .action(async (names: readonly string[], { format, type }: InspectOptions) => {
+      const find = type === undefined ? findAny : finders[type === "container" ? "sandbox" : type];
+      await printObjects(context, names, format, (name) => find(context, name));
     });
+}
+
+async function findAny(context: CliContext, name: string): Promise<unknown> {
+  for (const find of Object.values(finders)) {
+    try {
+      return await find(context, name);
+    } catch (error) {
+      if (!isWeftError(error)) throw error;
+      if (error.code === "NOT_IN_CLUSTER") throw new ExitError(1, `no such sandbox or network: ${name}`);
+      if (error.code === "NOT_A_MANAGER" || error.code === "NO_QUORUM")
+        throw new ExitError(
+          1,
+          `no such sandbox or network: ${name}; if it is a service, a node or a task, ${error.message}`,
+        );
+      if (!error.code.endsWith("_NOT_FOUND")) throw error;
+    }
+  }
+  throw new ExitError(1, `no such sandbox, network, service, node or task: ${name}`);
+}
+
+/** Finds a task by its name or id. A slot, such as `web.1`, stands for its newest task. */
+async function findTask({ client }: CliContext, name: string): Promise<Task> {
+  const tasks = await client.clusterTasks();
+  const task = tasks.find(({ Id, Name, Service, Slot }) =>
+    [Id, idText(Id, false), Name, `${Service}.${Slot}`].includes(name),
+  );
+  if (task === undefined) throw new WeftError("TASK_NOT_FOUND", `task ${name} not found`);
+  return task;
 }
 
 /**

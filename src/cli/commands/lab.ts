@@ -7,7 +7,13 @@ import type { ExecInit } from "../../runtime/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { processOptions } from "../options/sandbox-options.ts";
-import { type Listing, listingRenderer } from "../text/listing.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
 import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
@@ -133,7 +139,7 @@ const listing: Listing<NodeLine> = {
 };
 
 function psCommand(command: Command, context: CliContext): void {
-  addFormatOption(command).action(async (options: { readonly format?: string }) => {
+  addFormatOption(addColumnFilter(command, listing)).action(async (options: ListingOptions) => {
     const render = listingRenderer(listing, options);
     const lab = await openLab(context);
     const lineOf = (node: LabNode): NodeLine => ({
@@ -143,7 +149,7 @@ function psCommand(command: Command, context: CliContext): void {
       State: lab.stateOf(node),
       CutFrom: [...lab.lossesOf(node)].map(([other, loss]) => (loss === 100 ? other : `${other} (${loss}%)`)),
     });
-    await context.print(render(lab.nodes.map(lineOf), 0));
+    await context.print(render(await filteredByColumns(listing, lab.nodes.map(lineOf), options), 0));
   });
 }
 

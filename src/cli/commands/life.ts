@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { CliContext } from "../context.ts";
-import { count, markPlannable } from "../weft-command.ts";
+import { addFieldOptions, count, markPlannable, renamed } from "../weft-command.ts";
 
 /** `weft start`. */
 export function startCommand(command: Command, context: CliContext): void {
@@ -13,24 +13,25 @@ interface TimeOptions {
 
 /** `weft stop`. */
 export function stopCommand(command: Command, context: CliContext): void {
-  changeEach(addTimeOption(command), context, (sandbox, { time }: TimeOptions) =>
+  changeEach(addTimeOption(command, context), context, (sandbox, { time }: TimeOptions) =>
     context.client.stopSandbox(sandbox, { timeout: time }),
   );
 }
 
 /** `weft restart`. */
 export function restartCommand(command: Command, context: CliContext): void {
-  changeEach(addTimeOption(command), context, (sandbox, { time }: TimeOptions) =>
+  changeEach(addTimeOption(command, context), context, (sandbox, { time }: TimeOptions) =>
     context.client.restartSandbox(sandbox, { timeout: time }),
   );
 }
 
-function addTimeOption(command: Command): Command {
-  return command.option(
-    "-t, --time <seconds>",
-    "Seconds to wait before SIGKILL (default: the sandbox's --stop-timeout)",
-    count,
-  );
+function addTimeOption(command: Command, { environment }: CliContext): Command {
+  const time = {
+    flags: "-t, --time <seconds>",
+    help: "Seconds to wait before SIGKILL (default: the sandbox's --stop-timeout)",
+    parse: count,
+  };
+  return addFieldOptions(command, environment, "Options:", { time: [time, renamed("--timeout", time)] });
 }
 
 /** `weft kill`. */

@@ -9,6 +9,7 @@ import {
   type ListingOptions,
   labelsText,
   listingRenderer,
+  withFilter,
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import {
@@ -21,10 +22,12 @@ import {
 } from "../weft-command.ts";
 import { warnOfQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
+import { addTaskListOptions, taskListing } from "./tasks.ts";
 
 /** `weft node …`. */
 export function nodeCommand(command: Command, context: CliContext): void {
   listCommand(command.command("ls").alias("list"), context);
+  tasksCommand(command.command("ps"), context);
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
   roleCommand(command.command("promote"), context, "manager");
@@ -51,12 +54,23 @@ const listing: Listing<Node> = {
 };
 
 function listCommand(command: Command, context: CliContext): void {
-  addListingOptions(command, "id, name, label or role")
+  addListingOptions(command, "id, name, label, role, status or availability")
     .description("List the nodes of the cluster")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
       const nodes = await context.client.nodes({ filters: options.filter });
       await context.print(render(nodes, context.environment.now()));
+    });
+}
+
+function tasksCommand(command: Command, context: CliContext): void {
+  addTaskListOptions(command)
+    .description("List the tasks of nodes")
+    .argument("[node...]", "Hostnames or IDs (default: this host)")
+    .action(async (names: readonly string[], options: ListingOptions) => {
+      const render = listingRenderer(taskListing, options);
+      const filters = withFilter(options, "node", names.length === 0 ? ["self"] : names);
+      await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
     });
 }
 
@@ -84,6 +98,14 @@ const updateOptions = {
       throw new InvalidArgumentError("It should be active, pause or drain.");
     },
   },
+  Role: {
+    flags: "--role <role>",
+    help: "worker or manager, as by demote and promote",
+    parse: (text) => {
+      if (text === "worker" || text === "manager") return text;
+      throw new InvalidArgumentError("It should be worker or manager.");
+    },
+  },
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   ConfirmedAddress: {
@@ -91,17 +113,18 @@ const updateOptions = {
     help: "Confirm that the machine at this address is the node, and no thief",
     parse: (text) => text,
   },
-} satisfies OptionsFor<Omit<NodeUpdate, "Role">>;
+} satisfies OptionsFor<NodeUpdate>;
 
 function updateCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", updateOptions)
-    .description("Change a node's availability, labels and name")
+    .description("Change a node's availability, role, labels and name")
     .argument("<node>", "Hostname or ID")
     .action(async (node: string, changes: FieldsOf<typeof updateOptions>) => {
       if (Object.keys(changes).length === 0)
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);
+      if (changes.Role !== undefined) await warnOfQuorum(context);
     });
 }
 

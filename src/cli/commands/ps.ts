@@ -30,7 +30,7 @@ const listing: Listing<SandboxSummary> = {
     { name: "Networks", header: "NETWORKS", value: ({ Networks }) => Networks.join(",") },
     { name: "IPAddresses", header: "IP ADDRESSES", value: ({ IPAddresses }) => IPAddresses.join(",") },
   ],
-  shown: ["ID", "Command", "RunningFor", "Status", "Ports", "Names"],
+  shown: ["ID", "Command", "RunningFor", "Status", "Ports", "Networks", "Names"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 

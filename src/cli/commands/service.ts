@@ -1,11 +1,15 @@
 import type { Command } from "commander";
-import type { Service, Task } from "../../api/index.ts";
-import { durationText, systemClock } from "../../core/index.ts";
+import type { Service } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { write } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import { UsageError } from "../failures.ts";
 import { changedSpec } from "../options/service-change.ts";
-import { addServiceOptions, choice, removalOptions, type ServiceValues } from "../options/service-options.ts";
+import {
+  addChangeOptions,
+  addServiceOptions,
+  choice,
+  type ServiceValues,
+} from "../options/service-options.ts";
 import {
   addListingOptions,
   idText,
@@ -13,15 +17,19 @@ import {
   type ListingOptions,
   labelsText,
   listingRenderer,
+  withFilter,
 } from "../text/listing.ts";
+import { shorten } from "../text/printable.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { addFormatOption } from "../text/template.ts";
-import { addFieldOptions, commandPath, splitAtEquals } from "../weft-command.ts";
+import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
+import { addTaskListOptions, taskListing } from "./tasks.ts";
+import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /** `weft service …`. */
-export function serviceCommand(command: Command, context: CliContext): void {
+export function serviceCommand(command: WeftCommand, context: CliContext): void {
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
@@ -33,60 +41,12 @@ export function serviceCommand(command: Command, context: CliContext): void {
   removeCommand(command.command("rm").alias("remove"), context);
 }
 
-/** The option of commands that wait for a service's tasks. */
-export interface DetachOption {
-  readonly detach?: boolean;
-}
-
-/** Adds the {@link DetachOption}. */
-export function addDetachOption(command: Command): Command {
-  return command.option("-d, --detach", "Do not wait for the tasks");
-}
-
-/** How often a command asks whether its service has settled, in ms. */
-const settledCheckMs = 100;
-
-/** Waits until the last change of a service has reached its tasks. Prints what keeps it from doing so, and throws ExitError then. */
-export async function waitForService(
-  context: CliContext,
-  name: string,
-  { detach }: DetachOption,
-): Promise<void> {
-  while (detach !== true) {
-    const service = await context.client.service(name);
-    const { Settled, Problems, ClosedPorts, UpdateStatus, Spec } = service;
-    const failure = failureOfLastChange(service);
-    if (Settled && failure === undefined) return context.printWarnings([...Problems, ...ClosedPorts]);
-    const reason = failure ?? Problems[0];
-    if (reason !== undefined) {
-      const undo =
-        UpdateStatus?.State === "paused" ? `, or undo it by weft service rollback ${Spec.Name}` : "";
-      await context.printError(
-        `service ${Spec.Name} exists, but ${reason}: see weft service ps ${Spec.Name}${undo}`,
-      );
-      throw new ExitError(1);
-    }
-    await systemClock.sleep(settledCheckMs);
-  }
-}
-
-/** Returns how the last change of a service has failed. Undefined if it has not failed, or if its rollback still runs. */
-function failureOfLastChange({ UpdateStatus, Updated }: Service): string | undefined {
-  if (UpdateStatus === undefined) return undefined;
-  const { State, Message, Changed } = UpdateStatus;
-  if (Message === "") return undefined; // only a failed task gives an update a message
-  if (State === "rolling-back") return undefined;
-  // A change that replaces no task, such as `weft service scale`, keeps the status of the update before it.
-  const isOfEarlierChange = Date.parse(Changed) < Date.parse(Updated);
-  return isOfEarlierChange ? undefined : `its update is ${State}: ${Message}`;
-}
-
 type CreateValues = ServiceValues &
-  DetachOption & { readonly name?: string; readonly Mode?: "replicated" | "global" };
+  WaitOptions & { readonly name?: string; readonly Mode?: "replicated" | "global" };
 
 function createCommand(command: Command, context: CliContext): void {
   const { environment } = context;
-  addDetachOption(command)
+  addWaitOptions(command)
     .description("Create a service: containers that the cluster keeps running")
     .usage("[options] --name NAME [--image IMAGE] [--] [COMMAND [ARG…]]")
     .argument("[command...]", "Program and its arguments")
@@ -105,7 +65,7 @@ function createCommand(command: Command, context: CliContext): void {
       await context.printCreated(
         await context.client.createService(changedSpec({ Name, Mode }, args, given)),
       );
-      await waitForService(context, Name, given);
+      await waitForServices(context, [Name], given);
     });
 }
 
@@ -116,7 +76,8 @@ Examples:
   weft service create --name edge --mode global -p published=80,target=80,mode=host --image nginx
 
 A global service has one task on each node. A port with mode=host is open only on nodes with a task.
---hostname and --env can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.`;
+--hostname and --env can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
+Docker's --limit-memory, --limit-cpu, --limit-pids and --host work too.`;
 
 /** The columns of a list of services. */
 export const serviceListing: Listing<Service> = {
@@ -128,7 +89,17 @@ export const serviceListing: Listing<Service> = {
     {
       name: "Command",
       header: "COMMAND",
-      value: ({ Spec }) => [Spec.Image?.Name ?? [], Spec.Sandbox.Command.Args].flat().join(" "),
+      value: ({ Spec }, { whole }) => {
+        const command = Spec.Sandbox.Command.Args.join(" ");
+        return `${imageText(Spec, whole)} ${whole ? command : shorten(command, 30)}`.trim();
+      },
+    },
+    { name: "Image", header: "IMAGE", value: ({ Spec }, { whole }) => imageText(Spec, whole) },
+    {
+      name: "Networks",
+      header: "NETWORKS",
+      value: ({ Spec: { Sandbox } }) =>
+        Sandbox.NetworkMode || Sandbox.Networks.map(({ Network }) => Network).join(","),
     },
     {
       name: "Ports",
@@ -142,9 +113,15 @@ export const serviceListing: Listing<Service> = {
     { name: "Update", header: "UPDATE", value: ({ UpdateStatus }) => UpdateStatus?.State ?? "" },
     { name: "Labels", header: "LABELS", value: ({ Spec }) => labelsText(Spec.Labels) },
   ],
-  shown: ["ID", "Name", "Mode", "Replicas", "Command", "Ports", "Update"],
+  shown: ["ID", "Name", "Mode", "Replicas", "Command", "Networks", "Ports", "Update"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
+
+/** An image's tag tells what runs, so only its digest is left out. */
+function imageText({ Image }: Service["Spec"], whole: boolean): string {
+  const name = Image?.Name ?? "";
+  return whole ? name : name.replace(/@sha256:.*/, "");
+}
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or mode")
@@ -156,36 +133,14 @@ function listCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** The columns of a list of tasks. */
-export const taskListing: Listing<Task> = {
-  columns: [
-    { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
-    { name: "Name", header: "NAME", value: ({ Name }) => Name },
-    { name: "Node", header: "NODE", value: ({ Node }) => Node },
-    { name: "DesiredState", header: "DESIRED STATE", value: ({ DesiredState }) => DesiredState },
-    {
-      name: "CurrentState",
-      header: "CURRENT STATE",
-      value: ({ State, Changed }, { now }) => `${State} ${durationText(now - Date.parse(Changed))} ago`,
-    },
-    { name: "Error", header: "MESSAGE", value: ({ Message }) => Message },
-  ],
-  shown: ["Name", "Node", "DesiredState", "CurrentState", "Error"],
-  id: ({ Id }, { whole }) => idText(Id, whole),
-};
-
 function tasksCommand(command: Command, context: CliContext): void {
-  command
+  addTaskListOptions(command)
     .description("List the tasks of services, also the last ones that have ended")
     .argument("<service...>", "Names or IDs")
-    .option("--format <format>", "json, or a template such as 'table {{.Name}}\\t{{.Node}}'")
-    .option("-q, --quiet", "Print only IDs")
-    .option("--no-trunc", "Do not shorten values")
     .action(async (names: readonly string[], options: ListingOptions) => {
       const render = listingRenderer(taskListing, options);
-      const tasks: Task[] = [];
-      for (const name of names) tasks.push(...(await context.client.tasks(name)));
-      await context.print(render(tasks, context.environment.now()));
+      const filters = withFilter(options, "service", names);
+      await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
       for (const name of names) await context.printWarnings((await context.client.service(name)).ClosedPorts);
     });
 }
@@ -200,10 +155,10 @@ function inspectCommand(command: Command, context: CliContext): void {
 }
 
 function scaleCommand(command: Command, context: CliContext): void {
-  addDetachOption(command)
+  addWaitOptions(command)
     .description("Change the number of tasks of services")
     .argument("<service=count...>", "Such as web=5")
-    .action(async (texts: readonly string[], options: DetachOption) => {
+    .action(async (texts: readonly string[], options: WaitOptions) => {
       const wrong = texts.find((text) => !/^[^=]+=\d+$/.test(text));
       if (wrong !== undefined)
         throw new UsageError(`invalid ${wrong}: it should be SERVICE=COUNT, with a count of 0 or more`);
@@ -215,59 +170,70 @@ function scaleCommand(command: Command, context: CliContext): void {
         await context.client.updateService(name, { ...Spec, Replicas: Number(number) }, { version: Version });
         await context.print(`${name}\n`);
       });
-      for (const text of texts) await waitForService(context, splitAtEquals(text)[0], options);
+      await waitForServices(
+        context,
+        texts.map((text) => splitAtEquals(text)[0]),
+        options,
+      );
     });
 }
 
-function updateCommand(command: Command, context: CliContext): void {
-  const { environment } = context;
-  addDetachOption(command)
+type UpdateValues = ServiceValues & WaitOptions & { readonly rollback?: boolean };
+
+function updateCommand(command: WeftCommand, context: CliContext): void {
+  addWaitOptions(command.passThroughAfterName())
     .description("Change a service, and then replace its tasks step by step")
     .usage("[options] SERVICE [--] [COMMAND [ARG…]]")
     .argument("<service>", "Name or ID")
     .argument("[command...]", "New program and its arguments")
-    .passThroughOptions()
-    .addHelpText(
-      "after",
-      "\nAn option that has a form with -rm adds to what the service has. Other options replace the value.",
-    );
-  addFieldOptions(addServiceOptions(command, environment), environment, "Removals:", removalOptions).action(
-    async (name: string, words: readonly string[], given: ServiceValues & DetachOption) => {
-      const [first] = words;
-      if (first !== "--" && first?.startsWith("-"))
-        throw new UsageError(`write the option ${first} before the service's name`);
-      if (Object.keys(given).length + words.length === 0)
+    .option("--rollback", "Undo the last change, as weft service rollback does")
+    .addHelpText("after", updateHelp);
+  addChangeOptions(command, context.environment).action(
+    async (name: string, args: readonly string[], given: UpdateValues) => {
+      const { detach: _, quiet: __, rollback = false, ...changes } = given;
+      const hasChanges = Object.keys(changes).length + args.length > 0;
+      if (rollback && hasChanges)
+        throw new UsageError("conflicting options: --rollback cannot be combined with other changes");
+      if (!rollback && !hasChanges)
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
-      const { Spec, Version } = await context.client.service(name);
-      await context.client.updateService(
-        name,
-        changedSpec(Spec, words.slice(first === "--" ? 1 : 0), given),
-        { version: Version },
-      );
+      if (rollback) await context.client.rollBackService(name);
+      else {
+        const { Spec, Version } = await context.client.service(name);
+        await context.client.updateService(name, changedSpec(Spec, args, changes), { version: Version });
+      }
       await context.print(`${name}\n`);
-      await waitForService(context, name, given);
+      await waitForServices(context, [name], given);
     },
   );
 }
 
+const updateHelp = `
+An option that has a form with -rm adds to what the service has, as --cap-add and --cap-drop do.
+Docker's forms with -add, such as --env-add, mean the same. Other options replace the value.
+A switch is turned off as in --init=false.`;
+
 function rollBackCommand(command: Command, context: CliContext): void {
-  addDetachOption(command)
+  addWaitOptions(command)
     .description("Undo the last change of a service")
     .argument("<service>", "Name or ID")
-    .action(async (name: string, options: DetachOption) => {
+    .action(async (name: string, options: WaitOptions) => {
       await context.client.rollBackService(name);
       await context.print(`${name}\n`);
-      await waitForService(context, name, options);
+      await waitForServices(context, [name], options);
     });
 }
 
 function logsCommand(command: Command, context: CliContext): void {
   command
     .description("Print the output of a service's tasks on all nodes")
-    .argument("<service>", "Name or ID")
-    .option("-f, --follow", "Continue with new output, also of new tasks");
+    .argument("<service>", "Name or ID of a service, or of one task")
+    .option("-f, --follow", "Continue with new output, also of new tasks")
+    .option("--raw", "Do not begin each line with its task's name");
   addLogOptions(command).action(
-    async (name: string, { follow = false, tail = "all", timestamps, since }: LogsOptions) => {
+    async (
+      name: string,
+      { follow = false, tail = "all", timestamps, since, raw }: LogsOptions & { readonly raw?: boolean },
+    ) => {
       const lines = context.client.serviceLogs(name, {
         follow,
         since,
@@ -277,7 +243,11 @@ function logsCommand(command: Command, context: CliContext): void {
       for await (const line of lines)
         await write(
           context.environment[line.Stream],
-          taskOutputLine(line, { timestamps: timestamps === true, isTerminal: terminals[line.Stream] }),
+          taskOutputLine(line, {
+            timestamps: timestamps === true,
+            isRaw: raw === true,
+            isTerminal: terminals[line.Stream],
+          }),
         );
     },
   );

@@ -1,43 +1,37 @@
-import type { Command } from "commander";
-import type { Service, StackChange } from "../../api/index.ts";
+import { type Command, Option } from "commander";
+import type { Filters, StackChange } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
-import { type Listing, type ListingOptions, listingRenderer } from "../text/listing.ts";
 import {
-  addDetachOption,
-  type DetachOption,
-  serviceListing,
-  taskListing,
-  waitForService,
-} from "./service.ts";
+  addColumnFilter,
+  addListingOptions,
+  filteredByColumns,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+  withFilter,
+} from "../text/listing.ts";
+import { serviceListing } from "./service.ts";
+import { addTaskListOptions, taskListing } from "./tasks.ts";
+import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /** `weft stack …`. */
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
   listCommand(command.command("ls").alias("list"), context);
-  partsCommand(
-    command.command("services").description("List the services of a stack"),
-    context,
-    serviceListing,
-    async (service) => [service],
-  );
-  partsCommand(
-    command.command("ps").description("List the tasks of a stack"),
-    context,
-    taskListing,
-    ({ Id }) => context.client.tasks(Id),
-  );
+  servicesCommand(command.command("services"), context);
+  tasksCommand(command.command("ps"), context);
   removeCommand(command.command("rm").aliases(["remove", "down"]), context);
 }
 
-interface DeployOptions extends DetachOption {
+interface DeployOptions extends WaitOptions {
   readonly composeFile?: string;
   readonly prune?: boolean;
 }
 
 function deployCommand(command: Command, context: CliContext): void {
-  addDetachOption(command)
+  addWaitOptions(command)
     .description("Create or update the networks and services of a Compose file")
     .argument("<stack>", "Name, with which the names of the services begin")
     .option("-c, --compose-file <file>", "Compose file, or - for stdin (default: compose.yaml)", onlyFile)
@@ -53,7 +47,11 @@ function deployCommand(command: Command, context: CliContext): void {
       for (const error of errors) await context.printError(error);
       if (errors.length > 0) throw new ExitError(1);
       await printChanges(context, await context.client.deployStack(name, { ...spec, Prune: options.prune }));
-      for (const { Name } of spec.Services) await waitForService(context, Name, options);
+      await waitForServices(
+        context,
+        spec.Services.map(({ Name }) => Name),
+        options,
+      );
     });
 }
 
@@ -61,8 +59,6 @@ function onlyFile(file: string, former: string | undefined): string {
   if (former === undefined) return file;
   throw new UsageError("weft reads only one Compose file: merge the files with `docker stack config`");
 }
-
-const formatHelp = "json, or a template such as '{{.Name}}'";
 
 const stackListing: Listing<{ readonly Name: string; readonly Services: number }> = {
   columns: [
@@ -73,9 +69,9 @@ const stackListing: Listing<{ readonly Name: string; readonly Services: number }
 };
 
 function listCommand(command: Command, context: CliContext): void {
-  command
+  addColumnFilter(command, stackListing)
     .description("List the stacks")
-    .option("--format <format>", formatHelp)
+    .option("--format <format>", "json, or a template such as '{{.Name}}'")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(stackListing, options);
       const filters = { label: [stackLabel] };
@@ -88,40 +84,60 @@ function listCommand(command: Command, context: CliContext): void {
       const stacks = [...new Set([...ofServices, ...ofNetworks])]
         .sort()
         .map((Name) => ({ Name, Services: ofServices.filter((name) => name === Name).length }));
-      await context.print(render(stacks, context.environment.now()));
+      await context.print(
+        render(await filteredByColumns(stackListing, stacks, options), context.environment.now()),
+      );
     });
 }
 
-/** Makes `command` list something for each service of a stack. */
-function partsCommand<Item>(
-  command: Command,
-  context: CliContext,
-  listing: Listing<Item>,
-  itemsOf: (service: Service) => Promise<readonly Item[]>,
-): void {
-  command
+function servicesCommand(command: Command, context: CliContext): void {
+  addListingOptions(command, "id, name, label or mode")
+    .description("List the services of a stack")
     .argument("<stack>", "Name")
-    .option("--format <format>", formatHelp)
-    .option("-q, --quiet", "Print only IDs")
-    .option("--no-trunc", "Do not shorten values")
-    .action(async (name: string, options: ListingOptions) => {
-      const render = listingRenderer(listing, options);
-      const services = await context.client.services({ filters: { label: [`${stackLabel}=${name}`] } });
-      if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${name}`); // Docker's words
-      const items: Item[] = [];
-      for (const service of services) items.push(...(await itemsOf(service)));
-      await context.print(render(items, context.environment.now()));
-      await context.printWarnings(services.flatMap(({ ClosedPorts }) => ClosedPorts));
-    });
+    .action((name: string, options: ListingOptions) =>
+      printParts(context, name, serviceListing, options, (filters) => context.client.services({ filters })),
+    );
+}
+
+function tasksCommand(command: Command, context: CliContext): void {
+  addTaskListOptions(command)
+    .description("List the tasks of a stack")
+    .argument("<stack>", "Name")
+    .action((name: string, options: ListingOptions) =>
+      printParts(context, name, taskListing, options, (filters) => context.client.clusterTasks({ filters })),
+    );
+}
+
+/** Prints the items of a stack that pass the user's filters. */
+async function printParts<Item>(
+  context: CliContext,
+  stack: string,
+  listing: Listing<Item>,
+  options: ListingOptions,
+  find: (filters: Filters) => Promise<readonly Item[]>,
+): Promise<void> {
+  const render = listingRenderer(listing, options);
+  const label = [`${stackLabel}=${stack}`];
+  const services = await context.client.services({ filters: { label } });
+  if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${stack}`); // Docker's words
+  await context.print(render(await find(withFilter(options, "label", label)), context.environment.now()));
+  await context.printWarnings(services.flatMap(({ ClosedPorts }) => ClosedPorts));
 }
 
 function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove stacks with their services, tasks and networks")
     .argument("<stack...>", "Names")
-    .action((names: readonly string[]) =>
-      context.forEach(names, async (name) => printChanges(context, await context.client.removeStack(name))),
-    );
+    .addOption(new Option("-d, --detach").hideHelp()) // Docker's users write --detach=false, which is what weft does
+    .action((names: readonly string[], { detach }: WaitOptions) => {
+      if (detach === true)
+        throw new UsageError(
+          "weft stack rm always waits for the tasks, and then removes the networks: leave --detach out",
+        );
+      return context.forEach(names, async (name) =>
+        printChanges(context, await context.client.removeStack(name)),
+      );
+    });
 }
 
 function printChanges(context: CliContext, changes: readonly StackChange[]): Promise<void> {

@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import type { ServiceSpecInput } from "../../api/index.ts";
+import { shellWords } from "../options/shell-words.ts";
 import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackOrigin } from "./declarations.ts";
@@ -29,14 +30,7 @@ export function processOf(service: ComposeValue, origin: StackOrigin) {
 /** Reads `command` or `entrypoint`: a list, or a text with the quotes of a shell. No shell runs the text. */
 export function wordsOf(value: ComposeValue | undefined): string[] | undefined {
   if (value?.form !== "text") return value?.texts();
-  const text = value.text();
-  const word = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+/gs;
-  if (text.replace(word, "").trim() !== "") value.refuse("a quote has no end");
-  const unquoted = (part: string) => {
-    if (part.startsWith("\\")) return part.slice(1);
-    return part.startsWith("'") ? part.slice(1, -1) : part.slice(1, -1).replace(/\\(["\\$`])/g, "$1");
-  };
-  return (text.match(word) ?? []).map((one) => one.replace(/\\.|'[^']*'|"(?:[^"\\]|\\.)*"/gs, unquoted));
+  return shellWords(value.text()) ?? value.refuse("a quote has no end");
 }
 
 /** Reads `healthcheck`. */

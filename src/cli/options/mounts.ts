@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import type { SandboxCreateInput } from "../../api/index.ts";
+import type { SandboxCreateInput, TaskImage } from "../../api/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
@@ -31,10 +31,22 @@ export function tmpfsMount(text: string): Mount {
   return { Type: "tmpfs", Target, ...(options !== undefined && { Options: options.split(",") }) };
 }
 
+/** A mount, or a named volume of a container engine. */
+export type ServiceMount = Mount | TaskImage["Volumes"][number];
+
+/** Reads `-v` of a service, whose SOURCE may also be the name of a volume. Throws UsageError. */
+export function serviceVolumeMount(text: string, environment: CliEnvironment): ServiceMount {
+  const [, Source, Target = "", access] = /^(\w[\w.-]*):([^:]+)(?::(ro|rw))?$/.exec(text) ?? [];
+  return Source === undefined
+    ? volumeMount(text, environment)
+    : { Source, Target, ReadOnly: access === "ro" };
+}
+
 /** The keys of `--mount`, besides type and target, by type. */
 const mountKeys: Readonly<Record<string, readonly string[]>> = {
   bind: ["source", "readonly"],
   tmpfs: ["tmpfs-size", "tmpfs-mode"],
+  volume: ["source", "readonly"],
 };
 
 /** Docker's other names for keys of `--mount`. */
@@ -46,8 +58,15 @@ const keyAliases: Readonly<Record<string, string>> = {
 };
 
 /** Reads `--mount type=bind,source=…,target=…[,readonly]` or `--mount type=tmpfs,target=…`. Throws UsageError. */
-export function longMount(text: string, { cwd }: CliEnvironment): Mount {
-  const invalid = (why: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
+export function longMount(text: string, environment: CliEnvironment): Mount {
+  const mount = longServiceMount(text, environment);
+  if ("Type" in mount) return mount;
+  throw invalidMount(text, 'unknown type "volume"; use type=bind or type=tmpfs');
+}
+
+/** Reads `--mount` of a service, which may also have `type=volume`. Throws UsageError. */
+export function longServiceMount(text: string, { cwd }: CliEnvironment): ServiceMount {
+  const invalid = (why: string) => invalidMount(text, why);
   const words = new Map<string, string>();
   for (const part of csvFields(text)) {
     const [key, value = "true"] = splitAtEquals(part);
@@ -69,7 +88,15 @@ export function longMount(text: string, { cwd }: CliEnvironment): Mount {
     };
   }
   const source = words.get("source");
-  if (source === undefined) throw invalid("the source is missing");
   const ReadOnly = ["true", "1"].includes(words.get("readonly") ?? "");
+  if (type === "volume") {
+    if (source?.includes("/")) throw invalid("a volume's name has no slash; for a path, add type=bind");
+    return { Source: source ?? "", Target, ReadOnly };
+  }
+  if (source === undefined) throw invalid("the source is missing");
   return { Type: "bind", Source: resolve(cwd(), source), Target, ReadOnly };
+}
+
+function invalidMount(text: string, why: string): UsageError {
+  return new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
 }

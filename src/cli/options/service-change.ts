@@ -1,10 +1,11 @@
-import type { ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
+import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
 import { UsageError } from "../failures.ts";
 import { givenFields, splitAtEquals } from "../weft-command.ts";
 import { networkFields } from "./network-attachment.ts";
 import { commandOptions } from "./sandbox-options.ts";
 import {
   healthOptions,
+  publishedPorts,
   restartOptions,
   type ServiceValues,
   sandboxOptions,
@@ -21,60 +22,34 @@ export function changedSpec(
   args: readonly string[],
   given: ServiceValues,
 ): ServiceSpecInput {
-  const labels = merged(
-    "label",
-    Object.entries(former.Labels ?? {}),
-    Object.entries(given.Labels ?? {}),
-    given.RemovedLabels,
-    ([key]) => key,
-  );
-  const removedPorts = given.RemovedPorts?.map((port) => (port.includes("/") ? port : `${port}/tcp`));
   const mounts = merged(
     "mount",
     [...(former.Sandbox?.Command.Mounts ?? []), ...(former.Image?.Volumes ?? [])],
     given.Mounts,
     given.RemovedMounts,
-    ({ Target }) => Target,
+    ({ Target }) => [Target],
   );
-  const {
-    EnvFile = [],
-    Env = [],
-    ...command
-  } = givenFields(commandOptions, { ...given, Mounts: mounts.filter((mount) => "Type" in mount) });
   return {
     ...former,
     ...givenFields(serviceOptions, given),
-    Labels: Object.fromEntries(labels),
+    Labels: mergedRecord("label", former.Labels, given.Labels, given.RemovedLabels),
     Constraints: merged(
       "constraint",
       former.Constraints,
       given.Constraints,
-      given.RemovedConstraints,
-      (text) => text,
+      given.RemovedConstraints?.map(withoutSpaces),
+      (text) => [withoutSpaces(text)],
     ),
     Ports: merged(
       "published port",
       former.Ports,
       given.Ports,
-      removedPorts,
-      ({ Published, Protocol }) => `${Published}/${Protocol}`,
+      given.RemovedPorts?.flatMap((text) => portsMeantBy(text, former.Ports ?? [])).map(portKey),
+      (port) => [portKey(port)],
     ),
     Sandbox: {
-      ...former.Sandbox,
-      ...givenFields(sandboxOptions, given),
-      ...changedNetworks(former, given),
-      Command: {
-        ...former.Sandbox?.Command,
-        ...command,
-        ...(args.length > 0 && { Args: [...args] }),
-        Env: merged(
-          "variable",
-          former.Sandbox?.Command.Env,
-          [...EnvFile, ...Env],
-          given.RemovedEnv,
-          (text) => splitAtEquals(text)[0],
-        ),
-      },
+      ...changedSandbox(former, given),
+      Command: { ...changedCommand(former, args, given), Mounts: mounts.filter((mount) => "Type" in mount) },
     },
     Image: changedImage(
       former,
@@ -88,23 +63,114 @@ export function changedSpec(
   };
 }
 
-/** Returns a list without the `removed` keys, and with the `added` items, which replace items with the same key. */
+/**
+ * Returns a list without the `removed` items, and with the `added` ones. `keysOf` returns the names by which a user may remove an item.
+ * An added item replaces the items with the same first name.
+ */
 function merged<Item>(
   what: string,
   former: readonly Item[] = [],
   added: readonly Item[] = [],
   removed: readonly string[] = [],
-  keyOf: (item: Item) => string = String,
+  keysOf: (item: Item) => readonly [string, ...string[]] = (item) => [String(item)],
 ): Item[] {
-  const missing = removed.find((key) => !former.some((item) => keyOf(item) === key));
+  const missing = removed.find((key) => !former.some((item) => keysOf(item).includes(key)));
   if (missing !== undefined) throw new UsageError(`the service has no ${what} ${missing}`);
-  const gone = new Set([...removed, ...added.map(keyOf)]);
-  return [...former.filter((item) => !gone.has(keyOf(item))), ...added];
+  const gone = new Set([...removed, ...added.map((item) => keysOf(item)[0])]);
+  return [...former.filter((item) => !keysOf(item).some((key) => gone.has(key))), ...added];
+}
+
+function mergedRecord(
+  what: string,
+  former: Readonly<Record<string, string>> = {},
+  added: Readonly<Record<string, string>> = {},
+  removed: readonly string[] = [],
+): Record<string, string> {
+  const keys = removed.map((text) => splitAtEquals(text)[0]);
+  return Object.fromEntries(
+    merged(what, Object.entries(former), Object.entries(added), keys, ([key]) => [key]),
+  );
+}
+
+function withoutSpaces(constraint: string): string {
+  return constraint.trim().replace(/\s*([=!]=)\s*/, "$1");
+}
+
+function portKey({ Published, Protocol }: ServicePort): string {
+  return `${Published}/${Protocol}`;
+}
+
+/** Finds the ports that a value of `--publish-rm` means. With Docker a single number is the target, but many users mean the published port. */
+function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly ServicePort[] {
+  return publishedPorts(text).flatMap(({ Published, Target, Protocol }) => {
+    const candidates = ports.filter((port) => port.Protocol === Protocol);
+    const byTarget = candidates.filter(
+      (port) => port.Target === Target && [0, port.Published].includes(Published),
+    );
+    const byPublished = /[:=]/.test(text) ? [] : candidates.filter((port) => port.Published === Target);
+    const found = [...new Set([...byTarget, ...byPublished])];
+    if (found.length === 0) throw new UsageError(`the service has no published port ${text}`);
+    if (found.length === 1 || byPublished.length === 0) return found;
+    const choices = found.map((port) => `${port.Published}:${port.Target}/${Protocol}`).join(" or ");
+    throw new UsageError(`--publish-rm ${text} is ambiguous: write ${choices}`);
+  });
+}
+
+function changedSandbox(former: FormerSpec, given: ServiceValues) {
+  const { Sandbox } = former;
+  return {
+    ...Sandbox,
+    ...givenFields(sandboxOptions, given),
+    ...changedNetworks(former, given),
+    Labels: mergedRecord("container label", Sandbox?.Labels, given.TaskLabels, given.RemovedTaskLabels),
+    Sysctls: mergedRecord("sysctl", Sandbox?.Sysctls, given.Sysctls, given.RemovedSysctls),
+    Dns: merged("DNS server", Sandbox?.Dns, given.Dns, given.RemovedDns),
+    DnsSearch: merged("search domain", Sandbox?.DnsSearch, given.DnsSearch, given.RemovedDnsSearch),
+    DnsOptions: merged("DNS option", Sandbox?.DnsOptions, given.DnsOptions, given.RemovedDnsOptions),
+    ExtraHosts: merged("host", Sandbox?.ExtraHosts, given.ExtraHosts, given.RemovedHosts, (line) => [
+      line,
+      line.replace(/[:=].*/, ""),
+    ]),
+  };
+}
+
+function changedCommand({ Sandbox }: FormerSpec, args: readonly string[], given: ServiceValues) {
+  if (args.length > 0 && given.Args !== undefined)
+    throw new UsageError("conflicting options: give the new command by --args or after the service's name");
+  const former = Sandbox?.Command;
+  const {
+    EnvFile = [],
+    Env = [],
+    CapAdd = [],
+    CapDrop = [],
+    ...fields
+  } = givenFields(commandOptions, { ...given, Mounts: [] });
+  const named = [...CapAdd, ...CapDrop].map(capabilityKey);
+  const unnamed = (names: readonly string[] = []) =>
+    names.filter((one) => !named.includes(capabilityKey(one)));
+  return {
+    ...former,
+    ...fields,
+    Args: args.length > 0 ? [...args] : (given.Args ?? former?.Args),
+    Env: merged("variable", former?.Env, [...EnvFile, ...Env], given.RemovedEnv, (text) => [
+      splitAtEquals(text)[0],
+      text,
+    ]),
+    Ulimits: merged("ulimit", former?.Ulimits, given.Ulimits, given.RemovedUlimits, ({ Name }) => [Name]),
+    CapAdd: [...unnamed(former?.CapAdd), ...CapAdd],
+    CapDrop: [...unnamed(former?.CapDrop), ...CapDrop],
+  };
+}
+
+function capabilityKey(name: string): string {
+  return name.toUpperCase().replace(/^CAP_/, "");
 }
 
 function changedNetworks({ Sandbox }: FormerSpec, given: ServiceValues) {
   const former = Sandbox?.NetworkMode ? [{ Network: Sandbox.NetworkMode }] : Sandbox?.Networks;
-  const networks = merged("network", former, given.Networks, given.RemovedNetworks, ({ Network }) => Network);
+  const networks = merged("network", former, given.Networks, given.RemovedNetworks, ({ Network }) => [
+    Network,
+  ]);
   const isBridge = JSON.stringify(networks) === JSON.stringify([{ Network: "bridge" }]);
   return {
     NetworkMode: "",
@@ -119,12 +185,13 @@ function changedImage(
   Volumes: NonNullable<ServiceSpec["Image"]>["Volumes"],
 ): ServiceSpecInput["Image"] {
   const { ImageName: Name = Image?.Name, Entrypoint } = given;
-  if (Name !== undefined)
-    return { ...Image, Name, Volumes, ...(Entrypoint !== undefined && { Entrypoint: [Entrypoint] }) };
+  if (Name !== undefined) return { ...Image, Name, Volumes, ...(Entrypoint !== undefined && { Entrypoint }) };
   if (Entrypoint !== undefined) throw new UsageError("--entrypoint has no effect without --image");
   const [volume] = Volumes;
   if (volume !== undefined)
-    throw new UsageError(`the named volume ${volume.Source} needs --image; for a directory, write its path`);
+    throw new UsageError(
+      `the volume ${volume.Source || volume.Target} needs --image; for a directory, write its path`,
+    );
   return undefined;
 }
 

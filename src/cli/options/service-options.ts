@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from "commander";
-import type { ServicePort, ServiceSpecInput, TaskImage } from "../../api/index.ts";
+import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
 import { parseDuration } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import {
@@ -9,16 +9,19 @@ import {
   type FieldOption,
   type FieldsOf,
   flag,
+  hidden,
   list,
   listOf,
   type OptionsFor,
+  renamed,
   splitAtEquals,
   text,
   words,
 } from "../weft-command.ts";
-import { longMount, tmpfsMount, volumeMount } from "./mounts.ts";
+import { longServiceMount, type ServiceMount, serviceVolumeMount, tmpfsMount } from "./mounts.ts";
 import { parseNetwork } from "./network-attachment.ts";
 import { commandOptions, lifecycleOptions, nameOptions, networkOptions } from "./sandbox-options.ts";
+import { shellWords } from "./shell-words.ts";
 
 // The tables below map the options of `weft service create` and `weft service update` to the fields of the API request.
 
@@ -38,8 +41,16 @@ export const serviceOptions = {
 
 const imageOptions = {
   ImageName: text("--image <image>", "Run an image, by Docker or Podman"),
-  Entrypoint: text("--entrypoint <program>", "Replace the image's entrypoint"),
+  Entrypoint: { flags: "--entrypoint <words>", help: "Replace the image's entrypoint", parse: commandWords },
+  // Docker's option asks for what weft always does.
+  KeepsImageName: hidden({
+    flags: "--no-resolve-image",
+    help: "Ask no registry for the image's digest",
+    parse: () => true,
+  }),
 };
+
+const taskLabelOptions = { TaskLabels: words("--container-label <key=value>", "Add a label to each task") };
 
 const { StopSignal, LogConfig } = lifecycleOptions;
 /** The options for the field `Sandbox`. */
@@ -47,6 +58,7 @@ export const sandboxOptions = {
   Networks: listOf("--network <network>", "Connect to an overlay network (default: ingress)", parseNetwork),
   Sysctls: networkOptions.Sysctls,
   ...nameOptions,
+  ExtraHosts: [nameOptions.ExtraHosts, renamed("--host", nameOptions.ExtraHosts)],
   StopSignal,
   StopTimeout: {
     flags: "--stop-grace-period <duration>",
@@ -56,34 +68,38 @@ export const sandboxOptions = {
   LogConfig,
 };
 
-/** A mount, or a named volume of a container engine. */
-type ServiceMount = ReturnType<typeof volumeMount> | TaskImage["Volumes"][number];
+const { Memory, NanoCpus, PidsLimit } = commandOptions;
+const mountOption = listOf(
+  "--mount <mount>",
+  "Mount a path or a volume: type=bind,source=…,target=…",
+  longServiceMount,
+);
 
 const taskCommandOptions = {
   ...commandOptions,
   Mounts: [
-    listOf<ServiceMount>(
-      "-v, --volume <mount>",
-      "Mount a path or a volume: SOURCE:TARGET[:ro]",
-      (value, environment) => {
-        const [, Source, Target = "", access] = /^(\w[\w.-]*):([^:]+)(?::(ro|rw))?$/.exec(value) ?? [];
-        return Source === undefined
-          ? volumeMount(value, environment)
-          : { Source, Target, ReadOnly: access === "ro" };
-      },
-    ),
-    listOf<ServiceMount>("--mount <mount>", "Mount a path: type=bind,source=…,target=…", longMount),
+    listOf("-v, --volume <mount>", "Mount a path or a volume: SOURCE:TARGET[:ro]", serviceVolumeMount),
+    mountOption,
     listOf<ServiceMount>("--tmpfs <dir>", "Mount an empty tmpfs: TARGET[:size=64m]", tmpfsMount),
   ],
+  Memory: [Memory, renamed("--limit-memory", Memory)],
+  NanoCpus: [
+    NanoCpus,
+    renamed("--limit-cpu", { ...NanoCpus, parse: (value) => (value === "0" ? 0 : NanoCpus.parse(value)) }),
+  ],
+  PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
 };
 
 /** The options for the field `Health`. */
 export const healthOptions = {
-  HealthArgs: {
-    flags: "--health-cmd <command>",
-    help: "Check for the task's own shell; '' for no check",
-    parse: (line: string) => (line === "" ? [] : ["/bin/sh", "-c", line]),
-  },
+  HealthArgs: [
+    {
+      flags: "--health-cmd <command>",
+      help: "Check for the task's own shell",
+      parse: (line: string) => (line === "" ? [] : ["/bin/sh", "-c", line]),
+    },
+    { flags: "--no-healthcheck", help: "Use no check, not even the image's", parse: (): string[] => [] },
+  ],
   HealthInterval: time("--health-interval <duration>", "Time between two checks (default: 30s)"),
   HealthTimeout: time("--health-timeout <duration>", "Longest time of a check (default: 30s)"),
   HealthRetries: {
@@ -97,14 +113,55 @@ export const healthOptions = {
   ),
 };
 
-/** The options that only `weft service update` has. */
-export const removalOptions = {
+/** The options of `weft service update` that take something away. */
+const removalOptions = {
   RemovedEnv: list("--env-rm <key>", "Remove an environment variable"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
+  RemovedTaskLabels: list("--container-label-rm <key>", "Remove a label of the tasks"),
   RemovedConstraints: list("--constraint-rm <condition>", "Remove a constraint"),
-  RemovedPorts: list("--publish-rm <port>", "Remove a published port: PUBLISHED[/udp]"),
+  RemovedPorts: listOf("--publish-rm <port>", "Remove a port, by one of its numbers or by both", (value) => {
+    publishedPorts(value); // refuses a wrong form now, with the option's name in the message
+    return value;
+  }),
   RemovedNetworks: list("--network-rm <network>", "Remove a network"),
   RemovedMounts: list("--mount-rm <target>", "Remove a mount"),
+  RemovedDns: list("--dns-rm <ip>", "Remove a DNS server"),
+  RemovedDnsSearch: list("--dns-search-rm <domain>", "Remove a DNS search domain"),
+  RemovedDnsOptions: list("--dns-option-rm <option>", "Remove an option of resolv.conf"),
+  RemovedHosts: list("--host-rm <name>", "Remove lines of /etc/hosts: NAME[:IP]"),
+  RemovedSysctls: list("--sysctl-rm <key>", "Remove a kernel setting"),
+  RemovedUlimits: list("--ulimit-rm <name>", "Remove a limit of each process"),
+};
+
+/** Docker's names for the options of an update that add something. */
+const additionOptions = {
+  Env: renamed("--env-add", commandOptions.Env),
+  Labels: renamed("--label-add", serviceOptions.Labels),
+  TaskLabels: renamed("--container-label-add", taskLabelOptions.TaskLabels),
+  Constraints: renamed("--constraint-add", serviceOptions.Constraints),
+  Ports: renamed("--publish-add", serviceOptions.Ports),
+  Networks: renamed("--network-add", sandboxOptions.Networks),
+  Mounts: renamed("--mount-add", mountOption),
+  Dns: renamed("--dns-add", nameOptions.Dns),
+  DnsSearch: renamed("--dns-search-add", nameOptions.DnsSearch),
+  DnsOptions: hidden(list("--dns-option-add <option>", "Option for resolv.conf")),
+  ExtraHosts: renamed("--host-add", nameOptions.ExtraHosts),
+  Sysctls: renamed("--sysctl-add", sandboxOptions.Sysctls),
+  Ulimits: renamed("--ulimit-add", commandOptions.Ulimits),
+};
+
+/** The options by which an update turns a switch off. `--init=false` stands for `--no-init`. */
+const switchOffOptions = {
+  Init: hidden(flag("--no-init", "Run no init process")),
+  Tty: hidden(flag("--no-tty", "Give the command no terminal")),
+  OpenStdin: hidden(flag("--no-interactive", "Give the command no standard input")),
+  ReadonlyRootfs: hidden(flag("--no-read-only", "Make the root directory writable")),
+  Privileged: hidden(flag("--no-privileged", "Give the command the usual privileges")),
+};
+
+/** The other options that only `weft service update` has. */
+const changeOptions = {
+  Args: { flags: "--args <words>", help: "New command, with the quotes of a shell", parse: commandWords },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
 
@@ -154,17 +211,33 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
   FieldsOf<typeof imageOptions> &
   FieldsOf<typeof healthOptions> &
   FieldsOf<typeof removalOptions> &
+  FieldsOf<typeof changeOptions> &
+  FieldsOf<typeof taskLabelOptions> &
   FieldsOf<typeof taskCommandOptions>;
 
 /** Adds the options that describe a service. */
 export function addServiceOptions(command: Command, environment: CliEnvironment): Command {
   command.helpOption("--help", "Print the help"); // -h is the host name
   addFieldOptions(command, environment, "Options:", serviceOptions);
-  addFieldOptions(command, environment, "Tasks:", sandboxOptions);
+  addFieldOptions(command, environment, "Tasks:", { ...sandboxOptions, ...taskLabelOptions });
   addFieldOptions(command, environment, "Process:", { ...imageOptions, ...taskCommandOptions });
   addFieldOptions(command, environment, "Health:", healthOptions);
   addFieldOptions(command, environment, "Restarts:", restartOptions);
   return addFieldOptions(command, environment, "Updates:", updateOptions);
+}
+
+/** Adds the options that change a service. */
+export function addChangeOptions(command: Command, environment: CliEnvironment): Command {
+  addServiceOptions(command, environment);
+  for (const options of [changeOptions, additionOptions, switchOffOptions])
+    addFieldOptions(command, environment, "Options:", options);
+  return addFieldOptions(command, environment, "Removals:", removalOptions);
+}
+
+function commandWords(value: string): string[] {
+  const parts = shellWords(value);
+  if (parts === undefined) throw new InvalidArgumentError("A quote has no end.");
+  return parts;
 }
 
 function time(flags: string, help: string): FieldOption<number> {

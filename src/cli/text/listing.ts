@@ -47,6 +47,40 @@ export function addListingOptions(command: Command, filters: string): Command {
     .option("--no-trunc", "Do not shorten values");
 }
 
+/** Returns the user's filters, with more values for one key. */
+export function withFilter({ filter = {} }: ListingOptions, key: string, values: readonly string[]): Filters {
+  return { ...filter, [key]: [...values, ...(filter[key] ?? [])] };
+}
+
+/** Adds `--filter` to a listing that the daemon does not filter; see {@link filteredByColumns}. */
+export function addColumnFilter<Item>(command: Command, { columns }: Listing<Item>): Command {
+  const keys = columns.map(({ name }) => name.toLowerCase()).join(", ");
+  return command.option("--filter <key=value>", `Filter by ${keys}`, collectFilters);
+}
+
+/**
+ * Returns the items that pass the filters. A key is a column's name in small letters. `name` and `id` match as in other listings, and
+ * other values have to be the whole cell. Throws INVALID_OPTION.
+ */
+export async function filteredByColumns<Item>(
+  { columns }: Listing<Item>,
+  items: readonly Item[],
+  { filter }: ListingOptions,
+): Promise<readonly Item[]> {
+  if (filter === undefined) return items;
+  const { filterBy, identityKeys } = await import("../../api/index.ts"); // commands start sooner without the schemas
+  const keys = columns.map(({ name, value }) => {
+    const key = name.toLowerCase();
+    const holds = (item: Item, wanted: string) => {
+      const cell = value(item, { whole: true, now: 0 });
+      if (!Object.hasOwn(identityKeys, key)) return cell === wanted;
+      return filterBy({ [key]: [wanted] }, identityKeys)({ id: cell, name: cell });
+    };
+    return [key, holds] as const;
+  });
+  return items.filter(filterBy(filter, Object.fromEntries(keys)));
+}
+
 /** Returns the printed form of a list. `now` is ms since 1970. */
 export type ListingRenderer<Item> = (items: readonly Item[], now: number) => string;
 

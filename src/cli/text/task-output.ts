@@ -5,6 +5,8 @@ import { printable } from "./printable.ts";
 export interface TaskOutputStyle {
   readonly timestamps: boolean;
   readonly isTerminal: boolean;
+  /** True leaves out the names of the task and of its node. */
+  readonly isRaw?: boolean;
 }
 
 /** The characters that Unicode counts as line ends (UAX #14), and backspace, which also leads back to the line's beginning. */
@@ -17,10 +19,11 @@ const rfc3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/;
  */
 export function taskOutputLine(
   { Task, Node, Time, Text }: TaskOutput,
-  { timestamps, isTerminal }: TaskOutputStyle,
+  { timestamps, isTerminal, isRaw = false }: TaskOutputStyle,
 ): string {
   const time = timestamps ? `${rfc3339.test(Time) ? Time : "invalid-time"} ` : "";
   const line = Text.replace(/\r$/, ""); // some programs end their lines with CR LF
   const text = isTerminal ? printable(line, "\t") : line.replace(lineEnds, (end) => printable(end));
-  return `${time}${printable(`${Task}@${Node}`)} | ${text}\n`;
+  const source = isRaw ? "" : `${printable(`${Task}@${Node}`)} | `;
+  return `${time}${source}${text}\n`;
 }

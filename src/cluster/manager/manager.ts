@@ -41,6 +41,8 @@ const hour = 3_600_000;
 
 /** The settings of a new cluster. */
 export interface ClusterOptions {
+  /** The lifetime of the nodes' certificates in ms. */
+  readonly certificateExpiry?: number | undefined;
   readonly pools: readonly AddressPoolConfig[];
   readonly dataPort: number;
   readonly gossipPort: number;
@@ -82,8 +84,13 @@ export class Manager implements ManagerParts {
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
-  async create({ pools, dataPort, gossipPort }: ClusterOptions): Promise<void> {
-    const settings = { pools, certificateExpiry: defaultLifetime };
+  async create({
+    pools,
+    dataPort,
+    gossipPort,
+    certificateExpiry = defaultLifetime,
+  }: ClusterOptions): Promise<void> {
+    const settings = { pools, certificateExpiry };
     checkSettings(settings);
     const id = newId(this.random);
     const cas = newKeyring(await createCa(id, this.clock), this.clock.now());

@@ -245,6 +245,11 @@ export class ClusterNode {
     await session.update();
   }
 
+  /** Whether this host has a {@link manager} now. */
+  get isManager(): boolean {
+    return this.#session?.role.manager !== undefined;
+  }
+
   /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
   get manager(): Manager {
     const { manager } = this.#joined.role;
@@ -254,7 +259,11 @@ export class ClusterNode {
         "NO_QUORUM",
         `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${this.#etcd.lastWords})`,
       );
-    throw new WeftError("NOT_A_MANAGER", "this node is a worker: run this command on a manager");
+    const managers = this.#records.nodes
+      .filter(({ role }) => role === "manager")
+      .map(({ hostname, address }) => `${hostname} (${address})`);
+    const which = managers.length === 0 ? "" : `: ${managers.join(" or ")}`;
+    throw new WeftError("NOT_A_MANAGER", `this node is a worker: run this command on a manager${which}`);
   }
 
   /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster. */

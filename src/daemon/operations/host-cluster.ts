@@ -11,13 +11,13 @@ import type {
   Filters,
   JoinToken,
   Node,
-  NodeRole,
   NodeUpdate,
 } from "../../api/index.ts";
-import { filterBy, hasLabel, identityKeys } from "../../api/index.ts";
+import { filterBy, hasLabel, identityKeys, NodeRole, NodeState, wordKey } from "../../api/index.ts";
 import {
   backupOf,
   type ClusterNode,
+  findNode,
   isContested,
   type ManagerAddress,
   managerPort,
@@ -25,7 +25,6 @@ import {
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import { quorumFinding, twoAddressesFinding } from "../../explain/index.ts";
-import { findNode } from "./find-node.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
 export class HostCluster implements ClusterOperations {
@@ -38,14 +37,17 @@ export class HostCluster implements ClusterOperations {
   }
 
   async init(request: ClusterInit): Promise<ClusterMembership> {
-    const { DataPathPort, GossipPort, DefaultAddrPools } = request;
+    const { DataPathPort, GossipPort, DefaultAddrPools, CertificateExpiry, Availability } = request;
     const options = {
       ...addressesOf(request),
       dataPort: DataPathPort,
       gossipPort: GossipPort,
+      certificateExpiry: CertificateExpiry && CertificateExpiry * 1000,
       pools: DefaultAddrPools.map(({ Base, Size }) => ({ base: Base, size: Size })),
     };
-    return this.#become(() => this.#node.create(options));
+    const membership = await this.#become(() => this.#node.create(options));
+    if (Availability !== undefined) await this.updateNode("self", { Availability });
+    return membership;
   }
 
   async join({ Token, Manager, AdvertiseAddr, DataPathAddr }: ClusterJoin): Promise<ClusterMembership> {
@@ -146,7 +148,10 @@ export class HostCluster implements ClusterOperations {
     const passes = filterBy<NodeRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ labels }, value) => hasLabel(labels, value),
-      role: ({ role }, value) => role === value,
+      "node.label": ({ labels }, value) => hasLabel(labels, value),
+      role: wordKey("role", NodeRole.options, ({ role }) => role),
+      availability: wordKey("availability", ["active", "pause", "drain"], ({ availability }) => availability),
+      status: wordKey("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
     });
     return [...this.#node.manager.nodes()]
       .sort((a, b) => a.joined - b.joined)

@@ -349,6 +349,12 @@ const cases: readonly Case[] = [
     answer: Service.array(),
   },
   { operation: "service", ask: (client) => client.service("web"), call: ["service", "web"], answer: Service },
+  {
+    operation: "clusterTasks",
+    ask: (client) => client.clusterTasks({ filters: { node: ["east"] } }),
+    call: ["clusterTasks", { node: ["east"] }],
+    answer: Task.array(),
+  },
   { operation: "tasks", ask: (client) => client.tasks("web"), call: ["tasks", "web"], answer: Task.array() },
   {
     operation: "serviceLogs",

@@ -41,9 +41,18 @@ export const serviceRoutes: readonly AnyRoute[] = [
   }),
   route({
     method: "GET",
+    path: "/v1/tasks",
+    operation: "clusterTasks",
+    summary: "Lists the tasks of all services, by service and slot.",
+    query: z.strictObject({ filters: FiltersText }),
+    answer: { kind: "list", item: Task },
+    run: ({ services }, { query }) => services.clusterTasks(query.filters),
+  }),
+  route({
+    method: "GET",
     path: "/v1/services/{service}/logs",
     operation: "serviceLogs",
-    summary: "Returns the output of a service's tasks on all nodes.",
+    summary: "Returns the output of a service's tasks on all nodes, or of one task.",
     query: z.strictObject({
       tail: Tail,
       since: LogTime,

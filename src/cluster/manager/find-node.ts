@@ -1,5 +1,5 @@
-import type { NodeRecord } from "../../cluster/index.ts";
 import { shortId, WeftError } from "../../core/index.ts";
+import type { NodeRecord } from "./records.ts";
 
 /**
  * Finds a node by its id, the beginning of its id, or its host name. A host chooses its name itself, and may choose the id of another

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { findNode } from "../../../src/cluster/manager/find-node.ts";
 import type { Id } from "../../../src/core/index.ts";
-import { findNode } from "../../../src/daemon/operations/find-node.ts";
 
 const id = "f3d464254d92".padEnd(64, "0") as Id; // 64 hexadecimal digits
 const honest = { id, hostname: "node2" };

@@ -1,0 +1,39 @@
+// What `weft service ps`, `weft stack ps` and `weft node ps` share.
+import type { Command } from "commander";
+import type { Task } from "../../api/index.ts";
+import { durationText } from "../../core/index.ts";
+import { addListingOptions, idText, type Listing } from "../text/listing.ts";
+
+/** The columns of a list of tasks. */
+export const taskListing: Listing<Task> = {
+  columns: [
+    { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
+    { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    { name: "Node", header: "NODE", value: ({ Node }) => Node },
+    { name: "Networks", header: "NETWORKS", value: ({ Networks }) => Networks.join(",") },
+    { name: "DesiredState", header: "DESIRED STATE", value: ({ DesiredState }) => DesiredState },
+    { name: "CurrentState", header: "CURRENT STATE", value: (task, { now }) => stateText(task, now) },
+    { name: "Error", header: "MESSAGE", value: ({ Message }) => Message },
+  ],
+  shown: ["Name", "Node", "Networks", "DesiredState", "CurrentState", "Error"],
+  id: ({ Id }, { whole }) => idText(Id, whole),
+};
+
+/** Adds the options of a command that lists tasks. */
+export function addTaskListOptions(command: Command): Command {
+  return addListingOptions(command, "id, name, service, node, label, state or desired-state");
+}
+
+/** Whether nothing of a task runs any more. */
+export function hasEnded({ State }: Task): boolean {
+  return ["complete", "failed", "rejected", "shutdown", "orphaned"].includes(State);
+}
+
+function stateText(task: Task, now: number): string {
+  const { State, Changed, NotBefore } = task;
+  const words = (ms: number) => durationText(ms).toLowerCase();
+  const waitMs = NotBefore === undefined ? 0 : Date.parse(NotBefore) - now;
+  if (State === "pending" && waitMs > 0) return `restarts in ${words(waitMs)}`;
+  const time = words(now - Date.parse(Changed));
+  return hasEnded(task) ? `${State} ${time} ago` : `${State} for ${time}`;
+}

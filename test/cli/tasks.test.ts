@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Command } from "commander";
+import type { Task } from "../../src/api/index.ts";
+import { CliContext, processEnvironment } from "../../src/cli/context.ts";
+import { weftProgram } from "../../src/cli/program.ts";
+import { commandPath } from "../../src/cli/weft-command.ts";
+import { type ErrorCode, WeftError } from "../../src/core/index.ts";
+import { sampleTask, sampleWebService } from "../api/fake-service.ts";
+import { weft } from "./cli-fixture.ts";
+
+test("every ls and ps has --filter", () => {
+  const all = (command: Command): Command[] => [command, ...command.commands.flatMap(all)];
+  const lacking = all(weftProgram(new CliContext(processEnvironment)))
+    .filter((command) => ["ls", "ps", "services"].includes(command.name()))
+    .filter(({ options }) => !options.some(({ long }) => long === "--filter"));
+  assert.deepEqual(lacking.map(commandPath), []);
+});
+
+for (const [line, filters] of [
+  ["service ps -f node=east web db", { node: ["east"], service: ["web", "db"] }],
+  ["node ps", { node: ["self"] }],
+  ["node ps -f state=failed east west", { state: ["failed"], node: ["east", "west"] }],
+  ["stack ps -f label=a shop", { label: ["weft.stack=shop", "a"] }],
+] as const)
+  test(`weft ${line} asks for the tasks that it names`, async () => {
+    const { calls } = await weft(line.split(" "));
+    assert.deepEqual(calls.find(([name]) => name === "clusterTasks")?.[1], filters);
+  });
+
+test("listings that the daemon does not filter are filtered by their columns", async () => {
+  const names = async (filter: string) => {
+    const { stdout, stderr } = await weft(["engine", "ls", "-f", "{{.Name}}", "--filter", filter]);
+    return stdout + stderr;
+  };
+  assert.deepEqual(await Promise.all(["name=^dock", "name!=dock", "tested=yes", "tested=y"].map(names)), [
+    "docker\n",
+    "",
+    "docker\n",
+    "",
+  ]);
+  assert.match(await names("size=1"), /invalid filter "size": it should be one of name, version/);
+});
+
+const at = (seconds: number) =>
+  new Date(Date.parse("2026-11-21T19:07:06.123Z") + seconds * 1000).toISOString();
+
+for (const [fields, text] of [
+  [{ Changed: at(-9) }, "running for 9 seconds"],
+  [{ Changed: at(0), State: "starting" }, "starting for less than a second"],
+  [{ Changed: at(-70), State: "failed" }, "failed about a minute ago"],
+  [{ Changed: at(-1), State: "pending", NotBefore: at(5) }, "restarts in 5 seconds"],
+  [{ Changed: at(-9), State: "pending", NotBefore: at(-4) }, "pending for 9 seconds"],
+] satisfies [Partial<Task>, string][])
+  test(`a task's state reads "${text}"`, async () => {
+    const service = { clusterTasks: async () => [{ ...sampleTask, ...fields }] };
+    const { stdout } = await weft(["node", "ps", "--format", "{{.CurrentState}}"], { service });
+    assert.equal(stdout, `${text}\n`);
+  });
+
+test("service ls shows networks, and shortens a command unless --no-trunc is given", async () => {
+  const { Spec } = sampleWebService;
+  const Sandbox = { ...Spec.Sandbox, Command: { ...Spec.Sandbox.Command, Args: ["x".repeat(40)] } };
+  const service = { services: async () => [{ ...sampleWebService, Spec: { ...Spec, Sandbox } }] };
+  assert.match((await weft(["service", "ls"], { service })).stdout, / x{29}… +app /);
+  assert.match((await weft(["service", "ls", "--no-trunc"], { service })).stdout, / x{40} +app /);
+});
+
+const fails = (code: ErrorCode) => async () => {
+  throw new WeftError(code, "use node1");
+};
+const noSandbox = { sandbox: fails("SANDBOX_NOT_FOUND"), network: fails("NETWORK_NOT_FOUND") };
+const onlyTasks = { ...noSandbox, service: fails("SERVICE_NOT_FOUND"), node: fails("NODE_NOT_FOUND") };
+
+for (const [line, service, printed] of [
+  ["-f {{.Spec.Name}} web", noSandbox, /^web\n$/],
+  ["-f {{.Spec.Name}} --type service web", {}, /^web\n$/],
+  ["-f {{.Node}} web.1", onlyTasks, /^east\n$/],
+  ["-f {{.Node}} web.2", onlyTasks, /no such sandbox, network, service, node or task: web.2\n$/],
+  ["web", { ...noSandbox, service: fails("NOT_IN_CLUSTER") }, /no such sandbox or network: web\n$/],
+  ["web", { ...noSandbox, service: fails("NOT_A_MANAGER") }, /if it is a service, .*use node1\n$/],
+] as const)
+  test(`weft inspect ${line} prints ${printed}`, async () => {
+    const { stdout, stderr } = await weft(["inspect", ...line.split(" ")], { service });
+    assert.match(stdout + stderr, printed);
+  });

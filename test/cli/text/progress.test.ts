@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Task } from "../../../src/api/index.ts";
+import { sampleTask, sampleWebService } from "../../api/fake-service.ts";
+import { type Use, weft } from "../cli-fixture.ts";
+
+const task = (Slot: number, fields: Partial<Task>): Task => ({
+  ...sampleTask,
+  Id: `${Slot}`,
+  Name: `web.${Slot}`,
+  ...fields,
+});
+const former = task(9, { State: "failed", DesiredState: "shutdown" });
+const steps = [
+  [former, task(1, {}), task(2, { State: "pending", Node: "", Message: "why\x1b[2J" })],
+  [former, task(1, {}), task(2, { Node: "west" })],
+];
+
+/** Runs a command whose service settles at the second look at its tasks. Returns its standard error. */
+async function progressOf(line: string, use: Use = {}): Promise<string> {
+  let looks = 0;
+  const { status, stderr } = await weft(line.split(" "), {
+    ...use,
+    input: "services: { web: { command: serve } }",
+    service: {
+      service: async () => ({
+        ...sampleWebService,
+        Desired: 2,
+        Running: looks + 1,
+        Settled: looks > 0 || line.includes("-q"),
+      }),
+      clusterTasks: async () => steps[looks++] ?? [],
+    },
+  });
+  assert.equal(status, 0, stderr);
+  return stderr;
+}
+
+const plain = `web.1 east running
+web.2 pending why\\x1b[2J
+service web: 1 of 2 tasks run
+web.2 west running
+service web: 2 of 2 tasks run
+`;
+
+for (const line of [
+  "service create --name web serve",
+  "service update --force web",
+  "service scale web=2",
+  "service rollback web",
+  "stack deploy -c - app",
+])
+  test(`weft ${line} prints a plain line for each change of a task, unless it is quiet`, async () => {
+    assert.equal(await progressOf(line), plain);
+    assert.equal(await progressOf(line.replace(/^\w+ \w+/, "$& -q")), "");
+  });
+
+const terminal = { stdin: true, stdout: true, stderr: true };
+
+test("a terminal gets a table that changes in place, unless it is dumb", async () => {
+  assert.deepEqual((await progressOf("service scale web=2", { terminal })).split("\x1b[3A\x1b[J"), [
+    "web.1     east      running\nweb.2               pending   why\\x1b[2J\nservice web: 1 of 2 tasks run\n",
+    "web.1     east      running\nweb.2     west      running\nservice web: 2 of 2 tasks run\n",
+  ]);
+  assert.equal(await progressOf("service scale web=2", { terminal, env: { TERM: "dumb" } }), plain);
+});
+
+test("a small terminal gets the tasks that move, in lines that do not wrap", async () => {
+  const text = await progressOf("service scale web=2", { terminal, size: () => ({ columns: 26, rows: 3 }) });
+  assert.equal(text.split("\x1b[2A")[0], "web.2               pend…\nservice web: 1 of 2 task…\n");
+});
