@@ -53,6 +53,9 @@ export const Message = z
 /** A certificate in PEM. It has about 900 characters. */
 const Certificate = z.string().max(4000);
 
+/** The most prefixes of each kind that a node says it uses. All nodes get them. */
+export const mostUsedPrefixes = 256;
+
 /** What a node tells the managers about itself. */
 export const NodeFacts = z.object({
   /** It counts only when the node joins. */
@@ -65,6 +68,10 @@ export const NodeFacts = z.object({
   DataAddress: AddressInput,
   /** The subnets that the node reaches without a router. */
   Subnets: listOf(AddressInput, 1024),
+  /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `Subnets`. */
+  Used: z
+    .object({ taken: listOf(AddressInput, mostUsedPrefixes), routed: listOf(AddressInput, mostUsedPrefixes) })
+    .optional(),
   /** The size in bytes of the largest IP packet that travels whole between this node and every other one. */
   Mtu: z.int().min(leastMtu.ipv6).max(65_535),
   /** Whether the node can be one of several managers. */

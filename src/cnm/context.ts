@@ -48,6 +48,8 @@ export interface CnmContext {
   engineFolders: EngineFolders;
   readonly defaultNetworkOptions: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses: readonly IpAddress[];
+  /** Returns the machines that the host has to reach, and that its facts do not name: configured name servers, and other nodes. */
+  readonly otherMachines: () => readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;

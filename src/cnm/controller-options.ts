@@ -47,6 +47,8 @@ export interface ControllerOptions {
    * network `bridge`.
    */
   readonly hostGatewayAddresses?: readonly string[];
+  /** Name servers that sandboxes use besides the host's. The subnets that weft chooses avoid them. */
+  readonly nameservers?: readonly string[];
   /** Path of the network namespace to use as the host. Default: the namespace of this process. */
   readonly hostNetns?: string;
   /** Whether to repair weft's objects automatically when another program changes them. Default: true. */
@@ -91,6 +93,7 @@ export interface ControllerParts {
   readonly defaultAddressPools: readonly AddressPoolConfig[];
   readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses?: readonly IpAddress[];
+  readonly nameservers?: readonly IpAddress[];
   readonly hostId: string;
   /** Whether to repair weft's objects automatically. */
   readonly selfRepair: boolean;

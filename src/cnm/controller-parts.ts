@@ -56,6 +56,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       `invalid root folder ${JSON.stringify(options.root)}: it should be an absolute path`,
     );
   }
+  const nameservers = (options.nameservers ?? []).map(parseAddress);
   const hostGatewayAddresses = (options.hostGatewayAddresses ?? []).map(parseAddress);
   const hostNetnsPath = options.hostNetns ?? ownNetns;
   const pathOf = (netns: NetnsRef) => (netns === hostNetns ? hostNetnsPath : netns);
@@ -107,6 +108,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       defaultAddressPools: options.defaultAddressPools ?? [],
       defaultNetworkOptions: options.defaultNetworkOptions ?? {},
       hostGatewayAddresses,
+      nameservers,
       hostId: hostId(),
       selfRepair: options.selfRepair ?? true,
       keepBridgeNetfilter: options.keepBridgeNetfilter ?? false,

@@ -13,7 +13,7 @@ import { hearOfRemotes, type RemoteNews } from "./endpoints/remote-endpoints.ts"
 import { CountedKernel } from "./metrics/counted-kernel.ts";
 import { type ControllerStats, statsOf } from "./metrics/stats.ts";
 import { applyHostResolvConf } from "./names/host-resolv-conf.ts";
-import { createNetwork, freeSubnet } from "./networks/create-network.ts";
+import { createNetwork, freeSubnet, type SubnetSearch } from "./networks/create-network.ts";
 import type { EngineFolders } from "./networks/engine-files.ts";
 import { deleteNetwork, moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
@@ -131,9 +131,9 @@ export class Controller {
     return this.#run(() => ensurePredefined(this.#context, networks), "networks ensure");
   }
 
-  /** Returns the subnet that a new network would get, if it may not overlap `except`. Throws POOLS_EXHAUSTED. */
-  freeSubnet(family: Family, except: readonly Prefix[]): Promise<Prefix> {
-    return this.#run(() => freeSubnet(this.#context, family, except));
+  /** Returns the subnet that a new network would get. Throws POOLS_EXHAUSTED. */
+  freeSubnet(family: Family, search: SubnetSearch): Promise<Prefix> {
+    return this.#run(() => freeSubnet(this.#context, family, search));
   }
 
   /** Returns the network with this id, name or unique id prefix. Throws NETWORK_NOT_FOUND, AMBIGUOUS_ID. */

@@ -70,6 +70,7 @@ export function createContext(
     engineFolders: parts.engineFolders ?? {},
     defaultNetworkOptions: parts.defaultNetworkOptions ?? {},
     hostGatewayAddresses: parts.hostGatewayAddresses ?? [],
+    otherMachines: () => [...(parts.nameservers ?? []), ...(parts.overlay?.tunnelEnds()?.all ?? [])],
     hostPorts: parts.hostPorts,
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),

@@ -7,6 +7,7 @@ import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
 import {
   type DaemonLog,
   type Folders,
+  isWeftError,
   Jobs,
   runAll,
   socketPath,
@@ -189,6 +190,22 @@ async function openHost(options: HostOptions): Promise<OpenHost> {
   }
 }
 
+/**
+ * Creates the predefined networks. If the host leaves no subnet for `bridge`, the daemon starts without this network and tries again:
+ * all other networks work, and the host's links may change.
+ */
+async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<void> {
+  const create = () => controller.ensurePredefined(predefinedNetworks(config));
+  try {
+    await create();
+  } catch (error) {
+    if (!isWeftError(error, "POOLS_EXHAUSTED")) throw error;
+    const job = jobs.add("network bridge");
+    job.fail(error);
+    void job.retry({ pauseMs: 1000 }, create);
+  }
+}
+
 async function open(
   options: HostOptions,
   config: DaemonConfig,
@@ -237,7 +254,7 @@ async function open(
   undo.push(() => controller.close());
   undo.push(() => ending.abort()); // the controller would wait for plugins that hang
   if (options.purges !== true) {
-    await controller.ensurePredefined(predefinedNetworks(config));
+    await createPredefined(controller, config, jobs.group(ending.signal));
     node.start(controller);
     // Before the controller releases the announcements, so that no node hears of their end.
     undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));

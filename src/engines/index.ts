@@ -1,6 +1,6 @@
 // Adapters for container engines: Docker's plugin, and the CNI and netavark plugins for Podman and others.
 // Start with attachments.ts, where the containers of all engines join a network.
-// May import: networks, containers, api, runtime, cnm, store, core.
+// May import: networks, containers, api, runtime, cnm, ipam, store, core.
 
 export { Attachments } from "./attachments.ts";
 export { publishOption } from "./docker/messages.ts";

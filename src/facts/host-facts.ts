@@ -1,4 +1,4 @@
-import type { Family, InterfaceAddress, IpAddress, Prefix } from "../core/index.ts";
+import type { Family, InterfaceAddress } from "../core/index.ts";
 import type { AddressGuard, AddressProbe, HeldAddress } from "../kernel/index.ts";
 import type { Feature, FeatureName } from "./features.ts";
 import type { ForeignChain } from "./foreign-chains.ts";
@@ -6,7 +6,7 @@ import type { HostAddress } from "./host-addresses.ts";
 import type { HostLink, WireLink } from "./host-link.ts";
 import type { HostChange } from "./host-watch.ts";
 import type { Platform } from "./platform.ts";
-import type { HostSubnet } from "./route-follower.ts";
+import type { HostRoute, HostSubnet } from "./route-follower.ts";
 import type { SandboxLink } from "./sandbox-links.ts";
 import type { WayOut } from "./way-out.ts";
 
@@ -51,6 +51,8 @@ export interface HostFacts {
    * would cut the host off from it.
    */
   hostSubnets(): readonly HostSubnet[];
+  /** Returns the routes of all tables, except those to weft's own networks and a router's routes of the Internet. */
+  hostRoutes(): readonly HostRoute[];
   /**
    * Returns the host's bridges that have a port and are not weft's. A bridge without ports may belong to another
    * container engine.
@@ -145,10 +147,4 @@ export interface KernelTable {
 export function isForwarding(facts: Pick<HostFacts, "sysctl">, family: Family): boolean {
   const value = facts.sysctl(family === 4 ? "net/ipv4/ip_forward" : "net/ipv6/conf/all/forwarding");
   return value !== undefined && value !== "0";
-}
-
-/** Returns each of the host's name servers as a prefix of one address. An address pool must not contain any of them. */
-export function nameserverPrefixes(nameservers: readonly IpAddress[]): readonly Prefix[] {
-  // A prefix of full length has no host bits.
-  return nameservers.map((address) => `${address}/${address.includes(":") ? 128 : 32}` as Prefix);
 }

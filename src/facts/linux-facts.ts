@@ -33,7 +33,7 @@ import { type HostLink, readHostLink, readLinksOn, readWireLink, type WireLink }
 import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
 import { ResolvConfFollower } from "./resolv-conf.ts";
-import { type HostSubnet, RouteFollower } from "./route-follower.ts";
+import { type HostRoute, type HostSubnet, RouteFollower } from "./route-follower.ts";
 import { readSandboxLinks, type SandboxLink } from "./sandbox-links.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
@@ -139,6 +139,10 @@ export class LinuxFacts implements HostFacts {
 
   hostSubnets(): readonly HostSubnet[] {
     return this.#routes.subnets();
+  }
+
+  hostRoutes(): readonly HostRoute[] {
+    return this.#routes.routes();
   }
 
   bridgesInUse(): readonly string[] {

@@ -1,4 +1,4 @@
-import { addressPart, familyOf, isLinkLocal, lengthOf, type Prefix } from "../core/index.ts";
+import { addressPart, familyOf, type IpAddress, isLinkLocal, lengthOf, type Prefix } from "../core/index.ts";
 import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
 import {
   MulticastSocket,
@@ -9,7 +9,7 @@ import {
   rtnetlink,
 } from "../kernel/netlink/index.ts";
 
-const { decodeAddress, decodeLink, decodeRoute, listLinks, listRoutes, routesOnLinks } = rtnetlink;
+const { decodeAddress, decodeLink, decodeRoute, listLinks, listSiteRoutes, siteRoutesFilter } = rtnetlink;
 const { RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, RTNLGRP_LINK } = rtnetlink;
 const {
   RT_SCOPE_LINK,
@@ -34,17 +34,39 @@ export interface HostSubnet {
   readonly joined: boolean;
 }
 
+/** The numbers of the routing tables `main` and `local`. */
+export const mainTable = RT_TABLE_MAIN;
+export const localTable = 255;
+
+/** A route of the host, in any table. The table `local` has a route for each of the host's own addresses. */
+export interface HostRoute {
+  readonly destination: Prefix;
+  readonly table: number;
+  /** The name of the outgoing link. Undefined if the route has none, or several. */
+  readonly link: string | undefined;
+  /** The routers. None if the destination is on the link. */
+  readonly gateways: readonly IpAddress[];
+}
+
 /**
  * The shortest prefix of a subnet. No subnet is larger than 10.0.0.0/8. VPNs lead all traffic to themselves by shorter
  * routes, such as 0.0.0.0/1 and 128.0.0.0/1, which say as little about any address as a default route.
  */
 const leastSubnetLength = 8;
 
+/** Whether a route says something about the addresses of its destination, which a default route does not. */
+export function isSpecific({ destination }: Pick<HostRoute, "destination">): boolean {
+  return lengthOf(destination) >= leastSubnetLength;
+}
+
+/** The types of routes that say nothing about who has an address. */
+const otherTypes: readonly Route["type"][] = ["broadcast", "anycast", "multicast", "throw"];
+
 /** The protocols of the routes that follow from an address of the host, or that come with it. */
 const addressProtocols = [RTPROT_KERNEL, RTPROT_RA, RTPROT_DHCP];
 
 /**
- * Follows the subnets that are directly on the host's links, by the routes of the main table. It has no thread: each
+ * Follows the host's routes in all tables, except those to weft's own networks and those of the Internet. It has no thread: each
  * read first handles the notifications that the kernel has queued meanwhile. They are complete, because the kernel
  * queues them before a change returns. So a read costs the same on a host with ten of weft's networks and with a
  * thousand, or with all routes of the Internet.
@@ -54,7 +76,7 @@ export class RouteFollower {
   readonly #events: MulticastSocket;
   /** All links by their index. */
   readonly #links = new Map<number, Link>();
-  /** The routes to subnets, by {@link keyOf}. */
+  /** The routes that count, by {@link keyOf}. */
   readonly #routes = new Map<string, Route>();
   #stale = true;
 
@@ -69,7 +91,7 @@ export class RouteFollower {
       const socket = NetlinkSocket.open(NETLINK_ROUTE);
       try {
         const groups = [RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE];
-        const events = MulticastSocket.open(NETLINK_ROUTE, groups, routesOnLinks(addressProtocols));
+        const events = MulticastSocket.open(NETLINK_ROUTE, groups, siteRoutesFilter());
         return new RouteFollower(socket, events);
       } catch (error) {
         socket.close();
@@ -80,18 +102,34 @@ export class RouteFollower {
 
   /** Returns the subnets on the host's links, except weft's own links. Throws KernelError. */
   subnets(): readonly HostSubnet[] {
-    this.#readNotifications();
-    if (this.#stale) this.#readRoutes();
-    return Array.from(this.#routes.values(), ({ destination, link = 0, protocol = 0 }) => ({
-      subnet: destination,
-      link: this.#links.get(link)?.name ?? "",
-      joined: addressProtocols.includes(protocol),
+    return this.#current()
+      .filter(leadsToSubnet)
+      .map(({ destination, link = 0, protocol = 0 }) => ({
+        subnet: destination,
+        link: this.#links.get(link)?.name ?? "",
+        joined: addressProtocols.includes(protocol),
+      }));
+  }
+
+  /** Returns the routes, also the default routes. Throws KernelError. */
+  routes(): readonly HostRoute[] {
+    return this.#current().map((route) => ({
+      destination: route.destination,
+      table: route.table ?? RT_TABLE_MAIN,
+      link: this.#links.get(route.link ?? 0)?.name,
+      gateways: gatewaysOf(route),
     }));
   }
 
   close(): void {
     this.#events.close();
     this.#socket.close();
+  }
+
+  #current(): readonly Route[] {
+    this.#readNotifications();
+    if (this.#stale) this.#readRoutes();
+    return [...this.#routes.values()];
   }
 
   #readNotifications(): void {
@@ -111,17 +149,30 @@ export class RouteFollower {
     const route = decodeRoute(message);
     if (link !== undefined) this.#handleLink(link, message.type === RTM_DELLINK);
     else if (message.type === RTM_DELADDR) {
-      // Linux before 6.6 sends no notifications for the routes that it removes with their source address. It keeps them
-      // if another link has the address too.
-      const address = decodeAddress(message)?.address ?? "";
-      const isSource = ({ preferredSource }: Route) => address.startsWith(`${preferredSource}/`);
-      if ([...this.#routes.values()].some(isSource)) this.#stale = true;
-    } else if (route !== undefined && (message.flags & NLM_F_REPLACE) !== 0) {
-      this.#stale = true; // the kernel does not say which route was replaced
-    } else if (route !== undefined && this.#leadsToSubnet(route)) {
-      if (message.type === RTM_NEWROUTE) this.#routes.set(keyOf(route), route);
-      else this.#routes.delete(keyOf(route));
-    }
+      // Linux sends no notifications for the routes that it removes with a link's last address, nor before 6.6 for those that
+      // it removes with their source address.
+      const { address = "", link: index = 0 } = decodeAddress(message) ?? {};
+      this.#doubt((one) => usesLink(one, index) || address.startsWith(`${one.preferredSource}/`));
+    } else if (route !== undefined) this.#handleRoute(route, message);
+  }
+
+  #handleRoute(route: Route, { type, flags }: NetlinkMessage): void {
+    if ((flags & NLM_F_REPLACE) !== 0) this.#dropReplaced(route);
+    if (!this.#counts(route)) return;
+    // The next hops of an IPv6 route come and go one by one.
+    if (route.nextHops !== undefined && familyOf(route.destination) === 6) this.#stale = true;
+    else if (type === RTM_NEWROUTE) this.#routes.set(keyOf(route), route);
+    else if (!this.#routes.delete(keyOf(route))) this.#stale = true;
+  }
+
+  /** The kernel does not say which route was replaced. A routing daemon replaces often, and has one route for a destination. */
+  #dropReplaced({ destination, table, priority }: Route): void {
+    const [former, ...others] = [...this.#routes.values()].filter(
+      (one) => one.destination === destination && one.table === table && one.priority === priority,
+    );
+    if (former === undefined) return;
+    if (others.length === 0 && gatewaysOf(former).length > 0) this.#routes.delete(keyOf(former));
+    else this.#stale = true;
   }
 
   #handleLink({ index, name, group, up }: rtnetlink.Link, isGone: boolean): void {
@@ -131,36 +182,50 @@ export class RouteFollower {
     // The link's routes were left out while it was weft's.
     if (!isGone && former !== undefined && isOwnLink(former) && !isOwnLink({ group })) this.#stale = true;
     // IPv4 routes disappear when their link does or goes down, and the kernel sends no notifications for them.
-    if (isGone || !up || isOwnLink({ group })) this.#drop((route) => route.link === index);
+    if (isGone || !up || isOwnLink({ group })) this.#doubt((route) => usesLink(route, index));
   }
 
-  #drop(isGone: (route: Route) => boolean): void {
-    for (const [key, route] of this.#routes) if (isGone(route)) this.#routes.delete(key);
+  /** Has all routes read again if one of them may be gone. */
+  #doubt(mayBeGone: (route: Route) => boolean): void {
+    this.#stale ||= [...this.#routes.values()].some(mayBeGone);
   }
 
   #readRoutes(): void {
     this.#links.clear();
     this.#routes.clear();
     for (const { index, name, group } of listLinks(this.#socket)) this.#links.set(index, { name, group });
-    const main = { table: RT_TABLE_MAIN };
-    const routes = [
-      ...listRoutes(this.#socket, { ...main, family: 4, scope: RT_SCOPE_LINK }),
-      ...addressProtocols.flatMap((protocol) => listRoutes(this.#socket, { ...main, family: 6, protocol })),
-    ];
-    for (const route of routes) if (this.#leadsToSubnet(route)) this.#routes.set(keyOf(route), route);
+    for (const route of listSiteRoutes(this.#socket))
+      if (this.#counts(route)) this.#routes.set(keyOf(route), route);
     this.#stale = false;
   }
 
-  /** Whether the route leads to a subnet that is directly on a link, which is not weft's. */
-  #leadsToSubnet({ destination, gateway, scope, protocol = 0, link = 0, table }: Route): boolean {
-    const on = this.#links.get(link);
-    if (on === undefined || isOwnLink(on) || table !== RT_TABLE_MAIN || gateway !== undefined) return false;
-    if (lengthOf(destination) < leastSubnetLength || isLinkLocal(addressPart(destination))) return false;
-    return familyOf(destination) === 4 ? scope === RT_SCOPE_LINK : addressProtocols.includes(protocol);
+  /** A route on a link of weft counts only if a router follows, such as a container with a VPN. */
+  #counts(route: Route): boolean {
+    if (otherTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
+    if (route.link === undefined) return true;
+    const link = this.#links.get(route.link);
+    return link !== undefined && (!isOwnLink(link) || gatewaysOf(route).length > 0);
   }
 }
 
-/** Routes to one destination differ in their link or their metric. */
-function keyOf({ destination, link, priority }: Route): string {
-  return `${destination} ${link} ${priority}`;
+/** Whether the route leads to a subnet that is directly on a link. */
+function leadsToSubnet(route: Route): boolean {
+  const { destination, gateway, scope, protocol = 0, link, table } = route;
+  if (link === undefined || table !== RT_TABLE_MAIN || gateway !== undefined || !isSpecific(route))
+    return false;
+  return familyOf(destination) === 4 ? scope === RT_SCOPE_LINK : addressProtocols.includes(protocol);
+}
+
+function gatewaysOf(route: Route): readonly IpAddress[] {
+  return [route, ...(route.nextHops ?? [])].flatMap(({ gateway, via }) => gateway ?? via ?? []);
+}
+
+function usesLink(route: Route, index: number): boolean {
+  return [route, ...(route.nextHops ?? [])].some(({ link }) => link === index);
+}
+
+/** Returns what tells the routes to one destination apart. */
+function keyOf(route: Route): string {
+  const { destination, table, link, priority, source, tos } = route;
+  return [destination, table, link, priority, source, tos, ...gatewaysOf(route)].join(" ");
 }

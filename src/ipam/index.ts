@@ -3,8 +3,10 @@
 // May import: plugins, store, core.
 
 export {
+  type AddressPool,
   type AddressPoolConfig,
   globalAddressSpace,
+  globalIpv4Pools,
   parseAddressPools,
   uniqueLocalPool,
 } from "./builtin/address-spaces.ts";
@@ -14,6 +16,7 @@ export * from "./ledger.ts";
 export * from "./network-allocation.ts";
 export {
   defaultGatewayName,
+  isAnyOfSize,
   type PoolConfig,
   parseNetworkConfig,
   SubnetConfig,

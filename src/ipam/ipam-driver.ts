@@ -33,6 +33,8 @@ export interface PoolRequest {
   readonly options: IpamOptions;
   /** When the driver chooses the pool, it must not overlap these prefixes. Prefixes of the other family are ignored. */
   readonly exclude: readonly Prefix[];
+  /** Like `exclude`. But if nothing else is free, the pool may be a part of one of these prefixes, the broadest first. */
+  readonly avoid?: readonly Prefix[];
   readonly family: Family;
 }
 

@@ -37,9 +37,11 @@ export interface NetworkAllocationRequest {
   /** The network's IPAM options. The driver gets them with each pool request. */
   readonly options: IpamOptions;
   /**
-   * Prefixes in use on the host (on-link routes, name servers). A pool that the driver chooses must not overlap one.
+   * Prefixes in use on the host (subnets, name servers). A pool that the driver chooses must not overlap one.
    */
   readonly reserved: readonly Prefix[];
+  /** The destinations of the host's routes. A pool that the driver chooses must not cover one. */
+  readonly routed?: readonly Prefix[];
   /** The result of parseNetworkConfig. */
   readonly pools: readonly PoolConfig[];
   /** Families that get a gateway only if the user or the IPAM driver names one. */
@@ -205,7 +207,7 @@ async function requestPool(
   let lease: PoolLease;
   try {
     lease = await driver.requestPool(wanted, signal);
-    while (dynamic && local && isInUse(lease.pool, request.reserved)) {
+    while (dynamic && local && isInUse(lease.pool, request)) {
       unfit.push(lease);
       if (unfit.length === maxPoolAttempts) {
         const message = `ipam driver ${driver.name} gave ${maxPoolAttempts} pools that overlap networks of the host`;
@@ -229,20 +231,27 @@ function releasePools(driver: IpamDriver, leases: readonly PoolLease[]): Promise
   return runAll("release of overlapping pools", steps);
 }
 
-function poolRequest({ addressSpace, options, reserved }: NetworkAllocationRequest, config: PoolConfig) {
+function poolRequest(
+  { addressSpace, options, reserved, routed }: NetworkAllocationRequest,
+  config: PoolConfig,
+) {
   return {
     addressSpace,
     options,
     exclude: reserved,
+    ...(routed && { avoid: routed }),
     family: config.family,
     ...(config.subnet === undefined ? {} : { pool: config.subnet }),
     ...(config.ipRange === undefined ? {} : { subPool: config.ipRange }),
   };
 }
 
-function isInUse(pool: Prefix, reserved: readonly Prefix[]): boolean {
+function isInUse(pool: Prefix, { reserved, routed = [] }: NetworkAllocationRequest): boolean {
   const everything = containsPrefix(pool, defaultPrefix(4)) || containsPrefix(pool, defaultPrefix(6));
-  return !everything && reserved.some((prefix) => overlaps(pool, prefix));
+  if (everything) return false;
+  return (
+    reserved.some((prefix) => overlaps(pool, prefix)) || routed.some((prefix) => containsPrefix(pool, prefix))
+  );
 }
 
 /** Runs `undo`, then throws `error`. Throws TEARDOWN with both errors when `undo` fails too. */

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseAddress } from "../../src/core/index.ts";
-import { isForwarding, nameserverPrefixes } from "../../src/facts/index.ts";
+import { isForwarding } from "../../src/facts/index.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
 test("isForwarding() is true if the sysctl is not 0", () => {
@@ -11,13 +10,6 @@ test("isForwarding() is true if the sysctl is not 0", () => {
   assert.deepEqual([isForwarding(facts, 4), isForwarding(facts, 6)], [true, true]);
   facts.sysctls.clear();
   assert.equal(isForwarding(facts, 6), false, "a kernel without IPv6");
-});
-
-test("nameserverPrefixes() returns a prefix of one address for each server", () => {
-  assert.deepEqual(nameserverPrefixes(["192.0.2.1", "2001:db8::1"].map(parseAddress)), [
-    "192.0.2.1/32",
-    "2001:db8::1/128",
-  ]);
 });
 
 test("FixedFacts.linksWith() returns the links whose sysctl is set", () => {

@@ -6,7 +6,7 @@ import type { HostFacts, KernelTable } from "../../src/facts/host-facts.ts";
 import type { HostLink, WireLink } from "../../src/facts/host-link.ts";
 import type { HostChange } from "../../src/facts/host-watch.ts";
 import type { Platform } from "../../src/facts/platform.ts";
-import type { HostSubnet } from "../../src/facts/route-follower.ts";
+import type { HostRoute, HostSubnet } from "../../src/facts/route-follower.ts";
 import type { SandboxLink } from "../../src/facts/sandbox-links.ts";
 import type { WayOut } from "../../src/facts/way-out.ts";
 import type { AddressGuard, AddressProbe, HeldAddress } from "../../src/kernel/index.ts";
@@ -33,6 +33,8 @@ export class FixedFacts implements HostFacts {
   down: readonly string[] = [];
   tables: readonly KernelTable[] = [];
   subnets: readonly HostSubnet[] = [];
+  /** The routes besides those to {@link subnets}. */
+  routes: readonly HostRoute[] = [];
   advertised: readonly string[] = [];
   readonly sysctls = new Map<string, string>([
     ["net/ipv4/ip_forward", "0"],
@@ -118,6 +120,16 @@ export class FixedFacts implements HostFacts {
 
   hostSubnets(): readonly HostSubnet[] {
     return this.subnets;
+  }
+
+  hostRoutes(): readonly HostRoute[] {
+    const onLinks = this.subnets.map(({ subnet, link }) => ({
+      destination: subnet,
+      table: 254,
+      link,
+      gateways: [],
+    }));
+    return [...onLinks, ...this.routes];
   }
 
   bridgesInUse(): readonly string[] {

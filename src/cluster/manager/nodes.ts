@@ -231,9 +231,9 @@ function checkedName(name: string): string {
 }
 
 function checkedFacts(
-  { Version, Address, DataAddress, Subnets, Mtu, HasEtcd }: NodeFacts,
+  { Version, Address, DataAddress, Subnets, Used, Mtu, HasEtcd }: NodeFacts,
   others: readonly NodeRecord[],
-): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "mtu" | "hasEtcd"> {
+): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "used" | "mtu" | "hasEtcd"> {
   if (unprintable.test(Version)) throw invalid("its version has unprintable characters");
   const [address, vtep] = [parseAddress(Address), parseAddress(DataAddress)];
   for (const one of [address, vtep])
@@ -258,6 +258,7 @@ function checkedFacts(
     address,
     vtep,
     subnets: Subnets.map(parsePrefix),
+    ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
     mtu: Mtu,
     hasEtcd: HasEtcd,
   };

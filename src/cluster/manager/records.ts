@@ -49,8 +49,10 @@ export const NodeRecord = recordOf({
   address: AddressText,
   /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
   vtep: AddressText,
-  /** The subnets that the node reaches without a router. The subnets of overlay networks must not overlap them. */
+  /** The subnets that the node reaches without a router. A subnet that a user chooses must not overlap them. */
   subnets: arrayOf(PrefixText),
+  /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `subnets`. */
+  used: recordOf({ taken: arrayOf(PrefixText), routed: arrayOf(PrefixText) }).optional(),
   /** The size in bytes of the largest IP packet that travels whole between the node and every other one. */
   mtu: z.number().optional(),
   /** Time at which the node joined, in ms since 1970. */

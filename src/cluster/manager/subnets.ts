@@ -1,14 +1,10 @@
-import { z } from "zod";
 import { checkName } from "../../cnm/index.ts";
 import {
   type Clock,
   type Family,
   type Id,
-  isWeftError,
-  lengthOf,
   newId,
   overlaps,
-  type Prefix,
   parseAddress,
   rangeOf,
   WeftError,
@@ -24,14 +20,17 @@ import {
   type AddressPoolConfig,
   BuiltinAllocator,
   globalAddressSpace,
+  globalIpv4Pools,
+  isAnyOfSize,
   type PoolConfig,
+  parseAddressPools,
   parseNetworkConfig,
   type SubnetConfig,
   uniqueLocalPool,
 } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
-import { PrefixText } from "../../store/index.ts";
 import type { ManagerParts } from "../feature.ts";
+import { besideNodes } from "./beside-nodes.ts";
 import { clusterIn } from "./cluster-records.ts";
 import {
   type NodeRecord,
@@ -138,8 +137,12 @@ function chooseSubnets(
   nodes: readonly NodeRecord[],
   { cluster, pools }: SubnetSource,
 ): readonly OverlaySubnet[] {
-  const hasIpv6 = pools.some(({ base }) => base.includes(":"));
-  const globalPools = hasIpv6 ? pools : [...pools, uniqueLocalPool(cluster)];
+  const given = parseAddressPools(pools);
+  const poolsOf = {
+    4: given[4].length > 0 ? given[4] : globalIpv4Pools,
+    6: given[6].length > 0 ? given[6] : [uniqueLocalPool(cluster)],
+  };
+  const globalPools = [...poolsOf[4], ...poolsOf[6]];
   const allocator = new BuiltinAllocator({ hostId: cluster, globalPools });
   for (const { subnet } of others.flatMap((other) => other.subnets))
     allocator.restorePool(`${globalAddressSpace}/${subnet}`);
@@ -155,7 +158,9 @@ function chooseSubnets(
       options: {},
       ...(subnet && { pool: subnet }),
     };
-    const { pool } = besideNodes(nodes, family, (exclude) => allocator.requestPool({ ...request, exclude }));
+    const { pool } = besideNodes(nodes, poolsOf[family], ({ taken, routed }) =>
+      allocator.requestPool({ ...request, exclude: taken, avoid: routed }),
+    );
     return { family, subnet: pool, range: ipRange ?? pool, reserved: auxAddresses };
   });
 }
@@ -169,7 +174,7 @@ function refuseGateway({ gateway }: PoolConfig): void {
 }
 
 function refuseSubnetOfNode({ subnet, family }: PoolConfig, nodes: readonly NodeRecord[]): void {
-  if (subnet === undefined) return;
+  if (subnet === undefined || isAnyOfSize(subnet)) return;
   const believed = nodes.filter(
     (node) => node.role === "manager" || claimOf(node, family) <= largestClaim[family],
   );
@@ -205,42 +210,4 @@ function refuseRetired({ ipv6, subnets }: OverlayRequest, retired: readonly Over
       "POOL_OVERLAP",
       `a lost node may still use the subnet of the removed network ${former.name}: choose another subnet, start that node, or remove it with weft node rm`,
     );
-}
-
-/**
- * Returns the result of `allocate`, which has to avoid the nodes' own subnets. If nothing is left, the workers that claim the most
- * are passed over: a worker must not prevent networks by lying. An honest one then reports that it cannot have the network.
- */
-function besideNodes<T>(
-  nodes: readonly NodeRecord[],
-  family: Family,
-  allocate: (exclude: readonly Prefix[]) => T,
-): T {
-  const managers = nodes.filter(({ role }) => role === "manager");
-  const workers = nodes
-    .filter(({ role }) => role !== "manager")
-    .sort((a, b) => claimOf(b, family) - claimOf(a, family));
-  for (let passed = 0; ; passed = passed * 2 || 1) {
-    try {
-      return allocate([...managers, ...workers.slice(passed)].flatMap(({ subnets }) => subnets));
-    } catch (cause) {
-      if (!isWeftError(cause, "POOLS_EXHAUSTED")) throw cause;
-      if (passed >= workers.length) throw exhausted(managers, cause);
-    }
-  }
-}
-
-/** Names the manager with the largest subnet in the way. */
-function exhausted(managers: readonly NodeRecord[], cause: WeftError): WeftError {
-  const [largest] = z
-    .array(PrefixText)
-    .parse(cause.details.excluded)
-    .sort((a, b) => lengthOf(a) - lengthOf(b));
-  const node = managers.find(({ subnets }) => subnets.some((one) => one === largest));
-  const why = node === undefined ? "" : `, also because node ${node.hostname} is connected to ${largest}`;
-  return new WeftError(
-    "POOLS_EXHAUSTED",
-    `the cluster's address pools have no free subnet${why}: choose a subnet, or give the cluster other pools`,
-    { cause },
-  );
 }

@@ -60,13 +60,14 @@ export class FactsKeeper {
   }
 }
 
-function recordedFacts({ hostname, version, address, vtep, subnets, mtu, hasEtcd }: NodeRecord) {
+function recordedFacts({ hostname, version, address, vtep, subnets, used, mtu, hasEtcd }: NodeRecord) {
   return {
     Hostname: hostname,
     Version: version,
     Address: address,
     DataAddress: vtep,
     Subnets: subnets,
+    Used: used,
     Mtu: mtu,
     HasEtcd: hasEtcd,
   };

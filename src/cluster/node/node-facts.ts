@@ -1,26 +1,33 @@
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
+import type { Controller } from "../../cnm/index.ts";
 import {
   addressPart,
   type IpAddress,
   isIpv4,
   isLinkLocal,
   leastMtu,
+  lengthOf,
   parseAddress,
   WeftError,
   weftVersion,
 } from "../../core/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import type { NodeFacts } from "../protocol.ts";
+import { type HostFacts, usedPrefixes } from "../../facts/index.ts";
+import { mostUsedPrefixes, type NodeFacts } from "../protocol.ts";
 import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
+import { summarise, withoutNested } from "./summarise.ts";
 
 /** The parts of a host that {@link nodeFacts} asks. */
 export interface FactSources {
   readonly facts: HostFacts;
   /** Default: the machine's own. */
   readonly network?: NodeNetwork;
+  /** The name servers in the daemon's configuration. */
+  readonly nameservers?: readonly IpAddress[];
+  /** Without it, the host's own networks are left out. */
+  readonly controller?: Pick<Controller, "networks">;
 }
 
 /**
@@ -28,9 +35,10 @@ export interface FactSources {
  * back from an address that it took while a link was down. Throws INVALID_OPTION.
  */
 export async function nodeFacts(
-  { facts, network = socketNetwork }: FactSources,
+  sources: FactSources,
   { advertise, dataPath, manager, management, chosen = [] }: Partial<MemberRecord>,
 ): Promise<NodeFacts> {
+  const { facts, network = socketNetwork } = sources;
   const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
   const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
   const other = management === undefined ? manager?.host : undefined; // a manager's own address says nothing
@@ -44,8 +52,22 @@ export async function nodeFacts(
     Address,
     DataAddress,
     Subnets,
+    Used: usedOf(sources),
     Mtu: linkMtuOf(facts, DataAddress),
     HasEtcd: network.hasEtcd(),
+  };
+}
+
+/** Returns what overlay networks have to avoid on this host, which includes its other networks. */
+function usedOf({ facts, nameservers = [], controller }: FactSources): NodeFacts["Used"] {
+  const { taken, routed } = usedPrefixes(facts, nameservers);
+  const pools = (controller?.networks() ?? [])
+    .filter(({ driver }) => driver !== "overlay")
+    .flatMap((network) => network.info().pools.map(({ pool }) => pool))
+    .filter((pool) => lengthOf(pool) > 0); // a network without IPAM has all addresses
+  return {
+    taken: summarise(withoutNested(taken), mostUsedPrefixes),
+    routed: summarise([...routed, ...pools], mostUsedPrefixes),
   };
 }
 

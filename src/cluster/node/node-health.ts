@@ -1,4 +1,6 @@
 import type { Id } from "../../core/index.ts";
+import type { UsedPrefixes } from "../../facts/index.ts";
+import { usedBy } from "../manager/beside-nodes.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import type { AwaitedNode } from "../manager/rotation.ts";
 import type { NodePath } from "./paths.ts";
@@ -19,6 +21,8 @@ export interface NodeHealth {
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
+  /** What the other nodes have said that they use. */
+  readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];
 }
 
 /** Checks the tunnels' ports, the managers and the ways to the other nodes anew, which can take some seconds. */
@@ -31,6 +35,9 @@ export async function healthOf(
   const [quorum] = await Promise.all([quorumOf(parts), session.checkPaths({ again: true })]);
   return {
     quorum,
+    usedByOthers: records.nodes
+      .filter(({ id }) => id !== records.own?.id)
+      .map((node) => ({ hostname: node.hostname, ...usedBy(node) })),
     nodes: records.nodes.length,
     silent: records.nodes.filter(({ id }) => !gossip.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),

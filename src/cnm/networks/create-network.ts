@@ -1,6 +1,6 @@
 import { type Family, newId, type Prefix, WeftError } from "../../core/index.ts";
 import { bridgeOption, type Driver } from "../../drivers/index.ts";
-import { nameserverPrefixes, parseResolvConf } from "../../facts/index.ts";
+import { type UsedPrefixes, usedPrefixes } from "../../facts/index.ts";
 import {
   type AllocatedPool,
   allocateNetwork,
@@ -207,6 +207,7 @@ async function allocate(
     enableIpv6: draft.ipv6,
     subnets: options.ipam?.subnets ?? [],
   });
+  const { taken, routed } = prefixesOfHost(context);
   return allocateOrWait(context, () =>
     allocateNetwork(
       ipam,
@@ -215,28 +216,48 @@ async function allocate(
         skipGateway: options.skipGateway,
         addressSpace: ipam.defaultAddressSpaces.local,
         options: draft.ipamOptions,
-        reserved: prefixesOfHost(context),
+        reserved: taken,
+        routed,
       },
       options.signal,
     ),
   );
 }
 
-/** Returns the prefixes that the host could no longer reach if a network had them. */
-function prefixesOfHost({ facts }: CnmContext): readonly Prefix[] {
-  const nameservers = parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address);
-  return [...facts.hostSubnets().map(({ subnet }) => subnet), ...nameserverPrefixes(nameservers)];
+/** Returns what the host could no longer reach if a network had it. In a cluster, that includes the nodes and their networks. */
+function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefixes {
+  const { taken, routed } = usedPrefixes(facts, otherMachines());
+  const overlays = [...tables.networks.all()].filter(({ driver }) => driver === "overlay");
+  return { taken: [...taken, ...overlays.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
 }
 
-/** Returns the subnet that the built-in IPAM driver would give next, if it may not overlap `except`. Throws POOLS_EXHAUSTED. */
+/** What {@link freeSubnet} looks for. */
+export interface SubnetSearch {
+  /** The subnet may not overlap these. */
+  readonly except: readonly Prefix[];
+  /** Any subnet of a size, such as 0.0.0.0/24. Default: the size that the pools have. */
+  readonly pool?: Prefix;
+  /** Whether the subnet may be a part of a broad route of the host, if nothing else is free. */
+  readonly mayShareRoute: boolean;
+}
+
+/** Returns the subnet that the built-in IPAM driver would give next. Throws POOLS_EXHAUSTED. */
 export async function freeSubnet(
   context: CnmContext,
   family: Family,
-  except: readonly Prefix[],
+  { except, mayShareRoute, ...size }: SubnetSearch,
 ): Promise<Prefix> {
   const ipam = ipamDriverOf(context, "default");
-  const exclude = [...prefixesOfHost(context), ...except];
-  const request = { addressSpace: ipam.defaultAddressSpaces.local, options: {}, exclude, family };
+  const { taken, routed } = prefixesOfHost(context);
+  const exclude = [...taken, ...except, ...(mayShareRoute ? [] : routed)];
+  const request = {
+    addressSpace: ipam.defaultAddressSpaces.local,
+    options: {},
+    exclude,
+    avoid: routed,
+    family,
+    ...size,
+  };
   const { poolId, pool } = await allocateOrWait(context, () => ipam.requestPool(request));
   await ipam.releasePool(poolId);
   return pool;

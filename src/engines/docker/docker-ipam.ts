@@ -3,6 +3,7 @@ import {
   addressPart,
   addToAddress,
   type Clock,
+  defaultPrefix,
   type Family,
   familyOf,
   firstAddress,
@@ -15,6 +16,7 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
+import { isAnyOfSize } from "../../ipam/index.ts";
 import { type DockerNetworks, networkOption } from "./docker-networks.ts";
 import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 
@@ -52,7 +54,8 @@ export class DockerIpam {
     const network = Options[networkOption];
     if (network !== undefined && Pool === "")
       throw new WeftError("INVALID_IPAM_CONFIG", "a network without IPv4 needs Docker 28 or later");
-    const subnet = Pool === "" ? await this.#promiseAny(V6 ? 6 : 4) : parsePrefix(Pool);
+    const wanted = Pool === "" ? defaultPrefix(V6 ? 6 : 4) : parsePrefix(Pool);
+    const subnet = lengthOf(wanted) === 0 || isAnyOfSize(wanted) ? await this.#promiseAny(wanted) : wanted;
     if (network === undefined) this.#promised.add(subnet);
     const id: PoolId = { subnet, network };
     return { PoolID: JSON.stringify(id), Pool: subnet, Data: {} };
@@ -62,13 +65,18 @@ export class DockerIpam {
    * Docker's own IPAM driver has the same default pools as weft's, and takes the first subnet that is not on the host yet. Compose
    * creates networks of both at once. So weft takes the last of the next free subnets.
    */
-  #promiseAny(family: Family): Promise<Prefix> {
-    const { controller } = this.#init;
+  #promiseAny(wanted: Prefix): Promise<Prefix> {
+    const next = (passed: readonly Prefix[]) =>
+      this.#init.controller.freeSubnet(familyOf(wanted), {
+        except: [...this.#promised, ...passed],
+        mayShareRoute: passed.length === 0,
+        ...(isAnyOfSize(wanted) && { pool: wanted }),
+      });
     return this.#lock.run("subnets", async () => {
-      let subnet = await controller.freeSubnet(family, [...this.#promised]);
+      let subnet = await next([]);
       try {
         for (const passed = [subnet]; passed.length < subnetsAhead; passed.push(subnet))
-          subnet = await controller.freeSubnet(family, [...this.#promised, ...passed]);
+          subnet = await next(passed);
       } catch (error) {
         if (!isWeftError(error, "POOLS_EXHAUSTED")) throw error;
       }

@@ -1,18 +1,17 @@
 import type { Finding } from "../../api/index.ts";
 import type { Controller, Network } from "../../cnm/index.ts";
-import { addressPart, containsPrefix, isWeftError } from "../../core/index.ts";
-import { bridgeOption, probesForConflicts } from "../../drivers/index.ts";
+import { addressPart, isWeftError } from "../../core/index.ts";
+import { probesForConflicts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 
 /** Checks the addresses of networks and sandboxes: whether any are left, and whether others use them too. */
 export async function addressFindings(
-  facts: Pick<HostFacts, "hostSubnets" | "heldAddresses" | "link">,
+  facts: Pick<HostFacts, "heldAddresses" | "link">,
   controller: Pick<Controller, "networks" | "twin">,
 ): Promise<readonly Finding[]> {
   const networks = controller.networks();
   return [
     ...networks.flatMap(fullPoolFindings),
-    ...networks.flatMap((network) => overlapFindings(facts, network)),
     ...(await Promise.all(networks.map((network) => heldAddressFindings(facts, network)))).flat(),
     ...(await newNetworkFindings(controller)),
   ];
@@ -26,24 +25,6 @@ function fullPoolFindings(network: Network): readonly Finding[] {
     Found: `no address of ${pool} is free: no further sandbox can join`,
     Advice: "remove sandboxes that nobody needs, or use a network with a larger --subnet or --ip-range",
   }));
-}
-
-/** Reports networks whose subnet the host has meanwhile met elsewhere, such as in another LAN or a VPN. */
-function overlapFindings(facts: Pick<HostFacts, "hostSubnets">, network: Network): readonly Finding[] {
-  if (network.driver !== "bridge" || network.underlay() !== undefined) return [];
-  if (network.info().options[bridgeOption.allowOverlap] === "true") return [];
-  return network.info().pools.flatMap(({ pool }) => {
-    const other = facts.hostSubnets().find(({ subnet }) => containsPrefix(pool, subnet));
-    if (other === undefined) return [];
-    return [
-      {
-        Check: `addresses of ${network.name}`,
-        Level: "warning",
-        Found: `the host also has a route to ${other.subnet} by ${other.link}, so it reaches only one of both`,
-        Advice: `create the network again with another --subnet than ${pool}`,
-      } satisfies Finding,
-    ];
-  });
 }
 
 /** How long to wait for answers of other machines, in ms. */

@@ -8,10 +8,11 @@ import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
+import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import {
   linkForwardingFindings,
-  nameserverFinding,
+  nameserverFindings,
   tableFindings,
   wayOutFindings,
 } from "./reach-findings.ts";
@@ -38,7 +39,11 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
     ...facts.features().map(featureFinding),
     ...runtimeFindings(),
     ...wayOutFindings(facts),
-    await nameserverFinding(facts, daemon?.dns ?? []),
+    ...(await nameserverFindings(
+      facts,
+      daemon?.dns ?? [],
+      routedSubnets(daemon?.controller.networks() ?? []),
+    )),
     ...forwardingFindings(facts, forwards),
     ...(forwards ? linkForwardingFindings(facts) : []),
     ...firewallFindings(facts),
@@ -50,7 +55,7 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 async function daemonFindings(
   facts: HostFacts,
-  { controller, root, cluster, engines, jobs }: DaemonState,
+  { controller, dns, root, cluster, engines, jobs }: DaemonState,
 ): Promise<readonly Finding[]> {
   return [
     ...diskFindings(root),
@@ -58,6 +63,7 @@ async function daemonFindings(
     ...engines.flatMap(engineFindings),
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
+    ...overlapFindings(facts, routedSubnets(controller.networks()), dns, cluster?.usedByOthers ?? []),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),

@@ -2,6 +2,7 @@ import { Resolver } from "node:dns/promises";
 import type { Finding } from "../../api/index.ts";
 import { type Family, isLinkLocal } from "../../core/index.ts";
 import { type HostFacts, isForwarding, parseResolvConf, type WayOut } from "../../facts/index.ts";
+import { hiddenServerFindings, type RoutedSubnet } from "./overlap-findings.ts";
 
 /** Checks whether the host itself has a way to the Internet: without it, its sandboxes have none either. */
 export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): readonly Finding[] {
@@ -100,41 +101,50 @@ export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly 
 /**
  * Asks the name servers that sandboxes use for names outside: `dns` of weft's configuration, or else those of the host.
  */
-export async function nameserverFinding(
+export async function nameserverFindings(
   facts: Pick<HostFacts, "resolvConf">,
   dns: readonly string[],
-): Promise<Finding> {
+  subnets: readonly RoutedSubnet[],
+): Promise<readonly Finding[]> {
   const Check = "external names";
   const hosts = parseResolvConf(facts.resolvConf()).nameservers.map(({ address, zone }) =>
     zone === undefined ? address : `${address}%${zone}`,
   );
   const servers = dns.length > 0 ? dns : hosts;
   if (servers.length === 0)
-    return {
-      Check,
-      Level: "warning",
-      Found: "the host's resolv.conf has no name server: sandboxes find each other, but no external names",
-      Advice: `add a name server there, or set "dns" in weft's configuration`,
-    };
+    return [
+      {
+        Check,
+        Level: "warning",
+        Found: "the host's resolv.conf has no name server: sandboxes find each other, but no external names",
+        Advice: `add a name server there, or set "dns" in weft's configuration`,
+      },
+    ];
   // Node's resolver ignores the interface of a link-local address, so it cannot ask such a server.
   const asked = servers.filter((server) => !server.includes("%"));
   if (asked.length === 0)
-    return { Check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" };
+    return [{ Check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
   const answers = await Promise.all(asked.map(doesAnswer));
   const silent = asked.filter((_, index) => answers[index] === false);
   if (silent.length === 0)
-    return {
+    return [
+      {
+        Check,
+        Level: "ok",
+        Found: `${asked.join(", ")} answer${asked.length === 1 ? "s" : ""}`,
+        Advice: "",
+      },
+    ];
+  const hidden = hiddenServerFindings(subnets, silent);
+  if (hidden.length > 0) return hidden;
+  return [
+    {
       Check,
-      Level: "ok",
-      Found: `${asked.join(", ")} answer${asked.length === 1 ? "s" : ""}`,
-      Advice: "",
-    };
-  return {
-    Check,
-    Level: silent.length === servers.length ? "warning" : "note",
-    Found: `no answer from ${silent.join(", ")}`,
-    Advice: `replace ${silent.length === 1 ? "it" : "them"} in ${dns.length > 0 ? `"dns" of weft's configuration` : "the host's resolv.conf"}, or check the way there`,
-  };
+      Level: silent.length === servers.length ? "warning" : "note",
+      Found: `no answer from ${silent.join(", ")}`,
+      Advice: `replace ${silent.length === 1 ? "it" : "them"} in ${dns.length > 0 ? `"dns" of weft's configuration` : "the host's resolv.conf"}, or check the way there`,
+    },
+  ];
 }
 
 /** Whether a name server answers, even if with an error. Each knows localhost, without asking others (RFC 6761 §6.3). */

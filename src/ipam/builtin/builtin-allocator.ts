@@ -91,12 +91,12 @@ export class BuiltinAllocator implements IpamAllocator {
   }
 
   requestPool(request: PoolRequest): PoolLease {
-    const { addressSpace, family, exclude } = request;
+    const { addressSpace, family, exclude, avoid = [] } = request;
     const wanted = readPoolRequest(request);
     const table = this.#space(addressSpace)[family];
     const slice =
       wanted.kind === "any"
-        ? table.allocateAny(wanted.size, exclude)
+        ? table.allocateAny(wanted.size, exclude, avoid)
         : table.allocate(wanted.pool, wanted.subPool);
     const subPool = wanted.kind === "any" ? undefined : wanted.subPool;
     const poolId = this.#remember({ addressSpace, pool: slice.pool.prefix, subPool }, slice);

@@ -75,20 +75,25 @@ export class PoolTable {
   }
 
   /**
-   * Allocates the lowest predefined subnet that overlaps neither an allocated pool nor a prefix in `exclude`. `size` is
-   * the wanted prefix length; when undefined, each predefined block has its own. Throws POOLS_EXHAUSTED when no subnet
-   * is free, and INVALID_POOL when no predefined block is large enough for `size`.
+   * Allocates the lowest predefined subnet that overlaps neither an allocated pool nor a prefix in `exclude` or `avoid`. If there is
+   * none, it takes a part of the broadest prefix in `avoid` that has room, but never a whole one. `size` is the wanted prefix
+   * length; when undefined, each predefined block has its own. Throws POOLS_EXHAUSTED when no subnet is free, and INVALID_POOL when
+   * no predefined block is large enough for `size`.
    */
-  allocateAny(size: number | undefined, exclude: readonly Prefix[]): Slice {
+  allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): Slice {
     const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
     if (size !== undefined && pools.length === 0) throw new WeftError("INVALID_POOL", "invalid address pool");
-    const avoid = exclude.filter((prefix) => familyOf(prefix) === this.#family).map(bitsOfPrefix);
-    for (const pool of pools) {
-      const bits = this.#taken.lowestFree(pool.base, size ?? pool.size, avoid);
-      if (bits !== undefined) return this.#add(prefixFromBits(bits), bits, undefined);
-    }
+    const [excluded, avoided] = [this.#bitsOf(exclude), this.#bitsOf(avoid)];
+    const lengths = new Set([0, ...avoided.map(({ length }) => length).sort((a, b) => a - b)]);
+    for (const longestIgnored of lengths)
+      for (const pool of pools) {
+        const wanted = size ?? pool.size;
+        const kept = avoided.filter(({ length }) => length > longestIgnored || length >= wanted);
+        const bits = this.#taken.lowestFree(pool.base, wanted, [...excluded, ...kept]);
+        if (bits !== undefined) return this.#add(prefixFromBits(bits), bits, undefined);
+      }
     const bases = pools.map(({ base }) => prefixFromBits(base));
-    const inTheWay = exclude.filter((prefix) => bases.some((base) => overlaps(base, prefix)));
+    const inTheWay = [...exclude, ...avoid].filter((prefix) => bases.some((base) => overlaps(base, prefix)));
     const cause = inTheWay.length === 0 ? "" : `, because the host uses ${listOf(inTheWay)} already`;
     throw new WeftError(
       "POOLS_EXHAUSTED",
@@ -123,6 +128,10 @@ export class PoolTable {
       this.#taken.delete(entry.bits);
     }
     return true;
+  }
+
+  #bitsOf(prefixes: readonly Prefix[]): readonly PrefixBits[] {
+    return prefixes.filter((prefix) => familyOf(prefix) === this.#family).map(bitsOfPrefix);
   }
 
   #add(prefix: Prefix, bits: PrefixBits, subPool: Prefix | undefined): Slice {

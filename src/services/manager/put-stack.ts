@@ -1,8 +1,8 @@
 import type { ServiceSpec, StackChange } from "../../api/index.ts";
 import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
-import { deepEqual, namingPart, stackLabel, WeftError } from "../../core/index.ts";
-import { parseNetworkConfig } from "../../ipam/index.ts";
+import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
+import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
@@ -111,7 +111,10 @@ function fulfils(
 ): boolean {
   const pools = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
   const desired = pools.map(({ family, subnet: chosen, ipRange, auxAddresses }, at) => {
-    const subnet = chosen ?? overlay.subnets[at]?.subnet;
+    const own = overlay.subnets[at]?.subnet;
+    const isOfSize =
+      chosen !== undefined && own !== undefined && isAnyOfSize(chosen) && lengthOf(chosen) === lengthOf(own);
+    const subnet = isOfSize ? own : (chosen ?? own);
     return { family, subnet, range: ipRange ?? subnet, reserved: auxAddresses };
   });
   return deepEqual(overlay, { ...overlay, internal, options, labels, subnets: desired });

@@ -122,6 +122,53 @@ test("a worker prevents no network by what it says about its subnets or its MTU"
   await create(store, 3, { subnets: [{ subnet: "10.77.0.0/24" }] });
 });
 
+/** What a manager and the workers use. A routed prefix ends with `>`. The pools are 10.0.0.0/20 and fd00::/60. */
+const uses: readonly (readonly [nodes: readonly (readonly string[])[], subnets: string])[] = [
+  [[["10.0.0.2/32"], ["10.0.1.2/32", "fd00::53/128"]], "10.0.2.0/24 fd00:0:0:1::/64"],
+  [[[], ["10.0.0.0/22>", "fd00::/63>"]], "10.0.4.0/24 fd00:0:0:2::/64"],
+  [
+    [
+      ["10.0.0.0/8>", "fd00::/8>"],
+      ["10.0.0.0/8>", "10.0.0.2/32", "10.0.1.0/25>"],
+    ],
+    "10.0.2.0/24 fd00::/64",
+  ],
+  // The last worker lies.
+  [[["10.0.0.0/23>"], ["10.0.2.2/32"], ["10.0.0.0/8"]], "10.0.3.0/24 fd00::/64"],
+  [[[], ["10.0.0.0/22"], Array.from({ length: 16 }, (_, i) => `10.0.${i}.1/32>`)], "10.0.4.0/24 fd00::/64"],
+  [[[], ["10.0.0.2/32"], ["10.0.0.0/21"], ["10.0.8.0/21"]], "10.0.1.0/24 fd00::/64"],
+  // The pools are full, and the worker's subnet still counts.
+  [[["10.0.0.0/21", "10.0.8.0/22"], ["10.0.12.0/22"]], "POOLS_EXHAUSTED"],
+];
+
+test("an automatic subnet avoids what any node uses or routes", async () => {
+  const pools = [
+    { base: "10.0.0.0/20", size: 24 },
+    { base: "fd00::/60", size: 64 },
+  ];
+  for (const [nodes, expected] of uses) {
+    const chosen = await new MemoryStore()
+      .transact((transaction) => {
+        for (const [number, all] of nodes.entries()) {
+          const taken = all.filter((one) => !one.endsWith(">")).map(parsePrefix);
+          const routed = all.filter((one) => one.endsWith(">")).map((one) => parsePrefix(one.slice(0, -1)));
+          const role = number === 0 ? "manager" : "worker";
+          nodeTable.put(transaction, id(number), nodeRecord(id(number), { role, used: { taken, routed } }));
+        }
+        const overlay = createOverlay(
+          transaction,
+          id(9),
+          { ...request, ipv6: true },
+          { ...source, pools },
+          systemClock,
+        );
+        return overlay.subnets.map(({ subnet }) => subnet).join(" ");
+      })
+      .catch((error: unknown) => (isWeftError(error) ? error.code : error));
+    assert.equal(chosen, expected, JSON.stringify(nodes));
+  }
+});
+
 test("a lost answer loses no address, and addresses that a node gives up are free for others", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/29" }] });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nodeFacts, withChoice } from "../../../src/cluster/node/node-facts.ts";
-import { type IpAddress, parseAddress } from "../../../src/core/index.ts";
+import { type IpAddress, parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { ServiceScene } from "./service-scene.ts";
 
 test("a node returns to its address after it has used another one", async () => {
@@ -19,4 +19,16 @@ test("a node returns to its address after it has used another one", async () => 
   assert.deepEqual(await toldWith(other), [other, other]);
   assert.deepEqual(await toldWith(other, address), [address, address]);
   assert.equal(chosen.length, 2);
+});
+
+test("a node tells its name servers and its routes", async () => {
+  const { address, facts } = (await ServiceScene.create()).host(3);
+  facts.resolvConfText = "nameserver 10.0.0.2";
+  facts.routes = [{ destination: parsePrefix("10.0.1.0/24"), table: 52, link: "tun0", gateways: [] }];
+  const { Used } = await nodeFacts(
+    { facts, nameservers: [parseAddress("fd00::53")] },
+    { advertise: address },
+  );
+  for (const server of ["10.0.0.2/32", "fd00::53/128"]) assert.ok(Used?.taken.includes(server), server);
+  assert.ok(Used?.routed.includes("10.0.1.0/24"));
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseAddress, parseMac, parsePrefix } from "../../../src/core/index.ts";
+import { parseAddress, parseMac } from "../../../src/core/index.ts";
 import { addressFindings } from "../../../src/explain/doctor/address-findings.ts";
 import { TwinFacts } from "../../cnm/twin/twin-host.ts";
 import { type World, withTwin } from "../../cnm/world.ts";
@@ -22,26 +22,11 @@ test("a network with free addresses that nobody else uses has no finding, and a 
     const { controller } = world;
     const subnets = [{ subnet: "10.7.0.0/30" }];
     const network = await controller.createNetwork("bridge", "tiny", { ipam: { subnets } });
-    // A VPN, and a LAN elsewhere.
-    factsOf(world).subnets = [
-      { subnet: parsePrefix("10.0.0.0/8"), link: "tun0", joined: false },
-      { subnet: parsePrefix("10.8.0.0/24"), link: "eth0", joined: false },
-    ];
     assert.deepEqual(await found(world), []);
     await controller.createSandbox("c1", { endpoints: [{ network }] });
     assert.deepEqual(await found(world), [
       "addresses of tiny note: no address of 10.7.0.0/30 is free: no further sandbox can join",
     ]);
-  }));
-
-test("a subnet that the host has met elsewhere is reported", () =>
-  withTwin(async (world) => {
-    await world.controller.createNetwork("bridge", "n1", { ipam: { subnets: [{ subnet: "10.7.0.0/16" }] } });
-    factsOf(world).subnets = [{ subnet: parsePrefix("10.7.9.0/24"), link: "eth0", joined: false }];
-    assert.match(
-      (await found(world)).join(),
-      /^addresses of n1 warning: .* route to 10\.7\.9\.0\/24 by eth0/,
-    );
   }));
 
 test("the end of the predefined subnets is reported before a network needs one", () =>

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
 import {
   linkForwardingFindings,
-  nameserverFinding,
+  nameserverFindings,
   tableFindings,
   wayOutFindings,
 } from "../../../src/explain/doctor/reach-findings.ts";
@@ -120,15 +120,15 @@ test("a name server that refuses questions answers, and one that nobody runs doe
   await once(socket, "listening");
   const server = `127.0.0.1:${socket.address().port}`;
   const facts = new FixedFacts();
-  const levelOf = async (...dns: readonly string[]) => (await nameserverFinding(facts, dns)).Level;
+  const levelOf = async (...dns: readonly string[]) => (await nameserverFindings(facts, dns, []))[0]?.Level;
   try {
     assert.equal(await levelOf(server), "ok");
     assert.equal(await levelOf(server, "127.0.0.1:1"), "note");
     assert.equal(await levelOf("127.0.0.1:1"), "warning");
     assert.equal(await levelOf(), "warning");
     facts.resolvConfText = "nameserver fe80::1%eth0";
-    const { Found } = await nameserverFinding(facts, []);
-    assert.equal(Found, "cannot check fe80::1%eth0: link-local");
+    const [finding] = await nameserverFindings(facts, [], []);
+    assert.equal(finding?.Found, "cannot check fe80::1%eth0: link-local");
   } finally {
     socket.close();
   }

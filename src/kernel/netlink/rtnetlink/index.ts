@@ -1,5 +1,6 @@
 export * from "./address.ts";
 export * from "./fdb.ts";
+export { listSiteRoutes, siteRoutesFilter } from "./internet-routes.ts";
 export * from "./link.ts";
 export {
   IFF_LOOPBACK,

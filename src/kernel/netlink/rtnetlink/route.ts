@@ -73,8 +73,6 @@ const rtmsg = struct({
   type: routeType,
   flags: u32,
 });
-/** Offset of rtm_scope, bytes. */
-const scopeOffset = 6;
 
 /** RTAX_* of include/uapi/linux/rtnetlink.h, inside RTA_METRICS. */
 const routeMetrics = attributes({ mtu: attribute(2, u32), advmss: attribute(8, u32) });
@@ -166,7 +164,7 @@ export const RT_SCOPE_LINK = 253;
 const RT_SCOPE_HOST = 254;
 const RT_SCOPE_NOWHERE = 255;
 /** Route flag, only in answers: the route is a cached copy and not an entry of a table. */
-const RTM_F_CLONED = 0x200;
+export const RTM_F_CLONED = 0x200;
 
 /** An IPv4 or IPv6 route. */
 export interface Route {
@@ -322,15 +320,13 @@ export interface RouteFilter {
   readonly family?: Family | undefined;
   readonly table?: number | undefined;
   readonly protocol?: number | undefined;
-  /** RT_SCOPE_*. The kernel cannot filter by it. The other routes are skipped without being decoded. */
-  readonly scope?: number | undefined;
   /** Index of the outgoing link. */
   readonly link?: number | undefined;
   readonly type?: RouteType | undefined;
 }
 
 /** Asks for the routes that match `filter`, or for the one by which packets to the address `to` leave. */
-function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest {
+export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest {
   const { table = 0 } = filter;
   return {
     type: RTM_GETROUTE,
@@ -360,15 +356,14 @@ function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest {
 
 /** Returns the routes in the socket's namespace, without cached copies. Throws KernelError. */
 export function listRoutes(socket: NetlinkSocket, filter: RouteFilter = {}): Route[] {
-  const { family, table, protocol, scope, link, type } = filter;
-  const isInScope = ({ payload }: NetlinkMessage) => scope === undefined || payload[scopeOffset] === scope;
+  const { family, table, protocol, link, type } = filter;
   // Dump each family separately. In a dump of all families, the first family without the table would end the dump.
   const families: readonly Family[] = family === undefined ? [4, 6] : [family];
   return families.flatMap((one) =>
     dumpFiltered(socket, {
       narrow: routeQuery({ ...filter, family: one }),
       wide: routeQuery({ family: one }),
-      decode: (message) => (isInScope(message) ? decodeRoute(message) : undefined),
+      decode: decodeRoute,
       wanted: (route) =>
         ((route.flags ?? 0) & RTM_F_CLONED) === 0 &&
         (table === undefined || route.table === table) &&

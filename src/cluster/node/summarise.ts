@@ -1,0 +1,34 @@
+import {
+  addressPart,
+  bitsOf,
+  comparePrefixes,
+  containsPrefix,
+  familyOf,
+  lengthOf,
+  type Prefix,
+  prefixOf,
+} from "../../core/index.ts";
+
+/** Returns at most `most` sorted prefixes that cover the given ones. The longest prefixes are widened first. `most` is at least 2. */
+export function summarise(prefixes: readonly Prefix[], most: number): Prefix[] {
+  let summary = new Set(prefixes);
+  for (let longest = 31; summary.size > most; longest--) {
+    const widen = (prefix: Prefix) => {
+      const limit = (longest * bitsOf(familyOf(prefix))) / 32;
+      return lengthOf(prefix) > limit ? prefixOf(addressPart(prefix), limit) : prefix;
+    };
+    summary = new Set(Array.from(summary, widen));
+  }
+  return [...summary].sort();
+}
+
+/** Leaves out the prefixes that lie in another one. So the addresses that a host changes within its subnet are no news. */
+export function withoutNested(prefixes: readonly Prefix[]): readonly Prefix[] {
+  const outer: Prefix[] = [];
+  // A prefix sorts directly before those that it contains.
+  for (const prefix of prefixes.toSorted(comparePrefixes)) {
+    const last = outer.at(-1);
+    if (last === undefined || !containsPrefix(last, prefix)) outer.push(prefix);
+  }
+  return outer;
+}

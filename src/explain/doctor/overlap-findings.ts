@@ -1,0 +1,146 @@
+import { isIP } from "node:net";
+import type { Finding } from "../../api/index.ts";
+import type { NodeHealth } from "../../cluster/index.ts";
+import type { Network } from "../../cnm/index.ts";
+import { contains, containsPrefix, lengthOf, overlaps, type Prefix, parseAddress } from "../../core/index.ts";
+import { bridgeOption } from "../../drivers/index.ts";
+import {
+  type HostFacts,
+  type HostRoute,
+  isSpecific,
+  localTable,
+  mainTable,
+  parseResolvConf,
+} from "../../facts/index.ts";
+
+/** A subnet to which the host has a route, or gets one with the network's first sandbox. */
+export interface RoutedSubnet {
+  readonly network: Network;
+  readonly subnet: Prefix;
+}
+
+/** Returns the subnets that can hide addresses from the host. Networks that are meant to share addresses are left out. */
+export function routedSubnets(networks: readonly Network[]): readonly RoutedSubnet[] {
+  return networks
+    .filter((network) => ["bridge", "overlay"].includes(network.driver) && network.underlay() === undefined)
+    .filter((network) => network.info().options[bridgeOption.allowOverlap] !== "true")
+    .flatMap((network) => network.info().pools.map(({ pool }) => ({ network, subnet: pool })));
+}
+
+/** Reports each of the `silent` name servers that has an address of a network. */
+export function hiddenServerFindings(
+  subnets: readonly RoutedSubnet[],
+  silent: readonly string[],
+): readonly Finding[] {
+  return subnets.flatMap((routed) =>
+    silent
+      .filter((server) => isIP(server) !== 0 && contains(routed.subnet, parseAddress(server)))
+      .map((server) => ({
+        Check: `addresses of ${routed.network.name}`,
+        Level: "problem",
+        Found: `the name server ${server} does not answer: the host looks for it in this network, whose subnet is ${routed.subnet}`,
+        Advice: adviceToMove(routed),
+      })),
+  );
+}
+
+/** Returns how a user frees the addresses of a subnet. */
+function adviceToMove({ network, subnet }: RoutedSubnet): string {
+  const { name, driver } = network;
+  if (name === "bridge")
+    return `set "bip" or "bip6" in weft's configuration to an address outside of ${subnet}, and restart weft`;
+  if (driver === "overlay")
+    return `remove what uses ${name}; then, on a manager, run weft network rm ${name}, and create it again without --subnet or with another one than ${subnet}`;
+  return `create the network again with another --subnet than ${subnet}`;
+}
+
+/**
+ * Reports networks whose subnet this host or another node has meanwhile met elsewhere, such as in another LAN or a VPN.
+ * {@link hiddenServerFindings} reports a name server that is hidden already.
+ */
+export function overlapFindings(
+  facts: Pick<HostFacts, "hostRoutes" | "hostAddresses" | "resolvConf">,
+  subnets: readonly RoutedSubnet[],
+  dns: readonly string[],
+  others: NodeHealth["usedByOthers"],
+): readonly Finding[] {
+  const routes = facts.hostRoutes();
+  const addresses = facts.hostAddresses();
+  const nameservers = [
+    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address),
+    ...dns.map(parseAddress),
+  ];
+  return subnets.flatMap((routed) => {
+    const { network, subnet } = routed;
+    // Once the host has its route, the server may be one of the network's sandboxes. Only a query can tell.
+    const isOnHost = addresses.some(({ address }) => contains(subnet, address));
+    const server = isOnHost ? undefined : nameservers.find((address) => contains(subnet, address));
+    const found = [
+      ...(server === undefined
+        ? []
+        : [warning(`${subnet} will hide the name server ${server} as soon as this host uses the network`)]),
+      ...routeOverlaps(routed, routes),
+      ...(network.driver === "overlay" ? nodeOverlaps(subnet, others) : []),
+    ];
+    return found.map((one) => ({
+      Check: `addresses of ${network.name}`,
+      ...one,
+      Advice: adviceToMove(routed),
+    }));
+  });
+}
+
+type Overlap = Pick<Finding, "Level" | "Found">;
+
+function warning(Found: string): Overlap {
+  return { Level: "warning", Found };
+}
+
+/** Returns the worst overlap of a subnet with the host's routes, if there is one. */
+function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRoute[]): readonly Overlap[] {
+  const bridge = network.info().options[bridgeOption.name];
+  // A bridge that existed before the network is not weft's, so the network's own route is among these.
+  const routes = all.filter(({ link }) => link === undefined || link !== bridge);
+  const overlapping = routes
+    .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))
+    .toSorted((a, b) => Number(a.table === localTable) - Number(b.table === localTable));
+  // Only in the same table does the longer prefix win for sure.
+  const rival = overlapping.find(
+    ({ destination, table }) => table !== mainTable || containsPrefix(subnet, destination),
+  );
+  if (rival !== undefined)
+    return [warning(`the host also has ${describe(rival)}, so it reaches only one of both`)];
+  const [broader] = overlapping.toSorted((a, b) => lengthOf(b.destination) - lengthOf(a.destination));
+  if (broader === undefined) return [];
+  return [
+    {
+      Level: "note",
+      Found: `${subnet} hides a part of ${describe(broader)}: this matters only if machines there have these addresses`,
+    },
+  ];
+}
+
+function describe({ destination, table, link, gateways }: HostRoute): string {
+  if (table === localTable) return `the address ${destination} on ${link}`;
+  const by = gateways[0] ?? link;
+  return `a route to ${destination}${by === undefined ? "" : ` by ${by}`}${table === mainTable ? "" : ` in table ${table}`}`;
+}
+
+/** Returns one overlap for all nodes: there may be a thousand with the same name server. */
+function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readonly Overlap[] {
+  const [first, ...more] = nodes.flatMap(({ hostname, taken, routed }) => {
+    const prefix =
+      taken.find((one) => overlaps(subnet, one)) ?? routed.find((one) => containsPrefix(subnet, one));
+    return prefix === undefined ? [] : [{ hostname, prefix }];
+  });
+  if (first === undefined) return [];
+  const further =
+    more.length === 0
+      ? ""
+      : `, and what ${more.length} more ${more.length === 1 ? "node uses" : "nodes use"}`;
+  return [
+    warning(
+      `${subnet} overlaps ${first.prefix}, which node ${first.hostname} uses${further}: weft doctor says more there`,
+    ),
+  ];
+}

@@ -1,0 +1,57 @@
+import { bpf, encodeBpf } from "../../bpf.ts";
+import { headerSize, type NetlinkMessage } from "../message.ts";
+import type { NetlinkSocket } from "../socket.ts";
+import { RTM_DELROUTE, RTM_NEWROUTE } from "./protocol.ts";
+import { decodeRoute, type Route, RTM_F_CLONED, routeQuery } from "./route.ts";
+
+// A router may have a million routes of the Internet, which change all the time. They are recognised here without being decoded:
+// BGP has brought them, and their destination cannot be a private address.
+
+/** RTPROT_ZEBRA, RTPROT_BIRD and RTPROT_BGP of include/uapi/linux/rtnetlink.h. */
+const bgpProtocols = [11, 12, 186];
+/** The first bytes of private addresses: RFC 1918, RFC 6598, RFC 4193. */
+const privateBytes = [10, 100, 172, 192, 0xfc, 0xfd];
+
+/** Offset of the low byte of nlmsg_type in a message. */
+const typeAt = 4;
+/** Offsets in a payload, bytes: rtm_dst_len, rtm_protocol, and the value of RTA_DST, which Linux writes right after RTA_TABLE. */
+const prefixLengthAt = 1;
+const protocolAt = 5;
+const destinationAt = 12 + 8 + 4;
+
+function isInternetRoute({ payload }: NetlinkMessage): boolean {
+  return (
+    bgpProtocols.includes(payload[protocolAt] ?? 0) &&
+    payload[prefixLengthAt] !== 0 &&
+    !privateBytes.includes(payload[destinationAt] ?? 0)
+  );
+}
+
+/** Returns the routes of all tables, without those of the Internet. Throws KernelError. */
+export function listSiteRoutes(socket: NetlinkSocket): Route[] {
+  const decode = (message: NetlinkMessage) => (isInternetRoute(message) ? undefined : decodeRoute(message));
+  return ([4, 6] as const)
+    .flatMap((family) => socket.dump(routeQuery({ family }), decode))
+    .filter(({ flags = 0 }) => (flags & RTM_F_CLONED) === 0);
+}
+
+/** Returns a classic BPF program that drops the notifications about routes which {@link listSiteRoutes} leaves out. */
+export function siteRoutesFilter(): Buffer {
+  const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;
+  const passUnless = (at: number, values: readonly number[]) => [
+    [bpf.loadByte, 0, 0, at] as const,
+    ...values.map((value, index) => [bpf.jumpIfEqual, values.length - index, 0, value] as const),
+    pass,
+  ];
+  const passIf = (at: number, values: readonly number[]) => [
+    [bpf.loadByte, 0, 0, at] as const,
+    ...values.flatMap((value) => [[bpf.jumpIfEqual, 0, 1, value] as const, pass]),
+  ];
+  return encodeBpf([
+    ...passUnless(typeAt, [RTM_NEWROUTE, RTM_DELROUTE]),
+    ...passUnless(headerSize + protocolAt, bgpProtocols),
+    ...passIf(headerSize + prefixLengthAt, [0]),
+    ...passIf(headerSize + destinationAt, privateBytes),
+    [bpf.return, 0, 0, 0],
+  ]);
+}

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parsePrefix } from "../../../src/core/index.ts";
+import { TwinFacts } from "../twin/twin-host.ts";
+import { withTwin } from "../world.ts";
+
+const table: readonly (readonly [routes: readonly string[], subnet: string])[] = [
+  [["172.17.13.0/24"], "172.18.0.0/16"],
+  [["172.17.0.0/16", "172.18.0.9/32"], "172.19.0.0/16"],
+  [["0.0.0.0/1", "128.0.0.0/1"], "172.17.0.0/16"],
+  [["172.16.0.0/12"], "192.168.0.0/20"],
+  [["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"], "172.17.0.0/16"],
+  [["172.16.0.0/12", "192.168.0.0/16", "172.16.0.0/14", "172.20.0.0/24"], "172.21.0.0/16"],
+  [["172.16.0.0/13", "172.24.0.0/13", "192.168.0.0/17", "192.168.128.0/17"], "172.17.0.0/16"],
+];
+
+test("a new network avoids the host's routes, and takes a part of the broadest one only if nothing else is free", () =>
+  withTwin(async ({ controller, bare: { facts } }) => {
+    assert.ok(facts instanceof TwinFacts);
+    for (const [routes, subnet] of table) {
+      facts.routes = routes.map((one) => ({
+        destination: parsePrefix(one),
+        table: 52,
+        link: "tun0",
+        gateways: [],
+      }));
+      const network = await controller.createNetwork("bridge", "n1");
+      assert.equal(network.info().pools[0]?.pool, subnet, routes.join(" "));
+      await network.delete();
+    }
+  }));
+
+test("a new network never covers a whole route", () =>
+  withTwin(
+    async ({ controller, bare: { facts } }) => {
+      assert.ok(facts instanceof TwinFacts);
+      facts.routes = [{ destination: parsePrefix("10.7.0.0/24"), table: 254, link: "tun0", gateways: [] }];
+      await assert.rejects(controller.createNetwork("bridge", "n1"), /the host uses 10\.7\.0\.0\/24/);
+    },
+    { pools: [{ base: "10.7.0.0/24", size: 24 }] },
+  ));

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
+import {
+  hiddenServerFindings,
+  overlapFindings,
+  routedSubnets,
+} from "../../../src/explain/doctor/overlap-findings.ts";
+import { type World, withTwin } from "../../cnm/world.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
+
+async function subnetsOf({ controller }: World) {
+  const subnets = [{ subnet: "10.7.0.0/16" }, { subnet: "fd07::/64" }];
+  await controller.createNetwork("bridge", "n1", { ipv6: true, ipam: { subnets } });
+  return routedSubnets(controller.networks());
+}
+
+const routes: readonly (readonly [destination: string, table: number, expected: RegExp])[] = [
+  ["10.8.0.0/24", 254, /^$/],
+  ["0.0.0.0/1", 52, /^$/],
+  ["10.7.9.0/24", 254, /^warning: .* a route to 10\.7\.9\.0\/24 by tun0, /],
+  ["10.7.9.9/32", 255, /^warning: .* the address 10\.7\.9\.9\/32 on tun0/],
+  ["fd07::9/128", 52, /^warning: .* a route to fd07::9\/128 by tun0 in table 52/],
+  ["10.0.0.0/8", 52, /^warning: .* in table 52/],
+  ["10.0.0.0/8", 254, /^note: 10\.7\.0\.0\/16 hides a part of a route to 10\.0\.0\.0\/8/],
+];
+
+test("a network is named if it overlaps a route in any table", () =>
+  withTwin(async (world) => {
+    const subnets = await subnetsOf(world);
+    const facts = new FixedFacts();
+    for (const [destination, table, expected] of routes) {
+      facts.routes = [{ destination: parsePrefix(destination), table, link: "tun0", gateways: [] }];
+      const findings = overlapFindings(facts, subnets, [], []);
+      assert.match(findings.map(({ Level, Found }) => `${Level}: ${Found}`).join(), expected);
+      for (const { Check } of findings) assert.equal(Check, "addresses of n1");
+    }
+  }));
+
+test("a network is named if it hides a name server, or will hide one", () =>
+  withTwin(async (world) => {
+    const subnets = await subnetsOf(world);
+    const hidden = hiddenServerFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);
+    assert.deepEqual(
+      hidden.map(({ Check, Level }) => `${Check} ${Level}`),
+      ["addresses of n1 problem", "addresses of n1 problem"],
+    );
+    const facts = new FixedFacts();
+    facts.resolvConfText = "nameserver 10.7.0.2";
+    assert.equal(overlapFindings(facts, subnets, ["fd07::2"], []).length, 2);
+    facts.ownAddresses = [{ address: parseAddress("10.7.0.1") }];
+    assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the server may be a sandbox");
+  }));
