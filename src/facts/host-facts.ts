@@ -108,7 +108,7 @@ export interface HostFacts {
   /** Returns the links, except lo and weft's own, whose sysctl `net/ipvN/conf/LINK/KEY` is not 0. Sorted. */
   linksWith(family: Family, key: "forwarding" | "force_forwarding"): readonly string[];
   /**
-   * Returns the links, weft's too, that have an IPv4 address and whose `forwarding` is off. The host forwards no IPv4 packet
+   * Returns the links, except weft's own, that have an IPv4 address and whose `forwarding` is off. The host forwards no IPv4 packet
    * that arrives there. Throws KernelError.
    */
   linksWithoutForwarding(): readonly string[];

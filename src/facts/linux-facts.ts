@@ -261,7 +261,7 @@ export class LinuxFacts implements HostFacts {
   linksWithoutForwarding(): readonly string[] {
     const withAddress = new Set(listAddresses(this.#socket, { family: 4 }).map(({ link }) => link));
     return listLinks(this.#socket)
-      .filter(({ index, flags }) => withAddress.has(index) && (flags & IFF_LOOPBACK) === 0)
+      .filter((link) => withAddress.has(link.index) && (link.flags & IFF_LOOPBACK) === 0 && !isOwnLink(link))
       .map(({ name }) => name)
       .filter((name) => this.sysctl(`net/ipv4/conf/${name}/forwarding`) === "0");
   }

@@ -56,33 +56,21 @@ function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Findi
   return { Check, Level: "ok", Found: gateway === undefined ? name : `${name}, by ${gateway}`, Advice: "" };
 }
 
-/** Reports the links on which forwarding is off although the host forwards. Only IPv4 has such a switch for each link. */
+/**
+ * Reports the links on which forwarding is off although the host forwards. Only IPv4 has such a switch for each link. weft repairs it
+ * only on its own bridges: on another link, the host's owner may have meant it.
+ */
 export function linkForwardingFindings(
   facts: Pick<HostFacts, "sysctl" | "linksWithoutForwarding">,
 ): readonly Finding[] {
   if (!isForwarding(facts, 4)) return [];
-  const finding = (link: string, Found: string): Finding => ({
+  return facts.linksWithoutForwarding().map((link) => ({
     Check: `forwarding: ${link}`,
     Level: "problem",
-    Found,
+    Found:
+      "off: the host forwards no packets from there, so published ports and connections of sandboxes fail",
     Advice: `sysctl -w net/ipv4/conf/${link}/forwarding=1, and remove what turns it off`,
-  });
-  const findings = facts
-    .linksWithoutForwarding()
-    .map((link) =>
-      finding(
-        link,
-        "off: the host forwards no packets from there, so published ports and connections of sandboxes fail",
-      ),
-    );
-  if (facts.sysctl("net/ipv4/conf/default/forwarding") === "0")
-    findings.push(
-      finding(
-        "default",
-        "off: the host will forward no packets from new links, such as the bridge of a new network",
-      ),
-    );
-  return findings;
+  }));
 }
 
 /** Reports tables of the kernel that are nearly full. The kernel drops packets when they are full. */

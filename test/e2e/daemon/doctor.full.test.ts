@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Finding } from "../../../src/api/index.ts";
 import { linksIn } from "../test-host.ts";
+import { until } from "../until.ts";
 import { joinToHost, outsideAddresses, setSysctl } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
@@ -70,4 +71,22 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
       netns.exec("ip", "route", "add", ...byRouter);
     },
     { started: false, prepare },
+  ));
+
+test("the daemon starts on a host that leaves no subnet free, and creates the network bridge later", () =>
+  withDaemon(
+    async (daemon) => {
+      const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
+      ip("link add lan0 up type bridge");
+      ip("address add 172.16.0.1/12 dev lan0");
+      ip("address add 192.168.0.1/16 dev lan0");
+      await daemon.start();
+      assert.match((await complaints(daemon)).join(), /network bridge: .* the host uses 172\.16\.0\.0\/12/);
+      await daemon.ok("network", "create", "--subnet", "10.7.0.0/24", "front");
+      ip("route add 172.16.0.0/12 dev lan0 metric 5");
+      ip("address del 172.16.0.1/12 dev lan0");
+      await until("the network bridge exists", () => linksIn(daemon.netns).includes("weft0"));
+      ip("link del lan0");
+    },
+    { started: false },
   ));

@@ -81,7 +81,7 @@ test("the way out: an interface that is down", () => {
 
 test("each link that does not forward is named while the host forwards", () => {
   const facts = new FixedFacts();
-  const links = ["eth1", "weft0", "default"];
+  const links = ["eth1", "eth0.5"];
   for (const link of links) facts.sysctls.set(`net/ipv4/conf/${link}/forwarding`, "0");
   assert.deepEqual(linkForwardingFindings(facts), []);
   facts.sysctls.set("net/ipv4/ip_forward", "1");
