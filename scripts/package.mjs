@@ -65,7 +65,9 @@ function makePackage(architecture) {
   rmSync(root, { recursive: true, force: true });
   const pins = readJson(pinsFile)[platform];
   const nodeFolder = join(root, home, "node");
+  console.error(`${architecture}: adding Node`);
   const nodeLicenses = addNode(platform, pins, nodeFolder);
+  console.error(`${architecture}: adding weft`);
   addProgram(root, cpu);
   const licenses = [...nodeLicenses, ...npmLicenses(root)].sort();
   write(
@@ -75,6 +77,7 @@ function makePackage(architecture) {
   addTexts(root);
   addControl(root, architecture);
   setModes(root);
+  console.error(`${architecture}: writing ${deb}`);
   run("dpkg-deb", ["--root-owner-group", options.fast ? "-Znone" : "-Zxz", "--build", root, deb]);
   if (!options.fast) {
     // A .deb is an ar archive. One of its members has the files, below `/`.
@@ -90,7 +93,12 @@ function addNode(platform, pins, target) {
     copy(options.node, join(target, "bin/node"));
     return ["nodejs, license: MIT, and those in the file LICENSE of its release"];
   }
-  if (pins === undefined) return [];
+  if (pins === undefined) {
+    console.error(
+      `warning: no Node is pinned for ${platform}, so the package needs the host's Node ${engines.node}, which Debian 12 lacks: use --pin-node or --node`,
+    );
+    return [];
+  }
   const folder = join(options.output, "node");
   const packages = installFromConda(platform, Object.keys(pins), folder);
   for (const { spec, sha256, licenses } of packages) {
@@ -145,6 +153,12 @@ function pinNode() {
 /** Replaces a folder by an installation of conda-forge's packages. Returns what was installed. */
 function installFromConda(platform, specs, folder) {
   rmSync(folder, { recursive: true, force: true });
+  if (spawnSync("micromamba", ["--version"]).error !== undefined) {
+    console.error(
+      "micromamba is missing, which fetches Node: install it, or name a Node of its makers with --node FILE",
+    );
+    process.exit(1);
+  }
   const place = ["--prefix", folder, "--relocate-prefix", `/${home}/node`, "--platform", platform];
   run("micromamba", ["create", "--yes", "--quiet", "--channel", "conda-forge", ...place, ...specs]);
   const records = join(folder, "conda-meta");
@@ -195,8 +209,18 @@ function addTexts(root) {
   const share = join(root, "usr/share");
   for (const unit of ["weft.service", "weft-docker.socket"])
     copy(`systemd/${unit}`, join(root, "usr/lib/systemd/system", unit));
-  copy("docs", join(share, "doc/weft"));
-  copy("SECURITY.md", join(share, "doc/weft/SECURITY.md"));
+  copy("scripts/package/default", join(root, "etc/default/weft"));
+  // As in the repository, so that the pages' links work.
+  for (const file of [
+    "docs",
+    "systemd",
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "LICENSE",
+  ])
+    copy(file, join(share, "doc/weft", file));
   copy("LICENSE", join(share, "doc/weft/copyright"));
   const completions = {
     bash: "bash-completion/completions/weft",
@@ -243,6 +267,7 @@ function addControl(root, architecture) {
   };
   const fields = Object.entries(control).map(([name, value]) => `${name}: ${value}\n`);
   write(join(root, "DEBIAN/control"), fields.join(""));
+  write(join(root, "DEBIAN/conffiles"), "/etc/default/weft\n");
   for (const script of ["postinst", "prerm", "postrm"])
     copy(`scripts/package/${script}`, join(root, "DEBIAN", script));
 }

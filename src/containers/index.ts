@@ -17,4 +17,5 @@ export {
   statusOf,
   summaryView,
 } from "./container-view.ts";
+export { endCommands } from "./end-commands.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";

@@ -296,7 +296,10 @@ export const errorCatalogue = {
     "InvalidParameter",
     "The daemon cannot create its socket at this path. The path is too long, its folder does not exist, or another file is there.",
   ),
-  DAEMON_UNREACHABLE: entry("Unavailable", "No daemon listens on the socket. Start it with `weft up`."),
+  DAEMON_UNREACHABLE: entry(
+    "Unavailable",
+    "No daemon listens on the socket. Start it with `weft up`, or by its systemd unit.",
+  ),
   DAEMON_FORBIDDEN: entry(
     "Forbidden",
     "This user may not open the daemon's socket. Use root, or join the group of the socket.",

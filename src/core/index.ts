@@ -21,6 +21,7 @@ export * from "./printable.ts";
 export * from "./quantities.ts";
 export * from "./slices.ts";
 export { stackLabel } from "./stack-label.ts";
+export * from "./systemd-unit.ts";
 export { parseTime, timeText } from "./time-text.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";

@@ -3,7 +3,7 @@ import { isAbsolute, join } from "node:path";
 import { type HostService, serveHttp } from "../api/index.ts";
 import { type ClusterFeature, ClusterNode } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
-import { ContainerManager, ContainerRegistry } from "../containers/index.ts";
+import { ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
 import {
   type DaemonLog,
   type Folders,
@@ -253,6 +253,9 @@ async function open(
   );
   undo.push(() => controller.close());
   undo.push(() => ending.abort()); // the controller would wait for plugins that hang
+  const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
+  // After the cluster has heard of the shutdown, and while the commands can still look up names.
+  undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
   if (options.purges !== true) {
     await createPredefined(controller, config, jobs.group(ending.signal));
     node.start(controller);
@@ -264,7 +267,6 @@ async function open(
   const launcher = new Launcher({ root: realpathSync(root) }); // the OCI runtime refuses symbolic links
   undo.push(() => launcher.close());
 
-  const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
   const onError = (what: string, error: unknown) =>
     log.error({ component: "sandboxes", what, err: error }, "failed");
   const manager = new ContainerManager({
@@ -357,6 +359,12 @@ async function open(
     config,
     close,
   };
+}
+
+/** Has a launcher of its own, because the daemon no longer follows the commands, so that no policy restarts them. */
+async function endAllCommands(root: string, registry: ContainerRegistry): Promise<void> {
+  const launcher = new Launcher({ root: realpathSync(root) });
+  await endCommands(registry.all(), launcher).finally(() => launcher.close());
 }
 
 /** The file that exists while the daemon starts. A reboot removes it. */

@@ -5,6 +5,7 @@ import { CliContext, processEnvironment } from "../../src/cli/context.ts";
 import { adviceFor } from "../../src/cli/lacking-words.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { commandPath } from "../../src/cli/weft-command.ts";
+import { WeftError } from "../../src/core/index.ts";
 import { readFixture } from "../fixture-file.ts";
 import { weft } from "./cli-fixture.ts";
 
@@ -68,4 +69,18 @@ for (const [docker, own] of [
     const outcome = await weft(docker.split(" "));
     assert.equal(outcome.status, 0, outcome.stderr);
     assert.deepEqual(outcome, await weft(own.split(" ")));
+  });
+
+for (const [program, isAdvised] of [
+  ["nginx:1.27", true],
+  ["ghcr.io/org/app", true],
+  ["alpine", true],
+  ["./server", false],
+] as const)
+  test(`weft run ${program} ${isAdvised ? "says" : "does not say"} how to run images`, async () => {
+    const createSandbox = async () => {
+      throw new WeftError("COMMAND_NOT_FOUND", "not found");
+    };
+    const { status, stderr } = await weft(["run", "-d", program], { service: { createSandbox } });
+    assert.deepEqual([status, stderr.includes("run an image by Docker")], [127, isAdvised]);
   });

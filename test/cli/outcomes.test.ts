@@ -46,7 +46,7 @@ for (const [code, expected] of [
     const createSandbox = async () => {
       throw new WeftError(code, "it does not start");
     };
-    const { status, stderr } = await weft(["run", "-d", "true"], { service: { createSandbox } });
+    const { status, stderr } = await weft(["run", "-d", "/bin/true"], { service: { createSandbox } });
     assert.deepEqual([status, stderr], [expected, "weft: it does not start\n"]);
   });
 }

@@ -78,7 +78,7 @@ for (const [line, service, printed] of [
   ["-f {{.Node}} web.1", onlyTasks, /^east\n$/],
   ["-f {{.Node}} web.2", onlyTasks, /no such sandbox, network, service, node or task: web.2\n$/],
   ["web", { ...noSandbox, service: fails("NOT_IN_CLUSTER") }, /no such sandbox or network: web\n$/],
-  ["web", { ...noSandbox, service: fails("NOT_A_MANAGER") }, /if it is a service, .*use node1\n$/],
+  ["web", { ...noSandbox, service: fails("NOT_A_MANAGER") }, /only managers know services, .*use node1\n$/],
 ] as const)
   test(`weft inspect ${line} prints ${printed}`, async () => {
     const { stdout, stderr } = await weft(["inspect", ...line.split(" ")], { service });

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   chmodSync,
+  existsSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   realpathSync,
   renameSync,
@@ -51,6 +53,30 @@ test("the manual page has a section for each command", () => {
   const extract = "dpkg-deb --fsys-tarfile new.deb | tar -xO ./usr/share/man/man1/weft.1";
   const page = execFileSync("sh", ["-c", extract], { cwd: packages, encoding: "utf8" });
   assert.match(page, /^\.SH weft run\n\.nf\nweft run \[options\] /m);
+});
+
+test("the package has the files that its unit and its pages name", () => {
+  const root = path.join(packages, "files");
+  execFileSync("dpkg-deb", ["--raw-extract", "new.deb", root], { cwd: packages });
+  assert.equal(readFileSync(path.join(root, "DEBIAN/conffiles"), "utf8"), "/etc/default/weft\n");
+  const unit = readFileSync(path.join(root, "usr/lib/systemd/system/weft.service"), "utf8");
+  const ofUnit = [...unit.matchAll(/(?:file:\/\/|EnvironmentFile=-)(\S+)/g)].map(([, file = ""]) =>
+    path.join(root, file),
+  );
+  const docs = path.join(root, "usr/share/doc/weft");
+  const pages = readdirSync(docs, { recursive: true, encoding: "utf8" }).filter((file) =>
+    file.endsWith(".md"),
+  );
+  const ofPages = pages.flatMap((page) =>
+    [...readFileSync(path.join(docs, page), "utf8").matchAll(/\]\(([^)#:]+)[)#]/g)].map(([, link = ""]) =>
+      path.join(docs, page, "..", link),
+    ),
+  );
+  assert.deepEqual(
+    [...ofUnit, ...ofPages].filter((file) => !existsSync(file)),
+    [],
+  );
+  rmSync(root, { recursive: true });
 });
 
 test("all files belong to root, only root can change them, and none has a special bit", () => {

@@ -2,7 +2,14 @@ import http from "node:http";
 import net from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
-import { type ErrorCode, errorCatalogue, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import {
+  type ErrorCode,
+  errorCatalogue,
+  howToStart,
+  isWeftError,
+  messageOf,
+  WeftError,
+} from "../../core/index.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { connectTls } from "./connect-tls.ts";
 
@@ -166,7 +173,7 @@ function daemonFailure(path: string, cause: unknown): Failure {
   const message =
     code === "EAGAIN"
       ? `${subject} accepts no more connections: try again later`
-      : `cannot reach ${subject}: is it running? start it with \`weft up\``;
+      : `cannot reach ${subject}: is it running? ${howToStart(path)}`;
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
 }
 

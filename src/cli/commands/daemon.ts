@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { socketPath } from "../../core/index.ts";
+import { isWeftError, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ServiceManager } from "../daemon-process/service-manager.ts";
 import { ReadinessReport, spawnDaemon } from "../daemon-process/spawn-weft.ts";
@@ -18,7 +18,7 @@ export function daemonCommand(command: Command, context: CliContext): void {
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
       "after",
-      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR stops it too, and tells the cluster that the host shuts down.",
+      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR says that the host shuts down: the daemon\ntells the cluster, ends all commands, and stops.",
     )
     .action(async (options: DaemonOptions & { readonly checkConfig?: boolean }) => {
       if (options.checkConfig === true) await checkConfigFile(options, context);
@@ -54,7 +54,14 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
       },
       onEnding: () => manager.stopping(stoppingStatus),
     });
-  } catch (error) {
+  } catch (cause) {
+    const error = isWeftError(cause, "CONTROLLER_RUNNING")
+      ? new ExitError(
+          1,
+          `${cause.message}: if it is a daemon, stop it with \`weft down\`; its sandboxes continue`,
+          { cause },
+        )
+      : cause;
     report.send({ error: lineOf(error) });
     if (lineOf(error) !== "") manager.status(lineOf(error));
     throw error;

@@ -45,6 +45,6 @@ async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
   } catch (error) {
     if (!isWeftError(error, "DAEMON_UNREACHABLE")) throw error;
     const { examineHost } = await import("../../daemon/index.ts");
-    return examineHost();
+    return examineHost(context.socketPath);
   }
 }

@@ -21,7 +21,7 @@ export function downCommand(command: Command, context: CliContext): void {
   addFolderOptions(command)
     .option("--purge", "Remove all sandboxes, all networks and all data of weft")
     .option("-f, --force", "Do not ask for confirmation of --purge")
-    .option("--shutdown", "Tell the cluster that this host shuts down, so that its tasks move at once")
+    .option("--shutdown", "Prepare the host's shutdown: let its tasks move at once, and end all commands")
     .option("--netns <path>", "Network namespace to purge if no daemon runs")
     .addHelpText(
       "after",
@@ -101,13 +101,14 @@ function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }
   throw new ExitError(1, `no daemon runs at ${socket}: name the directories to purge with --root and --run`);
 }
 
-/** How long a daemon may take to stop, ms. */
-const daemonEndTimeoutMs = 30_000;
+/** How long a daemon may take to stop, ms. After SIGPWR, it waits for the commands too. */
+const daemonEndTimeoutsMs = { SIGTERM: 30_000, SIGPWR: 90_000 };
 /** How often to check whether the daemon has ended, ms. */
 const daemonEndCheckMs = 20;
 
 /** Stops a daemon and polls until it has ended. Node reports the end only of child processes. */
-async function stopDaemon(pid: number, signal = "SIGTERM"): Promise<void> {
+async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM"): Promise<void> {
+  const daemonEndTimeoutMs = daemonEndTimeoutsMs[signal];
   process.kill(pid, signal);
   for (let waitedMs = 0; isRunning(pid); waitedMs += daemonEndCheckMs) {
     if (waitedMs >= daemonEndTimeoutMs)

@@ -43,7 +43,7 @@ async function findAny(context: CliContext, name: string): Promise<unknown> {
       if (error.code === "NOT_A_MANAGER" || error.code === "NO_QUORUM")
         throw new ExitError(
           1,
-          `no such sandbox or network: ${name}; if it is a service, a node or a task, ${error.message}`,
+          `no such sandbox or network: ${name}; only managers know services, nodes and tasks, and ${error.message}`,
         );
       if (!error.code.endsWith("_NOT_FOUND")) throw error;
     }

@@ -55,15 +55,19 @@ Examples:
 The exit status is the command's, or 125 if weft failed, 126 if the command cannot be
 executed, 127 if it was not found.`;
 
+const noImages =
+  "weft run starts programs of this host; run an image by Docker or Podman, or by weft service create --image";
+
 /**
- * Adds advice to the error for a program that the sandbox did not find but that is on the user's PATH. A sandbox does
- * not inherit the PATH.
+ * Adds advice to the error for a program that the sandbox did not find. It may be an image. Or it is on the user's PATH, which a sandbox
+ * does not inherit.
  */
 async function withAdvice(error: WeftError, program: string, { env }: CliEnvironment): Promise<WeftError> {
-  if (program.includes("/")) return error;
+  if (/^[./]/.test(program)) return error;
   const { findExecutable } = await import("../../runtime/index.ts"); // other commands start sooner without it
-  const path = findExecutable(program, (env.PATH ?? "").split(delimiter));
-  if (path === undefined) return error;
+  const path = program.includes("/") ? undefined : findExecutable(program, (env.PATH ?? "").split(delimiter));
+  if (path === undefined)
+    return new WeftError("COMMAND_NOT_FOUND", `${error.message}: ${noImages}`, { cause: error });
   // A sandbox has its own /tmp and /run.
   const advice = /^\/(tmp|run)\//.test(path)
     ? `the sandbox does not see your ${path}: mount it with -v ${path}:/usr/bin/${program}`

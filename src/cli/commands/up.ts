@@ -2,7 +2,13 @@ import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
-import { type Folders, isWeftError, socketPath } from "../../core/index.ts";
+import {
+  enableUnitCommand,
+  type Folders,
+  hasSystemdUnit,
+  isWeftError,
+  socketPath,
+} from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { spawnDaemon } from "../daemon-process/spawn-weft.ts";
 import { ExitError, lineOf } from "../failures.ts";
@@ -29,6 +35,10 @@ export function upCommand(command: Command, context: CliContext): void {
       if (readiness === undefined) throw new ExitError(1, await causeOfEnd(await daemon.ended, log, folders));
       if ("error" in readiness) throw new ExitError(1, readiness.error);
       daemon.child.unref();
+      if (hasSystemdUnit(socketPath(folders.run)))
+        await context.printWarnings([
+          `systemd does not know this daemon, and will not start it after a boot: for that, run \`weft down && ${enableUnitCommand}\``,
+        ]);
     });
 }
 

@@ -94,7 +94,7 @@ function isMoving(task: Task): boolean {
 
 function rowOf(task: Task): ProgressRow {
   const isStopping = task.DesiredState === "shutdown" && !hasEnded(task);
-  return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message];
+  return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
 function summaryOf({ Spec, Running, Desired, UpdateStatus }: Service): string {

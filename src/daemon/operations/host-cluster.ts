@@ -52,7 +52,12 @@ export class HostCluster implements ClusterOperations {
 
   async join({ Token, Manager, AdvertiseAddr, DataPathAddr }: ClusterJoin): Promise<ClusterMembership> {
     const manager = parseManager(Manager);
-    const options = { token: Token, manager, advertise: AdvertiseAddr, dataPath: DataPathAddr };
+    const options = {
+      token: Token,
+      manager,
+      advertise: withoutPort(AdvertiseAddr, manager.port),
+      dataPath: DataPathAddr,
+    };
     return this.#become(() => this.#node.join(options));
   }
 
@@ -241,19 +246,31 @@ export class HostCluster implements ClusterOperations {
 }
 
 function addressesOf({ AdvertiseAddr, DataPathAddr, ListenAddr }: Omit<ClusterRestore, "Backup">) {
+  const listen = ListenAddr === undefined ? undefined : parseManager(ListenAddr);
   return {
-    advertise: AdvertiseAddr,
+    advertise: withoutPort(AdvertiseAddr, listen?.port ?? managerPort),
     dataPath: DataPathAddr,
-    listen: ListenAddr === undefined ? undefined : parseManager(ListenAddr),
+    listen,
   };
 }
 
+/** Docker's users add the managers' port to a node's address. Throws INVALID_ADDRESS for another port than `port`. */
+function withoutPort(text: string | undefined, port: number): string | undefined {
+  if (!text) return text;
+  const address = parseManager(text, port);
+  if (address.port === port) return address.host;
+  throw new WeftError(
+    "INVALID_ADDRESS",
+    `cannot advertise ${text}: the managers listen at port ${port}; leave the port out, or choose it by weft cluster init --listen-addr`,
+  );
+}
+
 /** Reads HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. Throws INVALID_ADDRESS. */
-function parseManager(text: string): ManagerAddress {
+function parseManager(text: string, defaultPort = managerPort): ManagerAddress {
   const [, bracketed, plain, digits] =
     /^(?:\[([^\]]+)\]|([^:]+|[^:]*:[^:]*:.*))(?::(\d{1,5}))?$/.exec(text) ?? [];
   const host = bracketed ?? plain;
-  const port = digits === undefined ? managerPort : Number(digits);
+  const port = digits === undefined ? defaultPort : Number(digits);
   if (host === undefined || port < 1 || port > 65_535)
     throw new WeftError(
       "INVALID_ADDRESS",

@@ -141,7 +141,7 @@ export class Host implements HostOperations {
     { tail, since, until, follow, signal }: LogQuery,
   ): AsyncIterable<Uint8Array> {
     const { registry, clock, manager, launcher } = this.#init;
-    const { id, name } = registry.find(reference);
+    const { id, name, config } = registry.find(reference);
     const ended = manager.wait(id, signal);
     ended.catch(() => {}); // nobody may be reading any more
     const span = {
@@ -152,7 +152,11 @@ export class Host implements HostOperations {
       yield* readLog(launcher.logPath(id), { tail, ...span, follow, ended, signal });
     } catch (error) {
       if (!(error instanceof Error && "code" in error && error.code === "ENOENT")) throw error;
-      throw new WeftError("NO_OUTPUT", `sandbox ${name} has no output: its command has not run`);
+      const reason =
+        config.Command === undefined
+          ? "it has no command; for a container of Docker or Podman, use their logs, or weft service logs"
+          : "its command has not run";
+      throw new WeftError("NO_OUTPUT", `sandbox ${name} has no output: ${reason}`);
     }
   }
 

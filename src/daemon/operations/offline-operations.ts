@@ -2,7 +2,7 @@ import { lstatSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
-import { type Folders, WeftError } from "../../core/index.ts";
+import { type Folders, howToStart, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../explain/index.ts";
 import { LinuxFacts } from "../../facts/index.ts";
 import { isMountPoint } from "../../kernel/index.ts";
@@ -53,13 +53,13 @@ export async function checkConfig(file: string): Promise<void> {
   readConfig(file);
 }
 
-/** Returns the doctor's report without a daemon: what this kernel and host offer. */
-export async function examineHost(): Promise<readonly Finding[]> {
+/** Returns the doctor's report without a daemon at `socket`: what this kernel and host offer. */
+export async function examineHost(socket: string): Promise<readonly Finding[]> {
   const facts = new LinuxFacts("/proc/self/ns/net");
   try {
     return [
       ...(await diagnose(facts)),
-      { Check: "daemon", Level: "note", Found: "not running", Advice: "start it with `weft up`" },
+      { Check: "daemon", Level: "note", Found: "not running", Advice: howToStart(socket) },
     ];
   } finally {
     facts.close();

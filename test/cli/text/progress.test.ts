@@ -37,7 +37,7 @@ async function progressOf(line: string, use: Use = {}): Promise<string> {
 }
 
 const plain = `web.1 east running
-web.2 pending why\\x1b[2J
+web.2 pending (why\\x1b[2J)
 service web: 1 of 2 tasks run
 web.2 west running
 service web: 2 of 2 tasks run
@@ -59,7 +59,7 @@ const terminal = { stdin: true, stdout: true, stderr: true };
 
 test("a terminal gets a table that changes in place, unless it is dumb", async () => {
   assert.deepEqual((await progressOf("service scale web=2", { terminal })).split("\x1b[3A\x1b[J"), [
-    "web.1     east      running\nweb.2               pending   why\\x1b[2J\nservice web: 1 of 2 tasks run\n",
+    "web.1     east      running\nweb.2               pending   (why\\x1b[2J)\nservice web: 1 of 2 tasks run\n",
     "web.1     east      running\nweb.2     west      running\nservice web: 2 of 2 tasks run\n",
   ]);
   assert.equal(await progressOf("service scale web=2", { terminal, env: { TERM: "dumb" } }), plain);

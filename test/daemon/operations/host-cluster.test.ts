@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ClusterInit, type ClusterInitInput } from "../../../src/api/index.ts";
 import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { systemClock } from "../../../src/core/index.ts";
@@ -55,4 +56,20 @@ test("node ls and doctor name a node whose move holds up a new CA, and say how t
   await cluster.during(operations.updateNode("host2", { ConfirmedAddress: "192.0.2.66" }));
   assert.doesNotMatch(await message(), /CA/);
   assert.deepEqual(await findings(), [waits]);
+});
+
+test("a new cluster takes Docker's address with a port, a lifetime of certificates, and an availability", async () => {
+  const cluster = new MemoryCluster("options of Docker");
+  const host = new MemoryHost(cluster, 1);
+  cluster.hosts.push(host);
+  await cluster.during(host.start());
+  const operations = new HostCluster(host.node);
+  const init = (fields: ClusterInitInput) => cluster.during(operations.init(ClusterInit.parse(fields)));
+  for (const AdvertiseAddr of [`${host.address}:2380`, "[2001:db8::1]:2380", "eth0:2380"])
+    await assert.rejects(init({ AdvertiseAddr }), /the managers listen at port 2377/);
+  await init({ AdvertiseAddr: `${host.address}:2377`, CertificateExpiry: 7200, Availability: "drain" });
+  const { Address, Availability } = await operations.node("self");
+  const { CertificateExpiry } = await cluster.during(operations.inspect());
+  assert.deepEqual([Address, Availability, CertificateExpiry], [host.address, "drain", 7200]);
+  await host.kill();
 });

@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { until } from "../until.ts";
+import { withDaemon } from "./test-daemon.ts";
+
+test("weft down --shutdown ends all commands, and the next daemon follows their restart policies", () =>
+  withDaemon(async (daemon) => {
+    await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "sleep", "1d");
+    const tidy = 'trap "echo saved; exit 0" USR1; echo ready; sleep 1d & wait';
+    await daemon.ok("run", "-d", "--name", "db", "--stop-signal", "SIGUSR1", "sh", "-c", tidy);
+    await until("db has its handler", async () => (await daemon.ok("logs", "db")).includes("ready"));
+    await daemon.ok("down", "--shutdown", ...daemon.folders);
+
+    await daemon.start();
+    assert.match(await daemon.ok("logs", "db"), /saved/);
+    assert.match(await daemon.ok("ps", "-a"), /Exited \(0\).* db$/m);
+    await until("web runs again", async () => (await daemon.client.sandbox("web")).State.RestartCount === 1);
+  }));
