@@ -22,7 +22,10 @@ export const VirtualService = recordOf({
   vips: arrayOf(AddressText),
   /** With `client`, all connections from one address lead to the same task. */
   balance: z.enum(["round-robin", "client"]),
-  /** The ports that every host leads to the tasks' addresses in this network. */
+  /**
+   * The ports that every host leads to the tasks' addresses in this network. While an update moves the tasks' default route to another
+   * network, the service has the same ports on both.
+   */
   ports: arrayOf(MeshPort),
 });
 export type VirtualService = z.infer<typeof VirtualService>;
@@ -34,6 +37,8 @@ export const Backend = z
     service: IdText,
     /** The endpoint's share of new connections, from 1 to 100. 0 while the task drains: its open connections go on. */
     weight: z.int().min(0).max(100),
+    /** Set if the task has its default route on another network. It cannot answer the routing mesh by this endpoint. */
+    secondary: z.literal(true).optional(),
   })
   .readonly();
 export type Backend = z.infer<typeof Backend>;

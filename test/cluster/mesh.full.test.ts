@@ -78,6 +78,24 @@ clusterTest(
   },
 );
 
+clusterTest("no request fails while a service changes its networks", async ({ nodes, outside }) => {
+  const [one] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "shop");
+  await one.ok("network", "create", "-d", "overlay", "--ipv6", "dual");
+  const order = ["--update-order", "start-first", "--update-monitor", "0.2s", "--stop-grace-period", "0s"];
+  await one.ok(...create, "--replicas", "2", "--network", "shop", ...order, ...webServer);
+  const urls = nodes.flatMap(({ ipv4, ipv6 }) => [`http://${ipv4}:8080/`, `http://[${ipv6}]:8080/`]);
+  await untilReached(outside, urls, await settled(one, "frontend"));
+  const load = startLoad(outside, urls, { perSecond: 100 });
+  await one.refusal("service", "update", "--network", "dual", "frontend", "false");
+  await one.ok("service", "rollback", "frontend");
+  await one.ok("service", "update", "--network", "dual", "frontend");
+  await one.ok("service", "update", "--network-rm", "dual", "frontend");
+  assert.deepEqual((await load.stop()).failures, []);
+  for (const node of nodes)
+    await until("nothing differs", async () => (await node.weft("drift")).stdout === "");
+});
+
 clusterTest(
   "the host itself, tasks, and clients with IPv6 reach a port on a network without IPv6",
   async ({ nodes, outside }) => {

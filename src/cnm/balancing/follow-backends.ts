@@ -83,6 +83,20 @@ function forgetFlows(context: CnmContext, service: VirtualService, dead: Readonl
 }
 
 /**
+ * Forgets the flows from a service's ports into a network that the mesh has left. The tasks there have ended, but gossip may say so
+ * only when the service is no longer on the network.
+ */
+export function forgetMeshFlows(context: CnmContext, service: VirtualService): void {
+  const backends = backendsOn(context, service.network).get(service.id) ?? [];
+  const effects = backends.flatMap(({ addresses }) =>
+    addresses.flatMap((task) => meshFlowsTo(service, task)),
+  );
+  context.background.start(`flows of the ports of ${service.id}`, async () => {
+    await context.reconciler.runEffects(effects);
+  });
+}
+
+/**
  * Leads services to their present backends, of which `changes` have come or gone. Each sandbox has rules for each task, and any node
  * can change its tasks. So the sandboxes change in slices, and each slice is planned from the records as they are then.
  */
@@ -111,7 +125,8 @@ async function apply(context: CnmContext, changes: readonly Change[]): Promise<v
 }
 
 /** Returns the effects that forget the flows to a dead task. A client's next packet then reaches a living task, which resets TCP. */
-function flowsTo(context: CnmContext, { network, vips, ports }: VirtualService, task: IpAddress): Effect[] {
+function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress): Effect[] {
+  const { network, vips } = service;
   const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;
   const vip = vips.find((one) => familyOf(one) === flows.family);
   if (vip === undefined) return [];
@@ -120,12 +135,18 @@ function flowsTo(context: CnmContext, { network, vips, ports }: VirtualService, 
     .flatMap((id) => context.tables.sandboxes.get(id) ?? [])
     .filter((sandbox) => !awaitsNetns(sandbox));
   return [
-    ...ports.map(({ protocol, hostPort }) => ({
-      ...flows,
-      netns: hostNetns,
-      protocol: protocolNumbers[protocol],
-      originalPort: hostPort,
-    })),
+    ...meshFlowsTo(service, task),
     ...sandboxes.map(({ id }) => ({ ...flows, netns: context.paths.netns(id), originalAddress: vip })),
   ];
+}
+
+function meshFlowsTo({ ports }: VirtualService, task: IpAddress): Effect[] {
+  return ports.map(({ protocol, hostPort }) => ({
+    effect: "delete-flows",
+    netns: hostNetns,
+    family: familyOf(task),
+    replySource: task,
+    protocol: protocolNumbers[protocol],
+    originalPort: hostPort,
+  }));
 }

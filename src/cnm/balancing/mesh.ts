@@ -1,5 +1,12 @@
 import { type MeshPort, planMeshPort, type Target } from "../../balancer/index.ts";
-import { deepEqual, familyOf, type Id, parseAddress, protocolNumbers, WeftError } from "../../core/index.ts";
+import {
+  deepEqual,
+  type Family,
+  type Id,
+  parseAddress,
+  protocolNumbers,
+  WeftError,
+} from "../../core/index.ts";
 import { reservedPort } from "../../drivers/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
@@ -23,7 +30,13 @@ function forwardsOf({ protocol, hostPort }: MeshPort): readonly PublishedPort[] 
   ];
 }
 
-function isEntry({ tables }: CnmContext, network: Id): boolean {
+/** Returns the holder of a port's sockets. It is not the service, so the sockets stay open when the port moves to another network. */
+function holderOf({ protocol, hostPort }: Pick<MeshPort, "protocol" | "hostPort">): Id {
+  return `mesh ${hostPort}/${protocol}` as Id; // holders are only compared
+}
+
+/** Whether this host is on a network for the routing mesh. */
+export function isEntry({ tables }: CnmContext, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
 }
 
@@ -54,7 +67,7 @@ export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord
   const { lostPorts, events } = context;
   const { id, network } = service;
   const ports = isEntry(context, network) ? service.ports : [];
-  const reservedBefore = reservedForwards(context, id, ports);
+  const reservedBefore = reservedForwards(context, ports);
   const lostBefore = lostPorts.get(id);
   const open: MeshPort[] = [];
   const lost = new Map<string, TakenPort>();
@@ -74,17 +87,13 @@ export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord
     events.emit({ event: "port-lost", what: serviceOwner(id), error: reason });
   const hasOpened = !deepEqual(open, service.open);
   if (hasOpened) putService(context, { ...service, open });
-  const hasOtherSockets = !deepEqual(reservedForwards(context, id, ports), reservedBefore);
+  const hasOtherSockets = !deepEqual(reservedForwards(context, ports), reservedBefore);
   return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
 }
 
-/** Returns those sockets of the ports that a service has reserved. */
-function reservedForwards(
-  { hostPorts }: CnmContext,
-  id: Id,
-  ports: readonly MeshPort[],
-): readonly PublishedPort[] {
-  return ports.flatMap(forwardsOf).filter((forward) => hostPorts.has(id, forward));
+/** Returns those sockets of the ports that the mesh has reserved. */
+function reservedForwards({ hostPorts }: CnmContext, ports: readonly MeshPort[]): readonly PublishedPort[] {
+  return ports.flatMap(forwardsOf).filter((forward) => hostPorts.has(holderOf(forward), forward));
 }
 
 /** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
@@ -94,13 +103,13 @@ function reserve(
   port: MeshPort,
   wasOpen: boolean,
 ): readonly TakenPort[] {
-  const forwards = forwardsOf(port);
-  if (wasOpen) return hostPorts.reserve(id, forwards).filter(isTaken);
+  const [holder, forwards] = [holderOf(port), forwardsOf(port)];
+  if (wasOpen) return hostPorts.reserve(holder, forwards).filter(isTaken);
   const binding = forwards.find((forward) => isLostByAnother(lostPorts, id, forward));
   if (binding !== undefined)
     return [{ binding, reason: refusalError({ hostPort: binding, why: "published" }) }];
-  const taken = hostPorts.reserve(id, forwards).filter(isTaken);
-  if (taken.length > 0) hostPorts.release(id, forwards);
+  const taken = hostPorts.reserve(holder, forwards).filter(isTaken);
+  if (taken.length > 0) hostPorts.release(holder, forwards);
   return taken;
 }
 
@@ -112,16 +121,21 @@ function takenError({ binding, reason }: TakenPort): WeftError {
   );
 }
 
+/** Where the ports of a service lead, and for the clients of which families NAT does it. */
+export interface MeshTargets {
+  readonly families: readonly Family[];
+  readonly targets: readonly Target[];
+}
+
 /** Returns the objects that lead a service's open ports from this host to the targets. */
 export function meshPlan(
   context: CnmContext,
-  { id, network, vips, balance, open }: HostServiceRecord,
-  targets: readonly Target[],
+  { id, network, balance, open }: HostServiceRecord,
+  { families, targets }: MeshTargets,
 ): readonly Wanted[] {
   if (open.length === 0 || !isEntry(context, network)) return [];
   const forwards = open.flatMap(forwardsOf);
   const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
-  const families = vips.map(familyOf);
   const rules = open.flatMap((port): Wanted[] => {
     // A UDP client that keeps sending would never notice that the port has opened or closed.
     const effects = (port.protocol === "udp" ? families : []).map(
@@ -134,15 +148,12 @@ export function meshPlan(
       }),
     );
     return [
+      { object: heldPorts({ holder: holderOf(port), forwards: reservedForwards(context, [port]) }) },
       ...families
         .flatMap((family) => planMeshPort(family, port, balance, targets))
         .map((object) => ({ object })),
       { object: reservedPort(port), effects, effectsWhenGone: effects },
     ];
   });
-  return [
-    { object: heldPorts({ holder: id, forwards: reservedForwards(context, id, open) }) },
-    ...rules,
-    ...taken.flatMap(planTakenPort),
-  ];
+  return [...rules, ...taken.flatMap(planTakenPort)];
 }

@@ -5,13 +5,13 @@ import {
   type Target,
   type VirtualService,
 } from "../../balancer/index.ts";
-import { addressPart, type Id, type IpAddress } from "../../core/index.ts";
+import { addressPart, familyOf, type Id, type IpAddress } from "../../core/index.ts";
 import type { KernelObject } from "../../kernel/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { meshPlan } from "./mesh.ts";
+import { isEntry, type MeshTargets, meshPlan } from "./mesh.ts";
 
 /** An endpoint on this host or on another host, as far as it matters to services. */
 export interface ServingEndpoint {
@@ -46,17 +46,41 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
   }));
 }
 
-/** Returns the services' names and their ports in the routing mesh. */
-export function hostPlans(context: CnmContext, { network, ids }: ServiceGroup): Change[] {
-  const backends = backendsOn(context, network);
-  return ids.map((id) => {
-    const service = context.tables.services.get(id);
-    const own = backends.get(id) ?? [];
-    return [
-      serviceOwner(id),
-      service ? [...namesPlan(service, own), ...meshPlan(context, service, targetsOf(own))] : [],
-    ];
+/**
+ * Returns the services' names and their ports in the routing mesh. A service that has its ports on several networks wants the same
+ * rules for each of them, so they all change together.
+ */
+export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
+  const { services } = context.tables;
+  const published = [...services.all()].filter(({ ports }) => ports.length > 0);
+  const names = new Set(ids.map((id) => services.get(id)?.name));
+  const namesakes = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
+  const backends = new Map<Id, ReturnType<typeof backendsOn>>();
+  const backendsOf = ({ id, network }: VirtualService) => {
+    if (!backends.has(network)) backends.set(network, backendsOn(context, network));
+    return backends.get(network)?.get(id) ?? [];
+  };
+  return [...new Set([...ids, ...namesakes])].map((id) => {
+    const service = services.get(id);
+    if (service === undefined) return [serviceOwner(id), []];
+    const parts = published.filter(({ name, network }) => name === service.name && isEntry(context, network));
+    const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
+    return [serviceOwner(id), [...namesPlan(service, backendsOf(service)), ...mesh]];
   });
+}
+
+/** Returns where the ports of a service lead. `parts` has the service on each network with these ports. */
+function meshTargets(
+  parts: readonly VirtualService[],
+  backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
+): MeshTargets {
+  const answering = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
+  const serving = parts.filter((part) => answering(part).length > 0);
+  // If some tasks lack IPv6, clients with IPv6 reach all tasks through the proxy.
+  const families = ([4, 6] as const).filter((family) =>
+    (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
+  );
+  return { families, targets: targetsOf(serving.flatMap(answering)) };
 }
 
 /** Returns what the services need in the sandboxes of some endpoints of their network. */
@@ -161,7 +185,8 @@ function clientPlan(
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
   const { join } = client;
-  const isMeshTask = ports.length > 0 && join?.backend?.service === id && join.ifname !== "";
+  const isMeshTask =
+    ports.length > 0 && join?.backend?.service === id && !join.backend.secondary && join.ifname !== "";
   // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
   // old tasks may still run after an update.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;

@@ -6,7 +6,7 @@ import { reachRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.t
 import { networkPlan } from "../plans.ts";
 import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
-import { applyServices } from "./follow-backends.ts";
+import { applyServices, forgetMeshFlows } from "./follow-backends.ts";
 import { isSameHostPort, putService, reserveMeshPorts } from "./mesh.ts";
 
 /** Why a service's port of the routing mesh is closed on this host, or is open only by its rules. */
@@ -22,10 +22,12 @@ export function setServices(
 ): Promise<readonly MeshProblem[]> {
   const { tables, locks } = context;
   return locks.run("services", async () => {
+    const published = wanted.filter(({ ports }) => ports.length > 0);
+    const left = leftByMesh(context, published);
     // This step comes first, because it frees ports that may have moved to another service.
     await applyServices(context, record(context, wanted));
+    for (const service of left) forgetMeshFlows(context, service);
 
-    const published = wanted.filter(({ ports }) => ports.length > 0);
     const entries = new Set(published.map(({ network }) => network));
     const problems: MeshProblem[] = [];
     for (const network of entries)
@@ -65,7 +67,16 @@ async function openPorts(
   return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
 }
 
-/** Replaces the records of services. Returns the services that are new, changed or gone. */
+/** Returns the services on those networks into which their ports will no longer lead, while they still lead into others. */
+function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]): readonly VirtualService[] {
+  const ids = new Set(published.map(({ id }) => id));
+  const names = new Set(published.map(({ name }) => name));
+  return [...tables.services.all()].filter(
+    ({ id, name, open }) => open.length > 0 && !ids.has(id) && names.has(name),
+  );
+}
+
+/** Replaces the records of services. Returns the services that are new, changed or gone, and those that have lost a network. */
 function record(context: CnmContext, wanted: readonly VirtualService[]): readonly VirtualService[] {
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
@@ -82,7 +93,8 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
     context.store.transactLater((transaction) => services.save(transaction, id));
   }
   for (const service of changed) putService(context, service);
-  return [...gone, ...changed];
+  const shrunk = wanted.filter(({ name }) => gone.some((one) => one.name === name));
+  return [...gone, ...changed, ...shrunk];
 }
 
 /** Connects the host itself to a network, so that it reaches the network's tasks without a sandbox of its own there. */
@@ -101,6 +113,9 @@ async function enterMesh(context: CnmContext, id: Id): Promise<void> {
       throw error;
     }
   });
+  // A port that is open for another network gets the tasks of this one too.
+  const isOpenHere = ({ network, open }: HostServiceRecord) => network === id && open.length > 0;
+  await applyServices(context, [...context.tables.services.all()].filter(isOpenHere));
 }
 
 /** Undoes an entry that has failed. It does not wait for the store, because a full disk may be the reason. */

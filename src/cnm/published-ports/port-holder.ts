@@ -11,9 +11,9 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/i
 /** The type of held objects for host ports. */
 export const portsType = "host-ports";
 
-/** The published ports of one sandbox or service. */
+/** The published ports of one sandbox, or one port of the routing mesh. */
 export interface PortsSpec {
-  /** The id of the sandbox or service. */
+  /** The id of the sandbox, or the name of the mesh's port. */
   readonly holder: Id;
   readonly forwards: readonly PublishedPort[];
 }

@@ -2,6 +2,7 @@ import type { VirtualService } from "../../balancer/index.ts";
 import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
 import { type Clock, type ConcurrencyLimit, isWeftError, messageOf, waitUntil } from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
+import { gatewayNetworkOf } from "../gateway-network.ts";
 import type { TaskReport } from "../protocol.ts";
 import {
   hasEnded,
@@ -153,6 +154,7 @@ async function takeConnections(
   signal: AbortSignal,
 ): Promise<never> {
   const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
+  const gateway = gatewayNetworkOf(task.sandbox, context.node.records.overlays);
   for (;;) {
     signal.throwIfAborted();
     const weight = weightNow();
@@ -160,7 +162,11 @@ async function takeConnections(
       container
         .endpoints()
         .map((endpoint) =>
-          endpoint.setBackend({ service: virtualIdOf(task.service, endpoint.networkId), weight }),
+          endpoint.setBackend({
+            service: virtualIdOf(task.service, endpoint.networkId),
+            weight,
+            ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
+          }),
         ),
     );
     context.report({ State: "running", Message: "" });

@@ -7,7 +7,6 @@ import {
   type OverlayRequest,
   overlayTable,
 } from "../../cluster/index.ts";
-import { compareGateways } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import {
@@ -20,6 +19,7 @@ import {
   virtualTable,
 } from "../records.ts";
 import { checkSpec } from "./check-spec.ts";
+import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** What a change of a service needs besides the records. */
 export interface ServiceParts {
@@ -72,7 +72,7 @@ export function putService(
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : changed(previous, spec, now);
-  putVirtuals(transaction, service, networks);
+  putVirtuals(transaction, service, usedNetworks(transaction, service));
   serviceTable.put(transaction, service.id, service);
   // The change may be the remedy for a waiting task. Until the next placement, nobody shall read the former reason.
   for (const task of taskTable.find(transaction, "service", service.id))
@@ -219,11 +219,17 @@ function allocatePorts(
 function putVirtuals(
   transaction: Transaction,
   { id, spec }: ServiceRecord,
-  networks: readonly ServiceNetwork[],
+  networks: readonly UsedNetwork[],
 ): void {
   const hasVips = spec.EndpointMode === "vip";
   const previous = virtualTable.list(transaction, id);
-  const gateway = gatewayOf(networks);
+  const aliasesIn = (overlay: OverlayRecord) => {
+    const endpoint = spec.Sandbox.Networks.find(({ Network }) => Network === overlay.name);
+    // On a network that only old tasks have, the aliases stay as they are.
+    return (
+      (endpoint ? endpoint.Aliases : previous.find(({ network }) => network === overlay.id)?.aliases) ?? []
+    );
+  };
   const ports = spec.Ports.filter(({ Mode }) => Mode === "ingress").map(
     ({ Protocol, Published, Target }) => ({ protocol: Protocol, hostPort: Published, port: Target }),
   );
@@ -235,14 +241,14 @@ function putVirtuals(
           .addresses,
     );
   const virtuals = networks.map(
-    ({ overlay, endpoint }): VirtualService => ({
+    ({ overlay, hasMesh }): VirtualService => ({
       id: virtualIdOf(id, overlay.id),
       network: overlay.id,
       name: spec.Name,
-      aliases: endpoint.Aliases ?? [],
+      aliases: aliasesIn(overlay),
       vips: hasVips ? vipsIn(overlay) : [],
       balance: spec.Balance,
-      ports: overlay === gateway ? ports : [],
+      ports: hasMesh ? ports : [],
     }),
   );
   for (const { network } of previous) {
@@ -253,16 +259,4 @@ function putVirtuals(
   for (const virtual of virtuals)
     if (!previous.some((one) => deepEqual(one, virtual)))
       virtualTable.put(transaction, `${id}/${virtual.network}`, virtual);
-}
-
-/** Returns the network of a task's default route, by which it answers the outside. */
-function gatewayOf(networks: readonly ServiceNetwork[]): OverlayRecord | undefined {
-  const factsOf = ({ endpoint, overlay }: ServiceNetwork) => ({
-    priority: endpoint.GwPriority ?? 0,
-    internal: overlay.internal,
-    families: overlay.subnets.length,
-    networkName: overlay.name,
-  });
-  const open = networks.filter(({ overlay }) => !overlay.internal);
-  return open.sort((a, b) => compareGateways(factsOf(a), factsOf(b)))[0]?.overlay;
 }

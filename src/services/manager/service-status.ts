@@ -99,7 +99,7 @@ export function statusOfServices(
         fitsNowhere && !isMoving && !isUpdating
           ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
           : problemsOf(tasks, isUpdating),
-      closedPorts: ports,
+      closedPorts: [...new Set(ports)],
     };
   });
 }

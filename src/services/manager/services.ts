@@ -33,6 +33,7 @@ import { putStack, type StackRequest } from "./put-stack.ts";
 import { ServiceLogs } from "./service-logs.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import type { TaskBoard } from "./task-board.ts";
+import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
 const checkClockEveryMs = 5000;
@@ -137,11 +138,14 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
         closedPortTable.put(transaction, node, ClosedPorts);
+      const withEndedTasks: Id[] = [];
       for (const report of Tasks) {
         const task = taskTable.get(transaction, taskKey({ id: report.Task, node }));
         const changed = task && afterReport(task, report, this.#parts.clock.now());
         if (changed !== undefined) taskTable.put(transaction, taskKey(changed), changed);
+        if (changed !== undefined && hasEnded(changed)) withEndedTasks.push(changed.service);
       }
+      leaveUnusedNetworks(transaction, withEndedTasks);
     });
   }
 

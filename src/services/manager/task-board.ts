@@ -15,6 +15,7 @@ import {
   type UpdateProgress,
 } from "../records.ts";
 import { rollBackService, type ServiceParts } from "./put-service.ts";
+import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /** The tasks of the cluster while the manager decides about them, and what it has changed. */
 export class TaskBoard {
@@ -116,6 +117,11 @@ export class TaskBoard {
     for (const [key, count] of this.#changedBackends())
       if (count === undefined) backendTable.delete(transaction, key);
       else backendTable.put(transaction, key, count);
+    const changed = [...this.#stored.values()].filter((task) => task !== this.#tasks.get(task.id));
+    leaveUnusedNetworks(
+      transaction,
+      changed.map(({ service }) => service),
+    );
   }
 
   /** Returns the records of {@link backendTable} that do not match the tasks, with their right values. */

@@ -126,3 +126,50 @@ test("the ports lead into the network of the tasks' default route", async () => 
     );
   }
 });
+
+/** Returns the networks of the service `web`, with a star where its ports lead. */
+function networksIn({ store }: ServiceWorld): string {
+  const nameOf = (network: string) => overlayTable.list(store).find(({ id }) => id === network)?.name;
+  const names = virtualTable
+    .list(store)
+    .map(({ network, ports }) => nameOf(network) + "*".repeat(ports.length));
+  return names.sort().join(" ");
+}
+
+for (const [before, after, meanwhile, atLast] of [
+  [["app"], ["app", "dual"], "app* dual*", "app dual*"],
+  [["app", "dual"], ["app"], "app* dual*", "app*"],
+  [["dual"], ["app", "dual"], "app dual*", "app dual*"],
+  [["app"], ["dual"], "app* dual*", "dual*"],
+  [["app", "back"], ["app"], "app* back", "app*"],
+  [[], ["app"], "app* ingress*", "app*"],
+] as const)
+  test(`from the networks [${before}] to [${after}], ports and VIPs stay with the old tasks until these have ended`, async () => {
+    const world = await worldWithNetworks();
+    await world.put({ Replicas: 2, Ports: [port], Sandbox: on(...before), Update: { Order: "start-first" } });
+    await world.run(2000);
+    const atFirst = virtualTable.list(world.store);
+    world.fault = () => "broken";
+    await world.put({ Sandbox: on(...after) });
+    await world.run(4000);
+    assert.equal(networksIn(world), meanwhile);
+    await world.services.rollBack("web");
+    await world.run(4000);
+    assert.deepEqual(virtualTable.list(world.store), atFirst);
+    world.fault = () => undefined;
+    await world.put({ Sandbox: on(...after) });
+    await world.run(15_000);
+    assert.equal(networksIn(world), atLast);
+  });
+
+test("a service leaves a network also if the manager gives its last task there up", async () => {
+  const world = await worldWithNetworks();
+  const lost = await world.addNode();
+  await world.put({ Sandbox: on("app"), Constraints: ["node.role==worker"] });
+  await world.run(2000);
+  world.silent.add(lost.id);
+  await world.put({ Sandbox: on("dual"), Constraints: [] });
+  assert.equal(networksIn(world), "app dual");
+  await world.run(15_000);
+  assert.equal(networksIn(world), "dual");
+});
