@@ -159,15 +159,13 @@ async function takeConnections(
     signal.throwIfAborted();
     const weight = weightNow();
     await Promise.all(
-      container
-        .endpoints()
-        .map((endpoint) =>
-          endpoint.setBackend({
-            service: virtualIdOf(task.service, endpoint.networkId),
-            weight,
-            ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
-          }),
-        ),
+      container.endpoints().map((endpoint) =>
+        endpoint.setBackend({
+          service: virtualIdOf(task.service, endpoint.networkId),
+          weight,
+          ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
+        }),
+      ),
     );
     context.report({ State: "running", Message: "" });
     await until(context, () => weightNow() !== weight, signal);
