@@ -5,6 +5,7 @@ import type { Controller, RemoteRecord } from "../cnm/index.ts";
 import type { Clock, Id, Job, Pace, Random } from "../core/index.ts";
 import type { Store, StoreReader } from "../store/index.ts";
 import type { AnyTable } from "./cluster-table.ts";
+import type { AddressReports } from "./manager/address-reports.ts";
 import type { NodeRecord, OverlayRecord } from "./manager/records.ts";
 import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
 import type { NodeRecords } from "./node/node-records.ts";
@@ -16,6 +17,8 @@ export interface ManagerParts {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: Random;
+  /** For withFreeAddresses(), by which a feature takes addresses. */
+  readonly addressReports: AddressReports;
 }
 
 /** A request of a node whose certificate the manager has checked. */

@@ -15,6 +15,7 @@ export {
 export { assignAddresses, freeAll } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
 export { findNode } from "./manager/find-node.ts";
+export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf } from "./manager/records.ts";

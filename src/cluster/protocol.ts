@@ -94,6 +94,8 @@ export const Heartbeat = z.object({
   Released: listOf(IdText, mostReleased),
   /** Why the node cannot take tasks. Empty if it can. */
   Hindrance: Message,
+  /** What a user has to mend on the node, although it takes tasks. */
+  Warning: Message.optional(),
 });
 export type Heartbeat = z.infer<typeof Heartbeat>;
 

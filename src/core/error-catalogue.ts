@@ -255,6 +255,10 @@ export const errorCatalogue = {
     "Forbidden",
     "The node was removed from the cluster. To use it again, let it join again.",
   ),
+  NODE_CLONED: entry(
+    "Forbidden",
+    "This host has a copy of another node's store, and that node runs. Let this host leave the cluster by force, and join again.",
+  ),
   LAB_EXISTS: entry("Conflict", "There is a lab already. Remove it first, or use another directory."),
   LAB_NOT_FOUND: entry("NotFound", "There is no lab, or it has no node with this name."),
   LAB_ENDED: entry(

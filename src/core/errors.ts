@@ -85,7 +85,7 @@ export function namingPart<T>(kind: string, name: string, work: () => T): T {
     return work();
   } catch (cause) {
     throw isWeftError(cause)
-      ? new WeftError(cause.code, `${kind} ${name}: ${cause.message}`, { cause })
+      ? new WeftError(cause.code, `${kind} ${name}: ${cause.message}`, { cause, details: cause.details })
       : cause;
   }
 }

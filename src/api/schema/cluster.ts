@@ -70,7 +70,10 @@ export type ClusterRestore = z.infer<typeof ClusterRestore>;
 /** How a host joins a cluster; the body of POST /v1/cluster/join. */
 export const ClusterJoin = z
   .strictObject({
-    Token: z.string(),
+    Token: z
+      .string()
+      .optional()
+      .meta({ description: "A node of the cluster needs none to turn to a manager's new address." }),
     Manager: z
       .string()
       .meta({ description: "A manager's address, with its port if it is not 2377: HOST or HOST:PORT." }),

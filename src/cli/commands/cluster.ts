@@ -130,11 +130,9 @@ const joinOptions = {
 
 function joinCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", joinOptions)
-    .description("Join a cluster")
+    .description("Join a cluster, or give a node the new address of its manager")
     .argument("<manager>", "Address of a manager, with its port if it is not 2377")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
-      if (Token === undefined)
-        throw new UsageError("--token is missing: on a manager, `weft cluster join-token worker` prints it");
       const token = Token === "-" ? await context.readLine() : Token;
       const { NodeId } = await new Progress(context.environment).during(
         `Joining the cluster at ${manager}`,

@@ -60,8 +60,8 @@ export const addressTables: readonly AnyTable[] = [assignedTable, takenTable, la
  * The node names the addresses that it has. The others become free, but only if the node knows the last answer. Otherwise
  * that answer was lost, or the request was under way for so long that the node has got new addresses since then.
  *
- * An address that the node names is missing in the answer if another node has it. That happens only after the manager's state
- * was restored from a backup.
+ * After a backup has replaced the manager's store, the node may know a later answer. An address that the node names is missing in the
+ * answer if another holder has it.
  *
  * Throws ADDRESS_IN_USE and ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if the node would like further
  * addresses and gets none. The transaction then writes nothing.
@@ -82,7 +82,7 @@ export function assignAddresses(
 
   // `held` has all addresses that the node will have. `assigned` lacks those that it has without knowing it.
   const named = new Set(kept);
-  const held = new Set(revision === former.revision ? own.filter((address) => named.has(address)) : own);
+  const held = new Set(revision >= former.revision ? own.filter((address) => named.has(address)) : own);
   const hold = (address: IpAddress) => {
     if (held.size < quota) held.add(address);
     return held.has(address);
@@ -102,7 +102,9 @@ export function assignAddresses(
         `address ${address} is not an address for containers of network ${overlay.name}`,
       );
     if (!isFree(address))
-      throw new WeftError("ADDRESS_IN_USE", `address ${address} is in use on another node`);
+      throw new WeftError("ADDRESS_IN_USE", `address ${address} is in use on another node`, {
+        details: { network: overlay.id },
+      });
     if (!hold(address)) throw overQuota();
     assigned.add(address);
   }
@@ -117,6 +119,7 @@ export function assignAddresses(
       : new WeftError(
           "NO_AVAILABLE_ADDRESSES",
           `subnet ${prefix} of network ${overlay.name} has no free address`,
+          { details: { network: overlay.id } },
         );
 
   for (const address of held) assigned.add(address);
@@ -166,8 +169,8 @@ export function freeAll(transaction: Transaction, network: Id, holder?: Id): voi
 }
 
 /**
- * Continues the search for free addresses half a subnet further. After a restore, the next addresses are the ones that nodes most
- * likely have got since the backup.
+ * Continues the search for free addresses 3/8 of a subnet further. After a restore, the next addresses are the ones that nodes most
+ * likely have got since the backup. With half a subnet, a second call would return to them.
  */
 export function skipAhead(transaction: Transaction, { id, subnets }: OverlayRecord): void {
   for (const { subnet, range } of subnets) {
@@ -176,7 +179,7 @@ export function skipAhead(transaction: Transaction, { id, subnets }: OverlayReco
     const key = `${id}/${subnet}`;
     const former = lastTable.get(transaction, key);
     const offset = former === undefined ? 0n : addressToBigInt(former) - first;
-    lastTable.put(transaction, key, addressFromBigInt(family, first + ((offset + size / 2n) % size)));
+    lastTable.put(transaction, key, addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)));
   }
 }
 

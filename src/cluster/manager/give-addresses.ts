@@ -1,5 +1,4 @@
 import {
-  type Clock,
   type Id,
   isWeftError,
   type Prefix,
@@ -8,12 +7,12 @@ import {
   rangeOf,
   WeftError,
 } from "../../core/index.ts";
-import type { Store, StoreReader, Transaction } from "../../store/index.ts";
-import type { ClusterFeature } from "../feature.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
 import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
 import { nodeOf } from "./nodes.ts";
-import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf } from "./records.ts";
+import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
 import { recallAddresses } from "./remove-overlay.ts";
 
 /** A node's request for addresses. */
@@ -36,21 +35,50 @@ const recallIntervalMs = 200;
 /** A worker may have so many addresses even if they are more than half of a subnet. */
 const smallShare = 16;
 
+/** Gives a node addresses of a network; see assignAddresses(). Throws NETWORK_NOT_FOUND and NODE_REMOVED too. */
+export async function giveAddresses(manager: ManagerParts, order: AddressOrder): Promise<Addresses> {
+  const { store } = manager;
+  const { request, inTurn } = order;
+  const attempt = (asked: AddressesRequest) =>
+    inTurn(() => store.transact((transaction) => give(transaction, { ...order, request: asked })));
+  const mayRecall = () => request.Recall && order.mayRecall();
+  if (request.Count > 0 || request.Chosen.length > 0) {
+    // The node cannot report while this request waits, so the request has to count as its report for this subnet.
+    if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
+    return withFreeAddresses(manager, () => attempt(request), mayRecall);
+  }
+  const answer = await attempt(request);
+  // The other holder of an address may keep it only as a spare one.
+  const given = new Set(answer.Addresses);
+  if (request.Kept.some((address) => !given.has(address)) && mayRecall())
+    await store.transact((transaction) => recallAddresses(transaction, order.network));
+  return answer;
+}
+
 /**
- * Gives a node addresses of a network; see assignAddresses(). If `Recall` is set and other nodes have them, calls their spare
- * addresses back and tries again. Throws NETWORK_NOT_FOUND and NODE_REMOVED too.
+ * Runs a transaction that takes free addresses, for a node or for a feature. It begins when the nodes have reported theirs. If it lacks
+ * addresses, the nodes have to give back their spare ones, and it runs again. Throws the transaction's errors.
  */
-export async function giveAddresses(store: Store, clock: Clock, order: AddressOrder): Promise<Addresses> {
-  for (let attempt = 0; ; attempt++) {
+export async function withFreeAddresses<T>(
+  { store, clock, addressReports }: Omit<ManagerParts, "random">,
+  attempt: () => Promise<T>,
+  mayRecall = () => true,
+): Promise<T> {
+  await addressReports.untilComplete();
+  const attempts = new Map<Id, number>();
+  for (;;) {
     try {
-      return await order.inTurn(() => store.transact((transaction) => give(transaction, order)));
+      return await attempt();
     } catch (error) {
       const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
-      const overlay = overlayOf(store, order.network);
-      const triesAgain = attempt === 0 ? order.request.Recall && order.mayRecall() : attempt < recallAttempts;
+      const overlay = overlayTable.get(store, String(error.details.network));
+      if (overlay === undefined) throw error; // the same transaction wanted to create the network
+      const failed = attempts.get(overlay.id) ?? 0;
+      const triesAgain = failed === 0 ? mayRecall() : failed < recallAttempts;
       if (!triesAgain) throw isFull ? withLargestHolder(store, overlay, error) : error;
-      if (attempt === 0) await store.transact((transaction) => recallAddresses(transaction, overlay.id));
+      if (failed === 0) await store.transact((transaction) => recallAddresses(transaction, overlay.id));
+      attempts.set(overlay.id, failed + 1);
     }
     await clock.sleep(recallIntervalMs);
   }

@@ -5,6 +5,7 @@ import type { AnyTable } from "../cluster-table.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
 import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import { AddressReports } from "./address-reports.ts";
 import { holdsAddresses } from "./addresses.ts";
 import { Authority } from "./authority.ts";
 import {
@@ -69,6 +70,7 @@ export class Manager implements ManagerParts {
   readonly authority: Authority;
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
+  readonly addressReports: AddressReports;
   /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
   readonly sources = new Map<Id, string>();
 
@@ -81,6 +83,7 @@ export class Manager implements ManagerParts {
     this.authority = new Authority(this);
     this.watch = new NodeWatch(store, clock);
     this.rotation = new Rotation(store, clock, random);
+    this.addressReports = new AddressReports(store, clock);
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
@@ -225,7 +228,7 @@ export class Manager implements ManagerParts {
       inTurn = (attempt) => attempt(),
     }: Partial<AddressOrder> = {},
   ): Promise<Addresses> {
-    return giveAddresses(this.store, this.clock, {
+    return giveAddresses(this, {
       node,
       network,
       request,

@@ -1,5 +1,5 @@
 import type { RequestHead } from "../../api/index.ts";
-import { type Clock, type Id, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import type { NodeRequest } from "../feature.ts";
 import type { Peer } from "../identity/index.ts";
 import type {
@@ -15,6 +15,7 @@ import type {
   RecordChanges,
   Renewed,
 } from "../protocol.ts";
+import { isNewSpeaker, recordSpeaker, refuseClone, type Speaker } from "./clones.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
 import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
@@ -94,6 +95,7 @@ export class NodeSession {
   readonly #parts: SessionParts;
   readonly #connection: NodeConnection;
   #admitted: { readonly anyKey: boolean } | undefined;
+  /** A join token, or the id of a node's daemon. */
   #token = "";
 
   constructor(parts: SessionParts, connection: NodeConnection) {
@@ -120,9 +122,10 @@ export class NodeSession {
 
   /**
    * Admits a node, and lets it wait if it asks for too much. With `anyKey`, the node may have a former key, for a renewal. Throws
-   * CERTIFICATE_REFUSED, CERTIFICATE_REPLACED, NODE_REMOVED and QUOTA_EXCEEDED.
+   * CERTIFICATE_REFUSED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED and QUOTA_EXCEEDED.
    */
-  admitNode({ bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
+  admitNode({ token, bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
+    this.#token = token;
     return this.#logged(async () => {
       const { quotas, clock } = this.#parts;
       const peer = await this.#provedPeer();
@@ -138,7 +141,8 @@ export class NodeSession {
   }
 
   /** Admits a node's heartbeat. Throws as {@link admitNode} does. */
-  admitHeartbeat(): Promise<void> {
+  admitHeartbeat({ token }: RequestHead): Promise<void> {
+    this.#token = token;
     return this.#logged(async () => {
       const peer = await this.#provedPeer();
       if (!this.#parts.quotas.heartbeats.take(this.#holder(peer)))
@@ -193,6 +197,9 @@ export class NodeSession {
     const { id, key } = this.#peer;
     manager.watch.hear(id);
     if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
+    const speaker = this.#speaker;
+    if (isNewSpeaker(manager.store, id, speaker))
+      await manager.store.transact((transaction) => recordSpeaker(transaction, id, speaker));
     await manager.heartbeat(id, heartbeat, key);
   }
 
@@ -241,6 +248,10 @@ export class NodeSession {
       Math.max(0, answer.Addresses.length - request.Kept.length) / addressesPerToken,
     );
     return answer;
+  }
+
+  addressesTold(): void {
+    this.manager.addressReports.hear(this.#node);
   }
 
   /** Runs a feature's route when it is the node's turn. */
@@ -302,6 +313,10 @@ export class NodeSession {
     return `joiner at ${this.#connection.source}`;
   }
 
+  get #speaker(): Speaker {
+    return { id: isId(this.#token) ? this.#token : "", source: this.#connection.source };
+  }
+
   get #node(): Id {
     return this.#peer.id;
   }
@@ -331,6 +346,7 @@ export class NodeSession {
       const peer = this.#connection.peer(manager.authority.ca);
       nodeOf(manager.store, peer.id);
       if (!anyKey) checkKey(manager.store, peer, clock.now());
+      if (manager.watch.hears(peer.id)) refuseClone(manager.store, peer, this.#speaker);
       return undefined;
     } catch (error) {
       if (isWeftError(error)) return error;

@@ -9,7 +9,7 @@ import { Goodbye, Heartbeat } from "../protocol.ts";
 /** How a node is. It follows from the node's own words to a manager, and from their absence. Gossip has no part in it. */
 const NodeStatus = recordOf({
   state: NodeState,
-  /** Why the node is not ready. */
+  /** Why the node is not ready, or the warning of a node that is. */
   reason: z.string(),
   /** Set if the manager heard nobody at that time. Then the manager itself may have been cut off. */
   isDoubtful: z.literal(true).optional(),
@@ -37,7 +37,12 @@ export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrac
 /** A node sends so many heartbeats within the timeout, so that some may get lost. */
 export const heartbeatsPerTimeout = 6;
 
-const ReportedRecord = Heartbeat.pick({ KeysRevision: true, CasRevision: true, Hindrance: true });
+const ReportedRecord = Heartbeat.pick({
+  KeysRevision: true,
+  CasRevision: true,
+  Hindrance: true,
+  Warning: true,
+});
 type ReportedRecord = z.infer<typeof ReportedRecord>;
 
 /** What each node's last heartbeat said. If all nodes got it, each change would reach each node. */
@@ -79,8 +84,8 @@ export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   if (goodbye !== undefined)
     return { state: "away", reason: "its daemon was stopped, and its containers go on" };
   if (silence !== undefined) return silence;
-  const { Hindrance } = reportedBy(reader, node);
-  return { state: Hindrance === "" ? "ready" : "unready", reason: Hindrance };
+  const { Hindrance, Warning = "" } = reportedBy(reader, node);
+  return { state: Hindrance === "" ? "ready" : "unready", reason: Hindrance || Warning };
 }
 
 /** Whether the managers hear a node with this status. */
@@ -103,6 +108,6 @@ function endsGoodbye(reader: StoreReader, node: Id, { Run }: Heartbeat): boolean
   return (goodbyeTable.get(reader, node)?.Run ?? Run) !== Run;
 }
 
-function reportOf({ KeysRevision, CasRevision, Hindrance }: Heartbeat): ReportedRecord {
-  return { KeysRevision, CasRevision, Hindrance };
+function reportOf({ KeysRevision, CasRevision, Hindrance, Warning }: Heartbeat): ReportedRecord {
+  return { KeysRevision, CasRevision, Hindrance, ...(Warning && { Warning }) };
 }

@@ -66,6 +66,11 @@ export class NodeWatch {
     this.#heard.set(node, this.#clock.monotonic());
   }
 
+  /** Whether any manager has heard a node within the heartbeat timeout. */
+  hears(node: Id): boolean {
+    return this.#clock.monotonic() - this.#lastHeard(node) < this.#timeout;
+  }
+
   /** Returns when each node was last heard, here or at other managers: two managers may reach each other only through this one. */
   heard(): HeardNodes {
     const now = this.#clock.monotonic();

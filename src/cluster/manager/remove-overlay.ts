@@ -46,7 +46,7 @@ export async function removeOverlay(
 }
 
 /** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
-export function recallAddresses(transaction: Transaction, id: Id): void {
+export function recallAddresses(transaction: Transaction, id: string): void {
   const overlay = overlayOf(transaction, id);
   overlayTable.put(transaction, id, { ...overlay, recalls: overlay.recalls + 1 });
 }

@@ -70,7 +70,7 @@ export const managerRoutes = {
     method: "POST",
     path: "/v1/heartbeat",
     isFrequent: true,
-    admit: (session) => session.admitHeartbeat(),
+    admit: (session, head) => session.admitHeartbeat(head),
     body: Heartbeat,
     bodyBytes: 8192,
     run: (session, heartbeat) => session.heartbeat(heartbeat),
@@ -104,4 +104,6 @@ export const managerRoutes = {
     answer: Addresses,
     run: (session, request, network) => session.assignAddresses(network, request),
   }),
+  /** Says that this manager's records have all addresses of the node. */
+  addressesTold: route({ method: "POST", path: "/v1/addresses", run: (session) => session.addressesTold() }),
 };

@@ -68,7 +68,7 @@ const firstVni = 0x80_0000;
 /** Records a new overlay network with the cluster's address pools; see {@link createOverlay}. */
 export function addOverlay(
   transaction: Transaction,
-  { clock, random }: Omit<ManagerParts, "store">,
+  { clock, random }: Pick<ManagerParts, "clock" | "random">,
   request: OverlayRequest,
 ): OverlayRecord {
   const { id: cluster, pools } = clusterIn(transaction);

@@ -1,6 +1,7 @@
 import { WeftError } from "../../core/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { addressTables } from "./addresses.ts";
+import { speakerTable } from "./clones.ts";
 import { clusterTable, fabricTable } from "./cluster-records.ts";
 import { nodeKeysTable } from "./node-keys.ts";
 import { statusTables } from "./node-status.ts";
@@ -8,7 +9,7 @@ import { nodeTable, overlayTable, removedManagerTable, retiredTable } from "./re
 
 const ownTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable],
-  ...[nodeTable, removedManagerTable, nodeKeysTable, ...statusTables],
+  ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, ...statusTables],
   ...[overlayTable, retiredTable, ...addressTables],
 ];
 

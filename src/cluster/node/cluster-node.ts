@@ -30,8 +30,9 @@ import { healthOf, type NodeHealth } from "./node-health.ts";
 import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
-import { NodeRecords, notInCluster } from "./node-records.ts";
+import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
 import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
+import { rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
 
@@ -56,7 +57,8 @@ export type InitOptions = ClusterOptions & HostAddresses;
 
 /** What the user chose for a host that joins a cluster. */
 export interface JoinOptions {
-  readonly token: string;
+  /** Not needed by a node whose manager has moved. */
+  readonly token?: string | undefined;
   readonly manager: ManagerAddress;
   readonly advertise?: string | undefined;
   readonly dataPath?: string | undefined;
@@ -134,7 +136,7 @@ export class ClusterNode {
    * kernel's errors if the manager cannot listen; then there is no cluster.
    */
   async create(options: InitOptions): Promise<MemberRecord> {
-    this.#refuseSecondCluster();
+    if (this.member !== undefined) throw inCluster();
     refuseSharedPort(options.dataPort, options.gossipPort);
     const { clock, random, features } = this.#init;
     const manager = new Manager(this.#managerStore, clock, random, features);
@@ -178,9 +180,18 @@ export class ClusterNode {
     return member;
   }
 
-  /** Lets this host join a cluster. Throws IN_CLUSTER, PORT_IN_USE, and the errors of joinCluster(). */
+  /**
+   * Lets this host join a cluster, or lets a node find its own cluster again at another address. Throws IN_CLUSTER, INVALID_JOIN_TOKEN,
+   * PORT_IN_USE, and the errors of joinCluster().
+   */
   async join({ token, manager, advertise, dataPath }: JoinOptions): Promise<MemberRecord> {
-    this.#refuseSecondCluster();
+    if (this.#session !== undefined)
+      return rejoin(this.#init, this.#quorumParts, { manager, advertise, dataPath });
+    if (token === undefined)
+      throw new WeftError(
+        "INVALID_JOIN_TOKEN",
+        "--token is missing: on a manager, `weft cluster join-token worker` prints it",
+      );
     refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
     const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
     const admission = await this.#network.join(manager, token, facts);
@@ -195,6 +206,7 @@ export class ClusterNode {
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
     if (!force) this.#refuseToLeave();
+    if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
     try {
       if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
       await session.managers.call(managerRoutes.leave);
@@ -388,14 +400,6 @@ export class ClusterNode {
 
   #overlays(): readonly Network[] {
     return this.#controller?.networks().filter(({ driver }) => driver === "overlay") ?? [];
-  }
-
-  #refuseSecondCluster(): void {
-    if (this.member !== undefined)
-      throw new WeftError(
-        "IN_CLUSTER",
-        "this host is already a node of a cluster: run weft cluster leave first",
-      );
   }
 
   #refuseToLeave(): void {

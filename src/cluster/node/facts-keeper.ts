@@ -1,9 +1,11 @@
-import { type Clock, deepEqual } from "../../core/index.ts";
+import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
+import { cloned } from "../manager/clones.ts";
 import { dropsNext } from "../manager/keyring.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { NodeFacts } from "../protocol.ts";
 import type { Managers } from "./managers.ts";
+import type { MemberRecord } from "./member-record.ts";
 import type { NodeCertificate } from "./node-certificate.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
@@ -16,6 +18,8 @@ export interface FactsKeeperInit extends FactSources {
   readonly paths: Pick<Paths, "mtu">;
   readonly certificate: Pick<NodeCertificate, "casRevision">;
   readonly clock: Clock;
+  /** Called if this host is a clone of the sole manager. */
+  readonly onCloned: (error: WeftError) => void;
 }
 
 /** How long what was found about the host counts, in ms. Many records may change in a second. */
@@ -26,7 +30,7 @@ export class FactsKeeper {
   readonly #init: FactsKeeperInit;
   /** The last revision of the CAs for which this node has a certificate, and has seen to it that its record is true. */
   casRevision = 0;
-  #found: { readonly time: number; readonly facts: NodeFacts } | undefined;
+  #found: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeFacts } | undefined;
 
   constructor(init: FactsKeeperInit) {
     this.#init = init;
@@ -42,6 +46,7 @@ export class FactsKeeper {
     if (own === undefined || fabric === undefined) return;
     const { casRevision } = certificate;
     const hasToRestate = casRevision !== this.casRevision && dropsNext(fabric.cas);
+    if (await this.#isClonedManager(own)) return this.#init.onCloned(cloned(own.hostname, own.address));
     const found = await this.#find();
     const now = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
     if (hasToRestate || !deepEqual(now, recordedFacts(own))) await managers.call(managerRoutes.update, now);
@@ -52,11 +57,27 @@ export class FactsKeeper {
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 
+  /** No other manager can refuse the clone of a sole manager. But then a manager still answers at the address that this host lacks. */
+  async #isClonedManager({ membership, address }: NodeRecord): Promise<boolean> {
+    const { facts, managers } = this.#init;
+    if (membership?.state !== "sole") return false;
+    return !facts.hostAddresses().some((one) => one.address === address) && managers.answersAt(address);
+  }
+
   async #find(): Promise<NodeFacts> {
     const time = this.#init.clock.monotonic();
-    if (this.#found === undefined || time - this.#found.time > factsLifetimeMs)
-      this.#found = { time, facts: await nodeFacts(this.#init, this.#init.records.joined) };
-    return this.#found.facts;
+    const member = this.#init.records.joined;
+    if (this.#found?.member === member && time - this.#found.time <= factsLifetimeMs)
+      return this.#found.facts;
+    try {
+      this.#found = { time, member, facts: await nodeFacts(this.#init, member) };
+      return this.#found.facts;
+    } catch (cause) {
+      if (!isWeftError(cause, "INVALID_OPTION")) throw cause;
+      const advice =
+        "to give this node another address, run weft cluster join --advertise-addr ADDRESS MANAGER";
+      throw new WeftError("INVALID_OPTION", `${cause.message}; ${advice}`, { cause });
+    }
   }
 }
 

@@ -45,22 +45,25 @@ export class ManagerClient implements ManagerCaller {
   /** For the requests that come every second. A TLS handshake for each would cost the manager too much. */
   readonly #kept: Connection;
   readonly #clock: Clock;
+  readonly #daemon: string;
 
-  /** `isRemoved` says which managers were removed from the cluster. */
+  /** `isRemoved` says which managers were removed from the cluster. `daemon` is the id by which managers tell a node from its clone. */
   constructor(
     { host, port }: ManagerAddress,
     credentials: NodeCredentials,
     isRemoved: (id: Id) => boolean,
     clock = systemClock,
+    daemon = "",
   ) {
     const server = { host, port, tls: clientTls(credentials, isRemoved) };
     this.#connection = new Connection(server, false);
     this.#kept = new Connection(server, true);
     this.#clock = clock;
+    this.#daemon = daemon;
   }
 
   call<Body, Answer>(route: ManagerRoute<never, Body, Answer>, body?: Body, reference = ""): Promise<Answer> {
-    const request = requestOf(route, body, reference);
+    const request = { ...requestOf(route, body, reference), token: this.#daemon };
     if (!route.isFrequent) return answerOf(this.#connection, request, route.answer);
     return answerOf(this.#kept, { ...request, isIdempotent: true }, route.answer, quickMs);
   }
@@ -73,7 +76,7 @@ export class ManagerClient implements ManagerCaller {
     const end = new AbortController();
     const either = AbortSignal.any([signal, end.signal]);
     try {
-      const request = { Method: "GET", Path: recordsPath } as const;
+      const request = { Method: "GET", Path: recordsPath, token: this.#daemon } as const;
       const answer = await this.#inTime(this.#connection.send(request, either));
       const chunks = this.#heard(this.#connection.chunks(answer, either));
       for await (const line of linesOf(chunks)) yield read(line, RecordChanges);

@@ -58,6 +58,7 @@ export class ManagerTerm {
     this.#jobs = init.jobs.group(this.#end.signal);
     if (etcdOf(init.records.joined) === undefined) {
       this.#use(init.localStore);
+      this.manager?.addressReports.expect(init.records.joined.node);
       this.#follow("leader");
     } else this.#campaign = this.#joinElection();
   }

@@ -1,9 +1,10 @@
-import { type Clock, type Id, isWeftError, WeftError, within } from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, newId, type Random, WeftError, within } from "../../core/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
+import type { ManagerAddress } from "./member-record.ts";
 import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 
@@ -12,6 +13,7 @@ export interface ManagersInit {
   readonly records: NodeRecords;
   readonly network: NodeNetwork;
   readonly clock: Clock;
+  readonly random: Random;
   readonly gossip: () => EndpointGossip | undefined;
 }
 
@@ -48,9 +50,12 @@ export class Managers implements ManagerCaller {
   /** The connections by host, and what they were made from. */
   readonly #connections = new Map<string, ManagerConnection>();
   #basis = "";
+  /** Tells this daemon from one on a copy of this host. */
+  readonly #daemon: Id;
 
   constructor(init: ManagersInit) {
     this.#init = init;
+    this.#daemon = newId(init.random);
   }
 
   /** Sends a request to one manager after the other until one answers. The request must do no harm if it arrives twice. */
@@ -119,6 +124,29 @@ export class Managers implements ManagerCaller {
     const statuses = await this.#statuses(this.#someSilent().map((node) => this.#hostOf(node)));
     const newer = statuses.find(({ Restored }) => Restored > known);
     if (newer !== undefined) this.#turnTo(newer.host);
+  }
+
+  /** Whether a manager of this cluster answers at an address. */
+  async answersAt(host: string): Promise<boolean> {
+    const answers = this.#connect(host)
+      .call(managerRoutes.status)
+      .then(
+        () => true,
+        (error: unknown) => isWeftError(error, "NODE_CLONED"),
+      );
+    return (await within(this.#init.clock, surveyMs, answers)) ?? false;
+  }
+
+  /**
+   * Turns to a manager at an address that a user has named, and keeps the address. Throws the manager's errors, MANAGER_UNREACHABLE,
+   * and CERTIFICATE_REFUSED for a manager of another cluster; then nothing has changed.
+   */
+  async moveTo(manager: ManagerAddress): Promise<void> {
+    const { records } = this.#init;
+    await this.#open(manager).call(managerRoutes.status);
+    await records.putMember({ ...records.joined, manager });
+    this.#turnTo(manager.host);
+    this.reconnect();
   }
 
   async #ask<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
@@ -271,21 +299,24 @@ export class Managers implements ManagerCaller {
   }
 
   #connect(host: string): ManagerConnection {
-    const { records, network } = this.#init;
-    const member = records.joined;
+    const member = this.#init.records.joined;
     // A kept connection must not outlive this node's certificate, the CAs, or the other end's role.
     const basis = JSON.stringify([
       member.credentials.certificate,
       member.credentials.ca,
+      member.manager.port,
       this.#nodes("manager").map(({ id }) => id),
     ]);
     if (basis !== this.#basis || this.#connections.size > mostConnections) this.#connections.clear(); // the manager closes idle ones
     this.#basis = basis;
-    const connection =
-      this.#connections.get(host) ??
-      network.connect({ ...member, manager: { ...member.manager, host } }, (id) => records.isRemoved(id));
+    const connection = this.#connections.get(host) ?? this.#open({ ...member.manager, host });
     this.#connections.set(host, connection);
     return connection;
+  }
+
+  #open(manager: ManagerAddress): ManagerConnection {
+    const { records, network } = this.#init;
+    return network.connect({ ...records.joined, manager }, (id) => records.isRemoved(id), this.#daemon);
   }
 }
 

@@ -12,7 +12,7 @@ export interface NodeHealth {
   readonly nodes: number;
   /** The host names of the nodes that gossip does not hear. */
   readonly silent: readonly string[];
-  /** The nodes that take no tasks. A worker knows only of itself. */
+  /** The nodes that take no tasks or have a warning. A worker knows only of itself. */
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
   /** What a replacement of the CA waits for. Undefined if none is under way, and on a worker. */
   readonly awaitedByCa: readonly AwaitedNode[] | undefined;

@@ -39,10 +39,7 @@ export interface NodeIpamParts {
   readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
   /** Writes the record of a pool to the node's store. Undefined deletes it. */
   readonly save: (pool: PoolId, record: HeldAddresses | undefined) => Promise<void>;
-  /**
-   * Reports that the spare addresses could not be filled up, which the next request tries again, or that another node has
-   * an address that is in use here.
-   */
+  /** Reports that the spare addresses could not be filled up, which the next request tries again. */
   readonly onError: (error: unknown) => void;
 }
 
@@ -67,7 +64,7 @@ export class NodeIpam implements IpamDriver {
   readonly defaultAddressSpaces = { local: "cluster", global: "cluster" };
   readonly #parts: NodeIpamParts;
   readonly #pools = new Map<PoolId, HeldAddresses>();
-  readonly #used = new Set<string>();
+  readonly #used = new Map<PoolId, Set<IpAddress>>();
   /** Requests to the manager about one pool run one after the other. Otherwise one could give back what another got. */
   readonly #requests = new KeyedLock();
   readonly #writes = new KeyedLock();
@@ -80,7 +77,7 @@ export class NodeIpam implements IpamDriver {
 
   /** Marks the address of an existing endpoint as used. To be called for each one after a restart. */
   restore(pool: PoolId, address: IpAddress): void {
-    this.#used.add(keyOf(pool, address));
+    this.#usedIn(pool).add(address);
   }
 
   /** Returns the host's own address in a subnet. Takes one the first time. */
@@ -96,7 +93,7 @@ export class NodeIpam implements IpamDriver {
       }));
       return withLength(pool, host);
     } finally {
-      this.#used.delete(keyOf(pool, taken));
+      this.#usedIn(pool).delete(taken);
     }
   }
 
@@ -111,6 +108,7 @@ export class NodeIpam implements IpamDriver {
     return this.#requests.run(pool, () =>
       this.#writes.run(pool, async () => {
         this.#pools.delete(pool);
+        this.#used.delete(pool);
         await this.#parts.save(pool, undefined);
       }),
     );
@@ -123,7 +121,7 @@ export class NodeIpam implements IpamDriver {
   }
 
   async releaseAddress(pool: PoolId, address: IpAddress): Promise<void> {
-    this.#used.delete(keyOf(pool, address));
+    this.#usedIn(pool).delete(address);
     if (this.#spare(pool).length > manySpare)
       await this.#giveBack(pool, this.#spare(pool).slice(enoughSpare));
   }
@@ -141,15 +139,27 @@ export class NodeIpam implements IpamDriver {
   ): Promise<void> {
     for (const pool of new Set([...this.#pools.keys(), ...held])) {
       if (partsOf(pool).network !== network) continue;
-      const { all } = this.#recordOf(pool);
-      const isIdle = !keepsHost && !all.some((address) => this.#used.has(keyOf(pool, address)));
-      await this.#giveBack(pool, isIdle ? all : this.#spare(pool)); // without endpoints, the host needs no address either
+      const isIdle = !keepsHost && this.#usedIn(pool).size === 0;
+      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#spare(pool)); // without endpoints, the host needs no address either
     }
+  }
+
+  /** Returns the addresses that this node uses or keeps as spare ones, also if the manager has given one to another holder. */
+  addressesIn(pool: PoolId): readonly IpAddress[] {
+    const { all, host } = this.#recordOf(pool);
+    return [...new Set([...all, ...this.#usedIn(pool), ...(host === undefined ? [] : [host])])];
+  }
+
+  /** Tells the manager all addresses of this node. Returns those that are in use here, but that another holder keeps. */
+  async claim(pool: PoolId): Promise<readonly IpAddress[]> {
+    await this.#ask(pool, [], 0, true);
+    const { all } = this.#recordOf(pool);
+    return this.addressesIn(pool).filter((address) => !all.includes(address));
   }
 
   async #giveBack(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
     // The node forgets the addresses first. If the manager does not hear of it now, it learns it from the next request.
-    for (const one of unneeded) this.#used.add(keyOf(pool, one)); // so that nobody takes them meanwhile
+    for (const one of unneeded) this.#usedIn(pool).add(one); // so that nobody takes them meanwhile
     try {
       await this.#change(pool, ({ host, all, ...record }) => ({
         ...record,
@@ -157,7 +167,7 @@ export class NodeIpam implements IpamDriver {
         all: all.filter((one) => !unneeded.includes(one)),
       }));
     } finally {
-      for (const one of unneeded) this.#used.delete(keyOf(pool, one));
+      for (const one of unneeded) this.#usedIn(pool).delete(one);
     }
     this.#ask(pool, [], 0).catch(this.#parts.onError);
   }
@@ -170,16 +180,16 @@ export class NodeIpam implements IpamDriver {
     }
     const [spare] = this.#spare(pool);
     if (spare === undefined) throw noAddress(pool);
-    this.#used.add(keyOf(pool, spare));
+    this.#usedIn(pool).add(spare);
     return spare;
   }
 
   async #takeChosen(pool: PoolId, address: IpAddress): Promise<IpAddress> {
-    const isTaken = () => this.#used.has(keyOf(pool, address)) || this.#recordOf(pool).host === address;
+    const isTaken = () => this.#usedIn(pool).has(address) || this.#recordOf(pool).host === address;
     if (!isTaken() && !this.#recordOf(pool).all.includes(address)) await this.#ask(pool, [address], 0, true);
     if (isTaken())
       throw new WeftError("ADDRESS_IN_USE", "Address already in use", { details: { address, poolId: pool } });
-    this.#used.add(keyOf(pool, address));
+    this.#usedIn(pool).add(address);
     return address;
   }
 
@@ -191,36 +201,33 @@ export class NodeIpam implements IpamDriver {
     return this.#requests.run(pool, async () => {
       const { network, subnet } = partsOf(pool);
       const Count = Math.max(0, spare - this.#spare(pool).length);
-      const { all: known, revision = 0 } = this.#recordOf(pool);
-      const Kept = [...known];
+      const { revision = 0 } = this.#recordOf(pool);
       const request = {
         Subnet: subnet,
-        Kept,
+        Kept: [...this.addressesIn(pool)],
         Chosen: [...chosen],
         Count,
         Recall: isNeeded,
         Revision: revision,
       };
       const { Addresses: given, Revision } = await this.#parts.ask(network, request);
-      const { all } = await this.#change(pool, (record) => ({
+      await this.#change(pool, (record) => ({
         ...record,
         all: given.map(parseAddress),
         revision: Revision,
       }));
-      const lost = Kept.filter((address) => this.#used.has(keyOf(pool, address)) && !all.includes(address));
-      if (lost.length > 0)
-        this.#parts.onError(
-          new WeftError(
-            "ADDRESS_IN_USE",
-            `another node has ${lost.join(", ")} too: disconnect this node's sandboxes with these addresses, and connect them again`,
-          ),
-        );
     });
   }
 
   #spare(pool: PoolId): readonly IpAddress[] {
     const { all, host } = this.#recordOf(pool);
-    return all.filter((address) => address !== host && !this.#used.has(keyOf(pool, address)));
+    return all.filter((address) => address !== host && !this.#usedIn(pool).has(address));
+  }
+
+  #usedIn(pool: PoolId): Set<IpAddress> {
+    const used = this.#used.get(pool) ?? new Set();
+    this.#used.set(pool, used);
+    return used;
   }
 
   #recordOf(pool: PoolId): HeldAddresses {
@@ -244,10 +251,6 @@ export class NodeIpam implements IpamDriver {
 /** Returns the id of a subnet of an overlay network as a pool. */
 export function poolIdOf(network: string, subnet: Prefix): PoolId {
   return `${network}/${subnet}`;
-}
-
-function keyOf(pool: PoolId, address: IpAddress): string {
-  return `${pool} ${address}`;
 }
 
 function partsOf(pool: PoolId): { readonly network: Id; readonly subnet: Prefix } {

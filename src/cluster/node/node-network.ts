@@ -32,8 +32,8 @@ export interface NodeNetwork {
   probe(to: SocketAddress): Promise<ProbeResult>;
   /** See {@link joinCluster}. */
   join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Admission>;
-  /** `isRemoved` says which managers were removed from the cluster. */
-  connect(member: MemberRecord, isRemoved: (id: Id) => boolean): ManagerConnection;
+  /** See {@link ManagerClient}. */
+  connect(member: MemberRecord, isRemoved: (id: Id) => boolean, daemon: Id): ManagerConnection;
   /** See {@link serveManager}. */
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the name by which the other nodes know this host. */
@@ -52,7 +52,8 @@ export const socketNetwork: NodeNetwork = {
   pathMtu: (path, signal) => findPathMtu(path, { clock: systemClock, random: systemRandom }, signal),
   probe: probeHost,
   join: joinCluster,
-  connect: ({ manager, credentials }, isRemoved) => new ManagerClient(manager, credentials, isRemoved),
+  connect: ({ manager, credentials }, isRemoved, daemon) =>
+    new ManagerClient(manager, credentials, isRemoved, systemClock, daemon),
   serve: serveManager,
   hostname,
   hasEtcd,

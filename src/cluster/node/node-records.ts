@@ -53,6 +53,7 @@ export class NodeRecords {
   readonly #lock = new KeyedLock();
   /** Each check of an endpoint needs it. */
   #encrypted: ReadonlySet<Id> | undefined;
+  #isClone = false;
 
   /** `tables` are those of tablesWith(). Throws STORE. */
   constructor(store: Store, tables: readonly AnyTable[]) {
@@ -68,6 +69,16 @@ export class NodeRecords {
     this.#saved = new FolderStore(store, "copies/");
     const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
     this.#copies = this.#changed(new Map(), saved);
+  }
+
+  /** Whether another host runs as this node. What the records give to the node is then not for this host. */
+  get isClone(): boolean {
+    return this.#isClone;
+  }
+
+  set isClone(isClone: boolean) {
+    this.#isClone = isClone;
+    this.changes.emit();
   }
 
   /** Returns the records of a table that this node gets, by their keys and in key order. */
@@ -167,6 +178,7 @@ export class NodeRecords {
 
   /** Forgets the cluster. */
   erase(): Promise<void> {
+    this.#isClone = false;
     return this.#lock.run("copies", async () => {
       await replaceEntries(this.#store, []);
       this.#member = undefined;
@@ -251,5 +263,13 @@ export function notInCluster(): WeftError {
   return new WeftError(
     "NOT_IN_CLUSTER",
     "this host is in no cluster: run weft cluster init or weft cluster join first",
+  );
+}
+
+/** The error for a node that shall take part in a second cluster. */
+export function inCluster(): WeftError {
+  return new WeftError(
+    "IN_CLUSTER",
+    "this host is already a node of a cluster: run weft cluster leave first",
   );
 }

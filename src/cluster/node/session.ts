@@ -1,10 +1,11 @@
-import { type Id, type Job, type Jobs, KeyedLock, type WeftError } from "../../core/index.ts";
+import { type Id, isWeftError, type Job, type Jobs, KeyedLock, type WeftError } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import type { NodeJob } from "../feature.ts";
 import { HostProbes, probeEveryMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
-import type { Goodbye, Heartbeat } from "../protocol.ts";
+import { type Goodbye, type Heartbeat, longestMessage } from "../protocol.ts";
+import { AddressKeeper } from "./address-keeper.ts";
 import { writeEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { FactsKeeper } from "./facts-keeper.ts";
@@ -17,7 +18,7 @@ import { Managers } from "./managers.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { OverlayKeeper } from "./overlay-keeper.ts";
 import { Paths } from "./paths.ts";
-import { RecordFollower } from "./record-follower.ts";
+import { RecordFollower, type RecordNews } from "./record-follower.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
 import { TunnelKeeper } from "./tunnel-keeper.ts";
 
@@ -55,7 +56,8 @@ export class Session {
   /** The ways to the other nodes. */
   readonly paths: Paths;
   readonly remotes: RemoteEndpoints;
-  readonly #follower: RecordFollower;
+  readonly follower: RecordFollower;
+  readonly #addresses: AddressKeeper;
   readonly #heartbeats: Heartbeats;
   readonly #certificate: NodeCertificate;
   readonly #facts: FactsKeeper;
@@ -89,14 +91,24 @@ export class Session {
     this.overlays = new OverlayKeeper(parts);
     this.paths = new Paths(init);
     this.remotes = new RemoteEndpoints(parts);
-    this.#follower = new RecordFollower({
+    this.follower = new RecordFollower({
       ...parts,
       onRecords: (news) => this.#onRecords(news),
       onRemoved: (error) => void this.#onRemoved(error),
     });
-    this.#heartbeats = new Heartbeats({ ...parts, stream: this.#follower.job, words: () => this.#words() });
+    this.#addresses = new AddressKeeper({
+      ...parts,
+      ipam: init.overlay.ipam,
+      isFollowing: () => this.follower.isFollowing,
+    });
+    this.#heartbeats = new Heartbeats({ ...parts, stream: this.follower.job, words: () => this.#words() });
     this.#certificate = new NodeCertificate({ ...parts, role: this.role, heartbeats: this.#heartbeats.job });
-    this.#facts = new FactsKeeper({ ...parts, paths: this.paths, certificate: this.#certificate });
+    this.#facts = new FactsKeeper({
+      ...parts,
+      paths: this.paths,
+      certificate: this.#certificate,
+      onCloned: (error) => void this.#onRemoved(error),
+    });
     this.#gossip = new GossipKeeper({ ...parts, remotes: this.remotes });
     const node = { records, managers, controller, failureOfNetwork: (id: Id) => this.overlays.failureOf(id) };
     this.#featureJobs = features
@@ -117,7 +129,7 @@ export class Session {
     return this.#jobs.role.failure ?? this.#jobs.gossip.failure;
   }
 
-  /** The error by which a manager has said that this node was removed. */
+  /** The error by which a manager has said that this node was removed, or that this host is its clone. */
   get removal(): unknown {
     return this.#removal.failure;
   }
@@ -136,7 +148,8 @@ export class Session {
       () => this.#init.records.joined.management && managers.followRestore(),
     );
     repeat("silent hosts", probeEveryMs, () => this.remotes.probe());
-    this.#follower.run();
+    this.follower.run();
+    this.#addresses.run();
     this.#heartbeats.run();
   }
 
@@ -178,16 +191,16 @@ export class Session {
     });
   }
 
-  /** Returns the nodes that take no tasks, and why. A worker knows only of itself. */
+  /** Returns the nodes that take no tasks or have a warning, and why. A worker knows only of itself. */
   unready(): readonly (NodeStatus & { readonly hostname: string })[] {
     const { manager } = this.role;
     const { nodes, own } = this.#init.records;
     const all =
       manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
-    const reason = this.#hindrance(this.#follower.unfollowedMs);
+    const reason = this.#hindrance(this.follower.unfollowedMs);
     if (manager === undefined && own !== undefined && reason !== "")
       return [{ hostname: own.hostname, state: "unready", reason }];
-    return all.filter(({ state }) => state !== "ready");
+    return all.filter(({ reason }) => reason !== "");
   }
 
   /** Tells a manager that this node's daemon ends, and why. Afterwards call {@link close}. Never rejects. */
@@ -227,16 +240,18 @@ export class Session {
     });
   }
 
-  async #onRecords({ isOnlyAddresses }: { readonly isOnlyAddresses: boolean }): Promise<void> {
+  async #onRecords(news: RecordNews): Promise<void> {
     this.remotes.checkDoubted();
-    if (isOnlyAddresses) return;
+    this.#addresses.onRecords(news);
+    if (news.isOnlyAddresses) return;
     await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
     void this.update(); // further changes may arrive before it begins
   }
 
-  /** A removed node never returns, so it stops all its work. */
+  /** A removed node never returns, so it stops all its work. So does a clone, which would else take the node's place at its next restart. */
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
+    this.#init.records.isClone = error.code === "NODE_CLONED";
     await this.#halt(false);
     await this.remotes.forgetAll();
   }
@@ -260,11 +275,13 @@ export class Session {
   #words(): Omit<Heartbeat, "Run"> {
     // While no manager answers, the missing records say nothing about this node. A manager that returns would move its new tasks.
     const isHeard = this.#heartbeats.job.failure === undefined;
+    const { failure } = this.#addresses.job;
     return {
       KeysRevision: this.#gossip.keysRevision,
       CasRevision: this.#facts.casRevision,
       Released: this.overlays.released(),
-      Hindrance: this.#hindrance(isHeard ? this.#follower.unfollowedMs : 0),
+      Hindrance: this.#hindrance(isHeard ? this.follower.unfollowedMs : 0),
+      ...(isWeftError(failure, "ADDRESS_IN_USE") && { Warning: failure.message.slice(0, longestMessage) }),
     };
   }
 
@@ -274,7 +291,7 @@ export class Session {
       freeBytes: freeBytes(root),
       saveFailure: this.#jobs.records.failure,
       factsFailure: this.#jobs.facts.failure,
-      streamFailure: this.removal ?? this.#follower.job.failure,
+      streamFailure: this.removal ?? this.follower.job.failure,
       unfollowedMs,
       heartbeatTimeout: (records.fabric?.times ?? defaultTimes).heartbeatTimeout,
     });

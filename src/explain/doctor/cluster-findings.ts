@@ -20,8 +20,8 @@ export function clusterFindings({
     ...unready.map(
       ({ hostname, state, reason }): Finding => ({
         Check: `${Check}: node ${hostname}`,
-        Level: state === "unready" || state === "disconnected" ? "problem" : "warning",
-        Found: `it is ${state} and gets no tasks: ${reason}`,
+        Level: state === "away" || state === "down" ? "warning" : "problem",
+        Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
         Advice: nodeAdvice[state],
       }),
     ),
@@ -44,7 +44,7 @@ export function clusterFindings({
 }
 
 const nodeAdvice: Readonly<Record<NodeState, string>> = {
-  ready: "",
+  ready: "do so on one of these nodes; weft ps there lists the containers with their addresses",
   unready: "remove the cause on that node; it then takes tasks again by itself",
   away: "start weft there before the cluster's restart grace ends, or its tasks move",
   disconnected:

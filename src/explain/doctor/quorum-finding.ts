@@ -20,7 +20,7 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
   if (answering < needed && leadership === undefined)
     return finding(
       "problem",
-      `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp`,
+      `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp; if a manager has a new address, run weft cluster join ADDRESS here`,
       "this node reaches too few, so it may get no changes",
     );
   if (answering < needed)

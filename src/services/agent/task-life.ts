@@ -40,6 +40,7 @@ const readyWithinMs = 30_000;
 
 /** Returns the record of one of this host's tasks. */
 export function ownTask(records: NodeRecords, id: string): TaskRecord | undefined {
+  if (records.isClone) return undefined;
   return records.get(taskTable, taskKey({ id, node: records.member?.node }));
 }
 

@@ -5,6 +5,7 @@ import {
   type ManagerParts,
   nodeTable,
   statusTables,
+  withFreeAddresses,
 } from "../../cluster/index.ts";
 import {
   deepEqual,
@@ -15,7 +16,7 @@ import {
   WeftError,
   waitUntil,
 } from "../../core/index.ts";
-import type { Store, StoreReader } from "../../store/index.ts";
+import type { Store, StoreReader, Transaction } from "../../store/index.ts";
 import type { TaskReport, TaskReports } from "../protocol.ts";
 import {
   closedPortTable,
@@ -46,23 +47,25 @@ const ofManagers = new WeakMap<ManagerParts, Services>();
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
 export class Services {
+  readonly #manager: ManagerParts;
   readonly #store: Store;
   readonly #parts: ServiceParts;
   readonly logs: ServiceLogs;
   /** When this manager last became the leader, in ms since 1970. */
   #leadsSince = 0;
 
-  constructor(store: Store, parts: ServiceParts) {
-    this.#store = store;
+  constructor(manager: ManagerParts, parts: ServiceParts) {
+    this.#manager = manager;
+    this.#store = manager.store;
     this.#parts = parts;
-    this.logs = new ServiceLogs(store, parts);
+    this.logs = new ServiceLogs(manager.store, parts);
   }
 
   /** Returns the services of a manager. */
   static of(manager: ManagerParts): Services {
     const services =
       ofManagers.get(manager) ??
-      new Services(manager.store, {
+      new Services(manager, {
         clock: manager.clock,
         newId: () => newId(manager.random),
         createOverlay: (transaction, request) => addOverlay(transaction, manager, request),
@@ -93,7 +96,7 @@ export class Services {
 
   /** Creates a service. Its tasks start soon after. Throws the errors of {@link putService}. */
   create(spec: ServiceSpec): Promise<ServiceRecord> {
-    return this.#store.transact((transaction) => putService(transaction, this.#parts, spec));
+    return this.#transactWithVips((transaction) => putService(transaction, this.#parts, spec));
   }
 
   /**
@@ -101,7 +104,7 @@ export class Services {
    * SERVICE_CHANGED if its version is no longer `version`, and the errors of {@link putService}.
    */
   update(reference: string, spec: ServiceSpec, version: number): Promise<void> {
-    return this.#store.transact((transaction) => {
+    return this.#transactWithVips((transaction) => {
       const service = findIn(transaction, reference);
       if (service.version !== version)
         throw new WeftError(
@@ -114,7 +117,7 @@ export class Services {
 
   /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollBackService}. */
   rollBack(reference: string): Promise<void> {
-    return this.#store.transact((transaction) =>
+    return this.#transactWithVips((transaction) =>
       rollBackService(transaction, this.#parts, findIn(transaction, reference), ""),
     );
   }
@@ -130,7 +133,7 @@ export class Services {
 
   /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
   deploy(stack: StackRequest): Promise<readonly StackChange[]> {
-    return this.#store.transact((transaction) => putStack(transaction, this.#parts, stack));
+    return this.#transactWithVips((transaction) => putStack(transaction, this.#parts, stack));
   }
 
   /** Records what a node says about its tasks and ports. An ended task stays ended. */
@@ -184,6 +187,11 @@ export class Services {
   /** Makes the tasks match the services and the nodes once. Throws the store's errors. */
   decide(): Promise<void> {
     return this.#store.transact((transaction) => this.#decide(transaction).write(transaction, this.#parts));
+  }
+
+  /** Runs a transaction that may give a service VIPs. */
+  #transactWithVips<T>(work: (transaction: Transaction) => T): Promise<T> {
+    return withFreeAddresses(this.#manager, () => this.#store.transact(work));
   }
 
   #decide(reader: StoreReader): TaskBoard {

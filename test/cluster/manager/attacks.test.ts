@@ -341,7 +341,7 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     await from("127.0.0.1").admitNode(head);
     const updateFrom = async (source: string) => {
       const session = from(source);
-      await session.admitHeartbeat();
+      await session.admitHeartbeat({ token: "", bodyBytes: 0 });
       await session.update(facts(1));
     };
     for (let i = 0; i < 30; i++) await updateFrom("192.0.2.66");
@@ -506,7 +506,7 @@ test("a node's fourth stream of records ends its first one, and a long goodbye c
       source: "127.0.0.1",
       peer: () => ({ id: node, key: keyOf(credentials.certificate) }),
     });
-    await session.admitHeartbeat();
+    await session.admitHeartbeat({ token: "", bodyBytes: 0 });
     const streams = [1, 2, 3, 4].map(() =>
       session.records(new AbortController().signal)[Symbol.asyncIterator](),
     );

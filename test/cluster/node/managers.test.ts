@@ -10,7 +10,7 @@ import {
   type NodeNetwork,
   socketNetwork,
 } from "../../../src/cluster/node/node-network.ts";
-import { isWeftError, WeftError } from "../../../src/core/index.ts";
+import { isWeftError, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { unreachable } from "./memory-line.ts";
 import { ServiceScene } from "./service-scene.ts";
@@ -74,7 +74,7 @@ async function callsWith({
     connect: ({ manager }) => connect(manager.host) as ManagerConnection,
   };
   const gossip = { isAlive: () => true, addressOf: () => heard } as unknown as EndpointGossip;
-  const managers = new Managers({ records, network, clock, gossip: () => gossip });
+  const managers = new Managers({ records, network, clock, random: systemRandom, gossip: () => gossip });
   const eachSecond = async (work: () => Promise<unknown>) => {
     for (;;) {
       await work().catch(

@@ -21,6 +21,7 @@ export interface Call extends Caller {
   readonly address: string;
   /** Absent while the node joins. */
   readonly credentials?: NodeCredentials;
+  readonly daemon?: string;
   /** Says which managers were removed from the cluster. */
   readonly isRemoved: (id: Id) => boolean;
 }
@@ -30,7 +31,11 @@ export function memoryConnection(call: Call): ManagerConnection {
   return {
     records: (signal) => records(call, signal),
     call: (route, body, reference = "") =>
-      request(call, { ...route, body, reference }, route.isFrequent ? quickMs : timeoutMs),
+      request(
+        call,
+        { ...route, body, reference, token: call.daemon ?? "" },
+        route.isFrequent ? quickMs : timeoutMs,
+      ),
   };
 }
 
@@ -107,6 +112,7 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
     const opened = answer<AsyncIterable<RecordChanges>>(shakeHands(call, line.server), {
       method: "GET",
       path: recordsPath,
+      token: call.daemon ?? "",
       signal: ended.signal,
     });
     stream = (await line.carry(opened))[Symbol.asyncIterator]();

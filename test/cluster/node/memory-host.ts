@@ -237,8 +237,8 @@ export class MemoryHost {
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
       join: ({ host }, token, facts) =>
         joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts),
-      connect: ({ manager, credentials }, isRemoved) =>
-        memoryConnection({ ...caller, address: manager.host, credentials, isRemoved }),
+      connect: ({ manager, credentials }, isRemoved, daemon) =>
+        memoryConnection({ ...caller, address: manager.host, credentials, isRemoved, daemon }),
     };
   }
 

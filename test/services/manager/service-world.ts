@@ -2,6 +2,7 @@
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
+import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
 import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
@@ -43,7 +44,15 @@ export class ServiceWorld {
       createOverlay: (transaction, request) =>
         createOverlay(transaction, newId(this.#random), request, source, clock),
     };
-    this.services = new Services(this.store, this.parts);
+    this.services = new Services(
+      {
+        store: this.store,
+        clock,
+        random: this.#random,
+        addressReports: new AddressReports(this.store, clock),
+      },
+      this.parts,
+    );
   }
 
   async addNode(fields: Partial<NodeRecord> = {}): Promise<NodeRecord> {

@@ -1,0 +1,61 @@
+// A copy of a node's disk has the node's identity. So each daemon sends a random id with its requests, and the managers record whose
+// heartbeats they take. This guards against accidents. A thief can leave the id out; node-keys.ts deals with thieves.
+
+import { z } from "zod";
+import { deepEqual, type Id, WeftError } from "../../core/index.ts";
+import { recordOf, type StoreReader, type Transaction } from "../../store/index.ts";
+import { ClusterTable } from "../cluster-table.ts";
+import type { Peer } from "../identity/index.ts";
+import { sourceOfKey } from "./node-keys.ts";
+import { goodbyeTable } from "./node-status.ts";
+import { nodeOf } from "./nodes.ts";
+
+/** A daemon that speaks for a node. */
+const Speaker = recordOf({
+  /** New for each start of the daemon. Empty if the daemon has sent none. */
+  id: z.string(),
+  /** The address from which it speaks. */
+  source: z.string(),
+});
+export type Speaker = z.infer<typeof Speaker>;
+
+/** The daemon that has sent each node's last heartbeat. */
+export const speakerTable = new ClusterTable({
+  name: "speakers",
+  schema: Speaker,
+  audience: "managers",
+  endsWithNode: true,
+});
+
+/** A manager reaches its own server at these addresses. */
+const loopback = ["127.0.0.1", "::1"];
+
+/** Whether a heartbeat of this daemon changes the records. */
+export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): boolean {
+  return speaker.id !== "" && !deepEqual(speaker, speakerTable.get(reader, node));
+}
+
+/** Records the daemon of a heartbeat. Throws NODE_REMOVED. */
+export function recordSpeaker(transaction: Transaction, node: Id, speaker: Speaker): void {
+  speakerTable.put(transaction, nodeOf(transaction, node).id, speaker);
+}
+
+/**
+ * Throws NODE_CLONED if another daemon at another address speaks for the node. Call it only for a node that is heard. The machine that
+ * has got the node's key always counts, because a clone may have taken its place while it was off.
+ */
+export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Speaker): void {
+  const known = speakerTable.get(reader, peer.id);
+  if (id === "" || known === undefined || known.id === id || goodbyeTable.has(reader, peer.id)) return;
+  const { hostname, address } = nodeOf(reader, peer.id);
+  const original = loopback.includes(known.source) ? address : known.source;
+  if (![original, sourceOfKey(reader, peer), ...loopback].includes(source)) throw cloned(hostname, original);
+}
+
+/** Returns the error for a host that has the identity of the node that runs at `address`. */
+export function cloned(hostname: string, address: string): WeftError {
+  return new WeftError(
+    "NODE_CLONED",
+    `this host is a copy of node ${hostname}, which runs at ${address}: to make it a new node, run weft cluster leave --force here, and join again`,
+  );
+}

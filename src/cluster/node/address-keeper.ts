@@ -1,0 +1,82 @@
+import { type Job, type Jobs, WeftError } from "../../core/index.ts";
+import type { OverlayRecord } from "../manager/records.ts";
+import { managerRoutes } from "../manager/routes.ts";
+import type { ManagerCaller } from "../manager-route.ts";
+import { type NodeIpam, poolIdOf } from "./node-ipam.ts";
+import type { NodeRecords } from "./node-records.ts";
+
+/** The parts of a node that {@link AddressKeeper} uses. */
+export interface AddressKeeperInit {
+  readonly records: NodeRecords;
+  readonly managers: ManagerCaller;
+  readonly ipam: NodeIpam;
+  readonly jobs: Jobs;
+  /** Whether the node's records are those that a manager has now. */
+  readonly isFollowing: () => boolean;
+}
+
+/** How often a node compares its addresses with the managers' records, in ms. */
+const compareEveryMs = 5000;
+
+/**
+ * Keeps the managers' records of this node's addresses true. They differ from the node's own after a backup or a snapshot has replaced
+ * the store of either.
+ */
+export class AddressKeeper {
+  readonly #init: AddressKeeperInit;
+  /** Fails with ADDRESS_IN_USE while this node and another holder use the same address. */
+  readonly job: Job;
+  #owesReport = false;
+
+  constructor(init: AddressKeeperInit) {
+    this.#init = init;
+    this.job = init.jobs.add("addresses");
+  }
+
+  /** Compares the addresses until the jobs end. */
+  run(): void {
+    void this.job.repeat({ pauseMs: compareEveryMs, longestPauseMs: compareEveryMs }, () => this.#keep());
+  }
+
+  /** Takes note of a manager's message. The first one of a stream may be from a manager that waits for this node's report. */
+  onRecords({ isComplete }: { readonly isComplete: boolean }): void {
+    this.#owesReport ||= isComplete;
+    if (isComplete) this.job.wake();
+  }
+
+  async #keep(): Promise<void> {
+    const { records, managers, isFollowing } = this.#init;
+    if (!isFollowing()) return;
+    const owesReport = this.#owesReport;
+    const duplicates: string[] = [];
+    for (const overlay of records.overlays) duplicates.push(...(await this.#claim(overlay)));
+    if (owesReport) {
+      this.#owesReport = false;
+      await managers.call(managerRoutes.addressesTold).catch(() => {}); // the manager waits only some seconds
+    }
+    if (duplicates.length > 0)
+      throw new WeftError(
+        "ADDRESS_IN_USE",
+        `${duplicates.join("; ")}: remove one of the two, or disconnect it and connect it again`,
+      );
+  }
+
+  /** Claims this node's addresses in a network, if the records lack one. Returns a sentence for each that another holder keeps. */
+  async #claim({ id, name, subnets }: OverlayRecord): Promise<readonly string[]> {
+    const { records, ipam } = this.#init;
+    const duplicates: string[] = [];
+    for (const pool of subnets.map(({ subnet }) => poolIdOf(id, subnet))) {
+      const holderOf = records.addresses.holderOf.bind(records.addresses, id);
+      if (ipam.addressesIn(pool).every((address) => holderOf(address) === records.member?.node)) continue;
+      for (const address of await ipam.claim(pool)) {
+        const holder = holderOf(address);
+        const hostname = holder && records.node(holder)?.hostname;
+        const other = hostname === undefined ? "elsewhere" : `on node ${hostname}`;
+        duplicates.push(
+          `address ${address} of network ${name} is in use on node ${records.own?.hostname} and ${other}`,
+        );
+      }
+    }
+    return duplicates;
+  }
+}

@@ -1,0 +1,82 @@
+// The rule: one identity has one host. The one that runs keeps it, and a copy is told how to become a new node.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { replaceEntries } from "../../../src/store/index.ts";
+import { MemoryHost } from "../node/memory-cluster.ts";
+import { ServiceScene } from "../node/service-scene.ts";
+
+/** Starts a new host with a copy of another one's store. */
+async function copyOf({ cluster }: ServiceScene, original: MemoryHost): Promise<MemoryHost> {
+  const copy = new MemoryHost(cluster, cluster.hosts.length + 1);
+  cluster.hosts.push(copy);
+  await cluster.during(copy.start());
+  await copy.kill();
+  await cluster.during(replaceEntries(copy.store, [...original.store.range("")]));
+  await cluster.during(copy.start());
+  return copy;
+}
+
+function addressesOf(scene: ServiceScene): readonly string[] {
+  return scene.manager
+    .nodes()
+    .map(({ address }) => address)
+    .sort();
+}
+
+for (const [what, managers, number] of [
+  ["a worker", 1, 3],
+  ["the only manager", 1, 1],
+  ["one of three managers", 3, 2],
+] as const)
+  test(`the copy of ${what} is refused, the original goes on, and the copy can become a new node`, async () => {
+    const scene = await ServiceScene.create(3, managers);
+    const { cluster } = scene;
+    await scene.serve("web", { Replicas: 3 });
+    const [tasks, addresses] = [scene.tasks(), addressesOf(scene)];
+    const copy = await copyOf(scene, scene.host(number));
+    for (let second = 0; second < 30; second++) {
+      await scene.pass(1);
+      assert.deepEqual(addressesOf(scene), addresses);
+      assert.equal(scene.statusOf(number), "ready");
+    }
+    assert.deepEqual(scene.tasks(), [...tasks, []]);
+    assert.match(
+      copy.failingJobs().join("\n"),
+      new RegExp(
+        `copy of node host${number}, which runs at 192.0.2.${number}: .* weft cluster leave --force`,
+      ),
+    );
+
+    await cluster.during(copy.node.leave({ force: true }));
+    const token = scene.manager.authority.joinToken("worker");
+    const manager = { host: scene.host(1).address, port: 2377 };
+    await cluster.during(copy.node.join({ token, manager, advertise: copy.address }));
+    await scene.pass(5);
+    assert.deepEqual(addressesOf(scene), [...addresses, copy.address]);
+    assert.deepEqual(scene.tasks().slice(0, 3), tasks);
+  });
+
+test("a copy that leaves at once does not take the original out of the cluster", async () => {
+  const scene = await ServiceScene.create();
+  await scene.pass(2);
+  const copy = await copyOf(scene, scene.host(3));
+  await scene.cluster.during(copy.node.leave({ force: true }));
+  await scene.pass(10);
+  assert.equal(scene.statusOf(3), "ready");
+});
+
+for (const end of ["powerOff", "stop"] as const)
+  test(`a node that moves to another machine after a ${end} is no copy`, async () => {
+    const scene = await ServiceScene.create();
+    await scene.pass(2);
+    await scene.host(3)[end]();
+    const moved = await copyOf(scene, scene.host(3));
+    await scene.pass(20);
+    assert.match(moved.failingJobs().join("\n"), /no address or interface 192.0.2.3: .* weft cluster join/);
+    const manager = { host: scene.host(1).address, port: 2377 };
+    await scene.cluster.during(moved.node.join({ manager, advertise: moved.address }));
+    await scene.pass(20);
+    assert.deepEqual(addressesOf(scene), ["192.0.2.1", "192.0.2.2", moved.address]);
+    assert.equal(scene.statusOf(3), "ready");
+    assert.deepEqual(moved.failingJobs(), []);
+  });

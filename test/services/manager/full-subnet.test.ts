@@ -1,0 +1,40 @@
+// The rule: weft says that a subnet is full only if no node has a spare address of it.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
+
+function specOf(Name: string, Network: string): ServiceSpec {
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network }] };
+  return ServiceSpec.parse({ Name, Replicas: 0, Sandbox });
+}
+
+/** Each command that gives the service `web` a VIP on the network `tiny`. */
+const commands: Readonly<Record<string, (services: Services) => Promise<unknown>>> = {
+  create: (services) => services.create(specOf("new", "tiny")),
+  update: (services) => services.update("web", specOf("web", "tiny"), services.find("web").version),
+  rollback: (services) => services.rollBack("web"),
+  deploy: (services) =>
+    services.deploy({ name: "shop", networks: [], services: [specOf("shop_new", "tiny")], prune: false }),
+};
+
+for (const subnet of ["10.50.0.0/28", "fd50::/124"])
+  test(`each command finds a VIP in ${subnet} while the nodes keep all free addresses as spare ones`, async () => {
+    for (const [name, command] of Object.entries(commands)) {
+      const scene = await ServiceScene.create();
+      const { cluster } = scene;
+      const services = Services.of(scene.manager);
+      const tiny = { ...front, name: "tiny", ipv6: subnet.includes(":"), subnets: [{ subnet }] };
+      await cluster.during(scene.host(1).node.createNetwork(tiny));
+      await cluster.during(services.create(specOf("web", "tiny")));
+      await cluster.during(services.update("web", specOf("web", "front"), services.find("web").version));
+      await scene.pass(5);
+      for (const { controller } of cluster.hosts)
+        await cluster.during(
+          controller.createSandbox("box", { endpoints: [{ network: controller.network("tiny") }] }),
+        );
+      await scene.pass(1);
+      await assert.doesNotReject(cluster.during(command(services)), name);
+    }
+  });
