@@ -18,6 +18,8 @@ export const VirtualService = recordOf({
   network: IdText,
   name: z.string(),
   aliases: arrayOf(z.string()),
+  /** The containers of this stack find the service before others with the same alias. */
+  stack: z.string().optional(),
   /** One for each address family of the network. Without VIPs, the names lead to the tasks' own addresses. */
   vips: arrayOf(AddressText),
   /** With `client`, all connections from one address lead to the same task. */
@@ -39,6 +41,8 @@ export const Backend = z
     weight: z.int().min(0).max(100),
     /** Set if the task has its default route on another network. It cannot answer the routing mesh by this endpoint. */
     secondary: z.literal(true).optional(),
+    /** Set, with the weight 0, until the task is ready. It gets no connection, even if the service has no other task. */
+    isStarting: z.literal(true).optional(),
   })
   .readonly();
 export type Backend = z.infer<typeof Backend>;

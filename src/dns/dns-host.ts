@@ -54,11 +54,16 @@ export class DnsHost {
   }
 
   /**
-   * Sets the networks whose names `sandbox` can see, in gateway order, and its aliases. Until the first call, the
+   * Sets the networks whose names `sandbox` can see, in gateway order, its aliases and its stacks. Until the first call, the
    * sandbox sees no names.
    */
-  view(sandbox: Id, networks: readonly NetworkRef[], links: readonly NameLink[] = []): void {
-    this.#sandbox(sandbox).view = createView(this.#table, networks, links);
+  view(
+    sandbox: Id,
+    networks: readonly NetworkRef[],
+    links: readonly NameLink[] = [],
+    stacks: readonly string[] = [],
+  ): void {
+    this.#sandbox(sandbox).view = createView(this.#table, networks, links, stacks);
   }
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */

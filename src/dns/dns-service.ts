@@ -77,15 +77,21 @@ export class DnsService {
   }
 
   /**
-   * Sets the networks whose names `sandbox` can see, in gateway order, and the aliases that only this sandbox has. May
-   * be called before {@link serve}.
+   * Sets the networks whose names `sandbox` can see, in gateway order, the aliases that only this sandbox has, and the stacks
+   * whose services it prefers. May be called before {@link serve}.
    */
-  view(sandbox: Id, networks: readonly NetworkRef[], links: readonly NameLink[] = []): void {
+  view(
+    sandbox: Id,
+    networks: readonly NetworkRef[],
+    links: readonly NameLink[] = [],
+    stacks: readonly string[] = [],
+  ): void {
     this.#thread.notify({
       kind: "view",
       sandbox,
       networks: networks.map(({ id, name }) => ({ id, name })),
       links: links.map((link) => ({ ...link })),
+      stacks: [...stacks],
     });
   }
 
@@ -111,8 +117,9 @@ export class DnsService {
    * Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. Names
    * that no DNS message can carry are ignored.
    */
-  publish(network: Id, endpoint: Id, { names, addresses, isService }: Publication): void {
-    this.#thread.notify({ kind: "publish", network, endpoint, publication: { names, addresses, isService } });
+  publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
+    const publication = { names, addresses, isService, stack };
+    this.#thread.notify({ kind: "publish", network, endpoint, publication });
   }
 
   /** Removes `endpoint` from `network`. Does nothing if the endpoint is not published there. */

@@ -11,6 +11,8 @@ export interface Publication {
   readonly addresses: readonly IpAddress[];
   /** Set for the names of a service. They hide the same names of containers, even if the service has no address. */
   readonly isService?: boolean | undefined;
+  /** The stack of a service. */
+  readonly stack?: string | undefined;
 }
 
 /** The distinct addresses of one name, 4 or 16 bytes each. */
@@ -48,7 +50,7 @@ export class NameTable {
   readonly #networks = new Map<Id, NetworkRecord>();
 
   /** Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. */
-  publish(network: Id, endpoint: Id, { names, addresses, isService }: Publication): void {
+  publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
     this.withdraw(network, endpoint);
     const record = this.#networks.get(network) ?? this.#add(network);
     const spelled = new Map<NameKey, string>();
@@ -56,7 +58,9 @@ export class NameTable {
       const key = nameKey(name);
       if (key !== undefined && !spelled.has(key)) spelled.set(key, name);
     }
-    const keys = [...spelled.keys()];
+    const keys = [...spelled.keys()].flatMap((key) =>
+      stack === undefined ? key : [key, inStack(stack, key)],
+    );
     const [firstName] = spelled.values();
     const own = isService === true ? record.services : record.names;
     record.endpoints.set(endpoint, { names: own, keys, addresses, firstName });
@@ -84,9 +88,15 @@ export class NameTable {
     return addressesOf(record?.services.get(name) ?? record?.names.get(name), family);
   }
 
-  /** Like {@link addresses}, but knows only the names of services. */
-  serviceAddresses(network: Id, name: NameKey, family: Family): readonly Uint8Array[] | undefined {
-    return addressesOf(this.#networks.get(network)?.services.get(name), family);
+  /** Like {@link addresses}, but knows only the names of services. With `stack`, it knows only those of this stack. */
+  serviceAddresses(
+    network: Id,
+    name: NameKey,
+    family: Family,
+    stack?: string,
+  ): readonly Uint8Array[] | undefined {
+    const key = stack === undefined ? name : inStack(stack, name);
+    return addressesOf(this.#networks.get(network)?.services.get(key), family);
   }
 
   /**
@@ -119,6 +129,11 @@ export class NameTable {
     this.#networks.set(network, record);
     return record;
   }
+}
+
+/** Returns the key of a name among those of one stack. No name's own key begins with a dot. */
+function inStack(stack: string, key: NameKey): NameKey {
+  return `.${stack} ${key}`;
 }
 
 function addressesOf(record: NameRecord | undefined, family: Family): readonly Uint8Array[] | undefined {

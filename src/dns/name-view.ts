@@ -68,24 +68,38 @@ interface ScopedNetwork {
  * in C libraries, which read /etc/hosts before they ask a name server.
  *
  * The view takes all steps for the names of services before it takes any for links and containers. So no container can
- * hide a service, whatever name it has and whichever network it is on.
+ * hide a service, whatever name it has and whichever network it is on. Among the services, those of `stacks` come first, in this order.
+ * Stacks on a shared network often use the same short names.
  */
 export function createView(
   table: NameTable,
   networks: readonly NetworkRef[],
   links: readonly NameLink[] = [],
+  stacks: readonly string[] = [],
 ): NameView {
   const ids = networks.map(({ id }) => id);
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
   const services = inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family));
+  const ofStacks = stacks.map((stack) =>
+    inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack)),
+  );
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
   const search = (lookUp: LookUp, name: NameKey, family: Family) =>
     lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
+  const searchServices = (name: NameKey, family: Family) => {
+    const ofAll = search(services, name, family);
+    if (ofAll === undefined) return undefined;
+    for (const ofStack of ofStacks) {
+      const own = search(ofStack, name, family);
+      if (own !== undefined) return own;
+    }
+    return ofAll;
+  };
   return {
     addresses(name, family) {
-      return hosts.get(name)?.[family] ?? search(services, name, family) ?? search(containers, name, family);
+      return hosts.get(name)?.[family] ?? searchServices(name, family) ?? search(containers, name, family);
     },
     pointers(address) {
       for (const { id, name: network } of networks) {

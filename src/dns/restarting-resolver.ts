@@ -31,6 +31,7 @@ export type OpenSockets = () => ServerFds;
 interface View {
   readonly networks: readonly NetworkRef[];
   readonly links: readonly NameLink[];
+  readonly stacks: readonly string[];
 }
 
 /** A caller that waits for the next service. */
@@ -106,10 +107,15 @@ export class RestartingResolver {
   }
 
   /** See {@link DnsService.view}. */
-  view(sandbox: Id, networks: readonly NetworkRef[], links: readonly NameLink[] = []): void {
+  view(
+    sandbox: Id,
+    networks: readonly NetworkRef[],
+    links: readonly NameLink[] = [],
+    stacks: readonly string[] = [],
+  ): void {
     if (networks.length + links.length === 0) this.#views.delete(sandbox);
-    else this.#views.set(sandbox, { networks, links });
-    this.#current()?.view(sandbox, networks, links);
+    else this.#views.set(sandbox, { networks, links, stacks });
+    this.#current()?.view(sandbox, networks, links, stacks);
   }
 
   /** See {@link DnsService.forward}. */
@@ -196,7 +202,8 @@ export class RestartingResolver {
     for (const [network, endpoints] of this.#names) {
       for (const [endpoint, publication] of endpoints) service.publish(network, endpoint, publication);
     }
-    for (const [sandbox, { networks, links }] of this.#views) service.view(sandbox, networks, links);
+    for (const [sandbox, { networks, links, stacks }] of this.#views)
+      service.view(sandbox, networks, links, stacks);
     for (const [sandbox, forwarding] of this.#forwardings) service.forward(sandbox, forwarding);
     for (const [sandbox, open] of this.#served) void this.#serveAgain(service, sandbox, open);
     for (const { resolve } of this.#waiters.splice(0)) resolve(service);

@@ -25,6 +25,7 @@ export type DnsChange =
       readonly sandbox: Id;
       readonly networks: readonly NetworkRef[];
       readonly links: readonly NameLink[];
+      readonly stacks: readonly string[];
     }
   | { readonly kind: "forward"; readonly sandbox: Id; readonly forwarding: Forwarding }
   | { readonly kind: "flush-cache" }

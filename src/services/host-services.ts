@@ -16,6 +16,7 @@ import { checkCapabilities, checkRequest, namespacesOf } from "../containers/ind
 import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
 import { overlayRequest } from "../networks/index.ts";
 import { sandboxRequest } from "./agent/runtime-executor.ts";
+import { nameWarnings } from "./manager/name-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { type ServiceRecord, taskTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
@@ -34,8 +35,9 @@ export class HostServices implements ServiceOperations {
 
   async createService(spec: ServiceSpec): Promise<Created> {
     const services = this.#services;
-    const Warnings = checkSandbox(spec);
-    return { Id: (await services.create(spec)).id, Warnings };
+    const warnings = checkSandbox(spec);
+    const service = await services.create(spec);
+    return { Id: service.id, Warnings: [...warnings, ...nameWarnings(this.#node.manager.store, service)] };
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {

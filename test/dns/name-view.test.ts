@@ -205,3 +205,39 @@ test("a service's name wins over each name of a container, also if the service h
   for (const service of [21, 22]) table.withdraw(end.id, idOf(service));
   assert.deepEqual(answers(4), Array(4).fill(["10.6.6.6"]));
 });
+
+test("a container finds its own stack's service first, whatever the order of its networks", () => {
+  const table = new NameTable();
+  const serve = (number: number, stack: string, network: typeof front, ...vips: string[]) =>
+    table.publish(network.id, idOf(number), {
+      names: [`${stack}_db`, "db", `${stack}-only`],
+      addresses: addresses(...vips),
+      isService: true,
+      stack,
+    });
+  serve(1, "blog", front, "10.1.0.1", "fd01::1");
+  serve(2, "shop", front, "10.1.0.2");
+  serve(3, "wiki", end, "10.3.0.3", "fd03::3");
+  for (const networks of [
+    [front, end],
+    [end, front],
+  ])
+    for (const [stacks, name, family, expected] of [
+      [["shop"], "db", 4, ["10.1.0.2"]],
+      [["shop"], "db", 6, []],
+      [["shop"], "db.front", 4, ["10.1.0.2"]],
+      [["shop"], "db.end", 4, ["10.3.0.3"]],
+      [["shop"], "blog_db", 4, ["10.1.0.1"]],
+      [["shop"], "blog-only", 4, ["10.1.0.1"]],
+      [["blog"], "db", 6, ["fd01::1"]],
+      [["other", "wiki", "blog"], "db", 4, ["10.3.0.3"]],
+      [[], "db.front", 4, ["10.1.0.1", "10.1.0.2"]],
+    ] as const)
+      assert.deepEqual(
+        texts(createView(table, networks, [], stacks), name, family),
+        expected,
+        `${stacks} ${name}`,
+      );
+  table.withdraw(front.id, idOf(2));
+  assert.deepEqual(texts(createView(table, [front], [], ["shop"]), "db", 4), ["10.1.0.1"]);
+});

@@ -22,6 +22,7 @@ export const StackChange = z
     Kind: z.enum(["network", "service"]),
     Name: z.string(),
     Action: z.enum(["created", "updated", "unchanged", "removed"]),
+    Warnings: z.array(z.string()).optional(),
   })
   .meta({ id: "StackChange" });
 export type StackChange = z.infer<typeof StackChange>;

@@ -140,6 +140,7 @@ function removeCommand(command: Command, context: CliContext): void {
     });
 }
 
-function printChanges(context: CliContext, changes: readonly StackChange[]): Promise<void> {
-  return context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
+async function printChanges(context: CliContext, changes: readonly StackChange[]): Promise<void> {
+  await context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
+  await context.printWarnings(changes.flatMap(({ Warnings = [] }) => Warnings));
 }

@@ -154,7 +154,7 @@ export class Rotation {
         ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
       });
       fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
-      // A thief may have given a node's addresses back. A recall makes each node name all addresses that it uses.
+      // A thief may have taken addresses in a node's name. A recall makes each node name all addresses that it uses.
       if (isSettled(next))
         for (const overlay of overlayTable.list(transaction))
           overlayTable.put(transaction, overlay.id, { ...overlay, recalls: overlay.recalls + 1 });

@@ -132,7 +132,7 @@ export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, re
     const { service } = endpoint.backend;
     const hasToWait = endpoint.addresses.some((address) => context.staleFlows.has(service, address));
     const siblings = backends.get(service) ?? [];
-    siblings.push(hasToWait ? { ...endpoint, backend: { service, weight: 0 } } : endpoint);
+    siblings.push(hasToWait ? { ...endpoint, backend: { ...endpoint.backend, weight: 0 } } : endpoint);
     backends.set(service, siblings);
   }
   return backends;
@@ -142,12 +142,18 @@ function isReady({ backend, silent }: ServingEndpoint): boolean {
   return backend?.weight !== 0 && silent !== true;
 }
 
+/** The tasks of a clustered program have to find each other before any of them is ready. */
+function isPeer(endpoint: ServingEndpoint): boolean {
+  return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
+}
+
 /**
  * Returns the addresses that get new connections. A host without its daemon has no way back to new clients, so its tasks come after
  * the other ready ones. If no task is ready, the other tasks are better than a refusal: a draining task
  * still answers, and of a silent host perhaps only the daemon is down.
  */
-export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target[] {
+export function targetsOf(all: readonly ServingEndpoint[]): readonly Target[] {
+  const backends = all.filter(({ backend }) => backend?.isStarting !== true);
   const heard = backends.filter(({ silent }) => silent !== true);
   const ready = backends.filter(isReady);
   const chosen =
@@ -159,19 +165,18 @@ export function targetsOf(backends: readonly ServingEndpoint[]): readonly Target
 
 /** The names exist also without addresses. Otherwise a container or an upstream server could answer for the service. */
 function namesPlan(
-  { id, network, name, aliases, vips }: VirtualService,
+  { id, network, name, aliases, stack, vips }: VirtualService,
   backends: readonly ServingEndpoint[],
 ): readonly Wanted[] {
   const names = [name, ...aliases];
-  const tasks = backends
-    .filter(isReady)
-    .flatMap(({ addresses }) => addresses)
-    .sort();
+  const addressesOf = (some: readonly ServingEndpoint[]) => some.flatMap(({ addresses }) => addresses).sort();
+  const [tasks, peers] = [addressesOf(backends.filter(isReady)), addressesOf(backends.filter(isPeer))];
   const specs = [
     { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
+    { of: "peers", names: names.map((one) => `peers.${one}`), addresses: peers },
     { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
   ] as const;
-  return specs.map((spec) => ({ object: published({ network, endpoint: id, ...spec }) }));
+  return specs.map((spec) => ({ object: published({ network, endpoint: id, stack, ...spec }) }));
 }
 
 function clientPlan(

@@ -5,6 +5,7 @@ import {
   parseIpv4,
   resolverAddress,
   shortId,
+  stackLabel,
 } from "../../core/index.ts";
 import {
   askingAddress,
@@ -37,6 +38,7 @@ export interface ViewSpec {
   readonly sandbox: Id;
   readonly networks: readonly NetworkRef[];
   readonly links: readonly NameLink[];
+  readonly stacks: readonly string[];
 }
 
 /** The servers to which a sandbox's resolver forwards names that its networks do not have. */
@@ -51,8 +53,9 @@ export interface ForwardingSpec {
 
 /** The names of an endpoint or a service in its network. */
 export interface NameSpec {
-  /** The owner of the names: an endpoint of another host, a service, or all tasks of a service. Absent for an endpoint of this host. */
-  readonly of?: "remote" | "service" | "tasks";
+  /** The owner of the names: an endpoint of another host, a service, or tasks of a service. Absent for an endpoint of this host. */
+  readonly of?: "remote" | "service" | "tasks" | "peers";
+  readonly stack?: string | undefined;
   readonly network: Id;
   readonly endpoint: Id;
   readonly names: readonly string[];
@@ -82,6 +85,7 @@ export function resolverPlan(
       // Programs with a resolver of their own, such as nginx, do not read /etc/hosts.
       ...sandbox.extraHosts.map(({ name, address }) => ({ alias: name, address })),
     ],
+    stacks: stacksOf(sandbox, named),
   };
   const forwarding: ForwardingSpec = {
     sandbox: id,
@@ -97,6 +101,15 @@ export function resolverPlan(
     { kind: "held", type: "dns-view", id, spec: view, within },
     { kind: "held", type: "dns-forward", id, spec: forwarding, within },
   ];
+}
+
+/**
+ * Returns the stacks to which a sandbox may belong, the most likely one first. A task's name begins with its stack's name and an
+ * underscore. An engine tells the name only after the start, so the stacks of the sandbox's networks count too.
+ */
+function stacksOf({ containerId }: SandboxRecord, named: readonly EndpointAttachment[]): readonly string[] {
+  const byName = [...containerId.matchAll(/_/g)].map(({ index }) => containerId.slice(0, index)).reverse();
+  return [...new Set([...byName, ...named.flatMap(({ network }) => network.labels[stackLabel] ?? [])])];
 }
 
 /**
@@ -177,13 +190,14 @@ export function nameHandlers(
   };
   // The resolver replaces a former view or publication in one step, so `change` can do the same as `acquire`.
   const showView = async ({ spec }: HeldObject) => {
-    const { sandbox, networks, links } = spec as ViewSpec; // only resolverPlan makes this type
-    dns.view(sandbox, networks, links); // the worker applies messages in order, so the view precedes the names that are published next
+    const { sandbox, networks, links, stacks } = spec as ViewSpec; // only resolverPlan makes this type
+    dns.view(sandbox, networks, links, stacks); // the worker applies messages in order, so the view precedes the names that are published next
   };
   const publish = async ({ spec }: HeldObject) => {
     const named = spec as NameSpec; // only published() makes this type
-    const { of, network, names, addresses } = named;
-    dns.publish(network, keyOf(named), { names, addresses, isService: of === "service" || of === "tasks" });
+    const { of, network, names, addresses, stack } = named;
+    const isService = of !== undefined && of !== "remote";
+    dns.publish(network, keyOf(named), { names, addresses, isService, stack });
     await dns.flush();
   };
   return [

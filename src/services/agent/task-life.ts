@@ -136,6 +136,7 @@ async function whileHealthy(
       return "its engine has not connected it to weft's networks";
     // Without a health check, an open port is the best sign that a server is ready. A task that never opens the port still runs.
     const ports = publishedTcpPorts(context, task);
+    if (health !== undefined || ports.length > 0) await joinPeers(task, container);
     if (health === undefined)
       await waitUntil(context.clock, times, () => isListening(container.pid ?? 0, ports));
     const failure = await health?.untilHealthy(signal);
@@ -145,6 +146,15 @@ async function whileHealthy(
     takeConnections(context, task, container, signal),
     ...(health ? [health.untilUnhealthy(signal)] : []),
   ]);
+}
+
+/** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */
+async function joinPeers(task: TaskRecord, container: TaskContainer): Promise<void> {
+  for (const endpoint of container.endpoints()) {
+    if (endpoint.record().join?.backend !== undefined) continue;
+    const service = virtualIdOf(task.service, endpoint.networkId);
+    await endpoint.setBackend({ service, weight: 0, isStarting: true });
+  }
 }
 
 /** Makes a container a backend of its service, and follows the node's weight. Rejects when `signal` fires. */
@@ -178,7 +188,7 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
   const services: VirtualService[] = [];
   for (const endpoint of container.endpoints()) {
     const backend = endpoint.record().join?.backend;
-    if (backend === undefined) continue;
+    if (backend === undefined || backend.isStarting) continue;
     await endpoint.setBackend({ ...backend, weight: 0 });
     services.push(...[...node.records.all(virtualTable).values()].filter(({ id }) => id === backend.service));
   }

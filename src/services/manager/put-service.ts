@@ -7,7 +7,7 @@ import {
   type OverlayRequest,
   overlayTable,
 } from "../../cluster/index.ts";
-import { type Clock, deepEqual, type Id, WeftError } from "../../core/index.ts";
+import { type Clock, compact, deepEqual, type Id, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import {
   type ServiceRecord,
@@ -246,6 +246,7 @@ function putVirtuals(
       network: overlay.id,
       name: spec.Name,
       aliases: aliasesIn(overlay),
+      ...compact({ stack: spec.Labels[stackLabel] }),
       vips: hasVips ? vipsIn(overlay) : [],
       balance: spec.Balance,
       ports: hasMesh ? ports : [],

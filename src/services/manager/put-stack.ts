@@ -3,8 +3,9 @@ import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../clu
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
-import type { Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
+import { nameWarnings } from "./name-warnings.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
 
 /** The networks and services that a stack should have. */
@@ -59,12 +60,19 @@ export function putStack(
   return [
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
-    ...services,
+    ...services.map((change) => withWarnings(transaction, change)),
   ];
 }
 
 function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]): StackChange {
   return { Kind, Name, Action: namingPart(Kind, Name, work) };
+}
+
+function withWarnings(reader: StoreReader, change: StackChange): StackChange {
+  const Warnings = serviceTable
+    .find(reader, "name", change.Name.toLowerCase())
+    .flatMap((service) => nameWarnings(reader, service));
+  return Warnings.length === 0 ? change : { ...change, Warnings };
 }
 
 function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {

@@ -145,12 +145,11 @@ test("a node that lost an address to another one reports it, and still gets new 
   await before.requestAddress(pool, { options: {} });
   const restored = await new TestManager().start("10.1.0.0/24"); // from a backup without any addresses
   await restored.reserveOf(2, new Map(), fail).requestAddress(pool, { options: {} });
-  const errors: unknown[] = [];
-  const after = restored.reserveOf(1, records, (error) => errors.push(error));
+  const after = restored.reserveOf(1, records, fail);
   after.restore(pool, parseAddress("10.1.0.1"));
   const chosen = { address: parseAddress("10.1.0.50"), options: {} };
   assert.equal((await after.requestAddress(pool, chosen)).address, "10.1.0.50/24");
-  assert.match(String(errors), /another node has 10\.1\.0\.1 too/);
+  assert.deepEqual(await after.claim(pool), ["10.1.0.1"]);
 });
 
 test("spare addresses that a node no longer needs are there for others", async () => {

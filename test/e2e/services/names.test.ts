@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
+import {
+  type Id,
+  macFromIpv4,
+  newId,
+  parseAddress,
+  parseIpv4,
+  systemRandom,
+} from "../../../src/core/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { runProgram } from "../../peers/programs.ts";
@@ -44,6 +51,42 @@ test("another host cannot take the names of a service, neither by its endpoints'
       await assertNames();
       await controller.close().then(() => host.open());
       await assertNames();
+    },
+    { overlay: overlayFacts() },
+  ));
+
+test("a task finds its own stack's service, and a starting task is a peer that gets no connection and hides no VIP", () =>
+  withHost(
+    async (host) => {
+      const { controller } = host;
+      const network = await overlayOn(host);
+      const serviceOf = (stack: string, vip: string) => ({
+        ...webOn(network),
+        id: newId(systemRandom),
+        name: `${stack}_db`,
+        aliases: ["db"],
+        stack,
+        vips: [parseAddress(vip)],
+      });
+      const [shop, other] = [serviceOf("my_shop", "10.88.0.100"), serviceOf("my", "10.88.0.101")];
+      await controller.setServices([shop, other]);
+      const task = await controller.createSandbox("my_shop_db.1.0123456789ab", {
+        hostname: "db",
+        endpoints: [{ network, ipv4Address: "10.88.0.9" }],
+      });
+      const endpoint = task.endpoints()[0] ?? assert.fail();
+      const answers = async () => {
+        const dig = (name: string) => runProgram(task.key, "dig", ["+short", "@127.0.0.11", name]);
+        const all = await Promise.all(["db", "tasks.db", "peers.db"].map(dig));
+        const rules = await runProgram(task.key, "nft", ["list", "ruleset"]);
+        return [...all.map((answer) => answer.trim()), /: 10\.88\.0\.9\b/.test(rules)];
+      };
+      await endpoint.setBackend({ service: shop.id, weight: 0, isStarting: true });
+      assert.deepEqual(await answers(), ["10.88.0.100", "", "10.88.0.9", false]);
+      await endpoint.setBackend({ service: shop.id, weight: 1 });
+      assert.deepEqual(await answers(), ["10.88.0.100", "10.88.0.9", "10.88.0.9", true]);
+      await endpoint.setBackend({ service: shop.id, weight: 0 });
+      assert.deepEqual(await answers(), ["10.88.0.100", "", "", true]);
     },
     { overlay: overlayFacts() },
   ));

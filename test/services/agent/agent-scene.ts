@@ -96,7 +96,7 @@ class ScriptedContainer {
       setBackend: async (backend: Backend) => {
         assert.equal(backend.service, ids.virtual);
         this.backend = backend;
-        note(`weight ${backend.weight}`);
+        note(backend.isStarting ? "peer" : `weight ${backend.weight}`);
       },
     };
     const { lines } = this;

@@ -94,7 +94,7 @@ test("a task takes connections only while it is healthy", async () => {
       created.healthStatus = 1;
     };
   });
-  assert.equal(lastOf(await scene.after(1200)), "0 starting");
+  assert.deepEqual((await scene.after(1200)).slice(-2).sort(), ["0 peer", "0 starting"]);
   container().healthStatus = 0;
   assert.deepEqual(await scene.after(1000), ["1500 weight 1", "1500 running"]);
   container().healthStatus = 7;

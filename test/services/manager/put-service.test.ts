@@ -46,7 +46,6 @@ test("a service that cannot work is refused, and nothing changes", async () => {
     [{ Constraints: ["constructor==a"] }, /invalid constraint/],
     [{ Sandbox: on("missing") }, /network missing not found/],
     [{ Sandbox: on("app", "app") }, /network twice/],
-    [{ Sandbox: on("app", "tiny") }, /no free address/],
     [
       { Sandbox: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
       /cannot share a chosen address/,
@@ -57,6 +56,12 @@ test("a service that cannot work is refused, and nothing changes", async () => {
   ];
   for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
   assert.equal(world.store.revision, revision);
+
+  // A full subnet makes the nodes give back their spare addresses. Only the count of these recalls changes.
+  const records = () => JSON.stringify([...world.store.range("")]).replaceAll(/"recalls":\d+/g, "");
+  const before = records();
+  await assert.rejects(world.services.create(specOf({ Sandbox: on("app", "tiny") })), /no free address/);
+  assert.equal(records(), before);
   await world.services.remove("web");
   await world.services.create(specOf({ Ports: [port], Sandbox: on("tiny") }));
 });

@@ -82,3 +82,38 @@ for (const [change, message] of refusals)
     await assert.rejects(services.deploy({ ...stack, prune: true, ...change }), message);
     assert.deepEqual(records(), before);
   });
+
+test("a deployment warns of a name that another stack or a plain service has on a shared network, and of no other", async () => {
+  const { services } = await deployed();
+  const warningsOf = async (name: string, Network: string, ...Aliases: string[]) => {
+    const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
+    const specs = ["one", "two"].map((Name) => ServiceSpec.parse({ Name: `${name}_${Name}`, Sandbox }));
+    const done = await services.deploy({ name, networks: [], services: specs, prune: false });
+    return done[0]?.Warnings?.map((warning) => warning.split(":")[0]) ?? [];
+  };
+  assert.deepEqual(await warningsOf("blog", "net", "db"), []);
+  assert.deepEqual(await warningsOf("wiki", "ingress", "db"), []);
+  assert.deepEqual(await warningsOf("shop", "net", "DB", "cache"), [
+    "on network net, the name DB leads to service shop_one and to blog_one, blog_two",
+  ]);
+  assert.deepEqual(await warningsOf("mail", "ingress", "web"), [
+    "on network ingress, the name web leads to service mail_one and to web",
+  ]);
+});
+
+test("a deployment warns if tasks that have to get ready look for each other under the name of the ready ones", async () => {
+  const { services } = await deployed();
+  const Health = { Args: ["true"] };
+  for (const [fields, Command, isWarned] of [
+    [{ Health }, { Args: ["es"], Env: ["SEEDS=tasks.es"] }, true],
+    [{ Health }, { Args: ["es", "--join=tasks.db_es.net:9300"] }, true],
+    [{ Ports: [{ Target: 80 }] }, { Args: ["es", "TASKS.ES"] }, true],
+    [{}, { Args: ["es", "tasks.es"] }, false],
+    [{ Health }, { Args: ["es", "tasks.estate", "peers.es"] }, false],
+  ] as const) {
+    const Sandbox = { Command, Networks: [{ Network: "net", Aliases: ["es"] }] };
+    const spec = ServiceSpec.parse({ Name: "db_es", Sandbox, ...fields });
+    const [change] = await services.deploy({ name: "db", networks: [], services: [spec], prune: false });
+    assert.equal(/use peers\./.test(change?.Warnings?.join() ?? ""), isWarned, JSON.stringify(Command));
+  }
+});

@@ -1,0 +1,40 @@
+import type { ServiceSpec } from "../../api/index.ts";
+import { overlayTable } from "../../cluster/index.ts";
+import type { StoreReader } from "../../store/index.ts";
+import { type ServiceRecord, virtualTable } from "../records.ts";
+
+/** Returns what a user should know about the names of a service that is in the records. */
+export function nameWarnings(reader: StoreReader, service: ServiceRecord): string[] {
+  return [...sharedNames(reader, service), ...unreadyPeers(service.spec)];
+}
+
+/** Within one stack, or among services without a stack, only the user can have chosen a shared name. */
+function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
+  const all = virtualTable.list(reader);
+  return virtualTable.list(reader, id).flatMap(({ network, name, aliases, stack }) => {
+    const strangers = all.filter((other) => other.network === network && other.stack !== stack);
+    return [name, ...aliases].flatMap((own) => {
+      const holders = strangers.filter((other) =>
+        [other.name, ...other.aliases].some((one) => one.toLowerCase() === own.toLowerCase()),
+      );
+      if (holders.length === 0) return [];
+      const where = `network ${overlayTable.get(reader, network)?.name}`;
+      const others = holders.map((other) => other.name).sort().join(", ");
+      return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but other containers have to use a name that only one service has`;
+    });
+  });
+}
+
+/** Tasks that wait for each other under the name of the ready ones would wait for ever. */
+function unreadyPeers({ Name, Sandbox, Health, Ports, Image }: ServiceSpec): readonly string[] {
+  if (!Health?.Args.length && Ports.length === 0 && Image === undefined) return []; // an image may have a health check
+  const { Args = [], Env = [] } = Sandbox.Command ?? {};
+  const words = [...Args, ...Env].flatMap((text) => text.toLowerCase().match(/[\w.-]+/g) ?? []);
+  return [Name, ...Sandbox.Networks.flatMap(({ Aliases = [] }) => Aliases)]
+    .filter((name, at, names) => names.indexOf(name) === at)
+    .filter((name) => words.some((word) => `${word}.`.startsWith(`tasks.${name.toLowerCase()}.`)))
+    .map(
+      (name) =>
+        `tasks.${name} has only tasks that are healthy, or that listen on their published ports: if the tasks of ${Name} need each other before that, use peers.${name}`,
+    );
+}
