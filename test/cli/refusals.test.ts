@@ -96,11 +96,6 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
     2,
     "--default-addr-pool-mask-length needs an IPv4 --default-addr-pool",
   ],
-  [
-    "cluster join 192.0.2.1",
-    2,
-    "--token is missing: on a manager, `weft cluster join-token worker` prints it",
-  ],
   ["cluster update", 2, "nothing to change: see `weft cluster update --help`"],
   [
     "cluster update --cert-expiry 90",

@@ -14,7 +14,7 @@ import {
 import { dropsNext, isSettled, type Keyring, rotated } from "./keyring.ts";
 import { hasOtherIssuer, homesOf, issuerOfKey, type TwoAddresses, twoAddressesOf } from "./node-keys.ts";
 import { reportedBy } from "./node-status.ts";
-import { type NodeRecord, nodeTable, overlayTable } from "./records.ts";
+import { type NodeRecord, nodeTable } from "./records.ts";
 
 /** How long the nodes use a key, in ms. */
 const keyLifetime = 12 * 3_600_000;
@@ -154,10 +154,6 @@ export class Rotation {
         ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
       });
       fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
-      // A thief may have taken addresses in a node's name. A recall makes each node name all addresses that it uses.
-      if (isSettled(next))
-        for (const overlay of overlayTable.list(transaction))
-          overlayTable.put(transaction, overlay.id, { ...overlay, recalls: overlay.recalls + 1 });
     });
   }
 }

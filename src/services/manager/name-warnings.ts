@@ -19,7 +19,10 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
       );
       if (holders.length === 0) return [];
       const where = `network ${overlayTable.get(reader, network)?.name}`;
-      const others = holders.map((other) => other.name).sort().join(", ");
+      const others = holders
+        .map((other) => other.name)
+        .sort()
+        .join(", ");
       return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but other containers have to use a name that only one service has`;
     });
   });

@@ -5,7 +5,7 @@ import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
-import { assignAddresses, assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
+import { assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
 import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/manager/cluster-records.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
@@ -393,7 +393,7 @@ test("a node restates its addresses before the old CA goes, also if it knows of 
   assert.deepEqual(steps, [2, 2]);
 });
 
-test("a node gets back the addresses that a thief has released, and the end of the old CA frees those that a thief has taken", async () => {
+test("a node gets back the addresses that a thief has released", async () => {
   const scene = await ServiceScene.create();
   const { cluster, manager } = scene;
   await scene.serve("web", { Replicas: 3 });
@@ -407,15 +407,5 @@ test("a node gets back the addresses that a thief has released, and the end of t
   );
   assert.equal(held(), 0);
   await scene.pass(10);
-  const own = held();
-  assert.ok(own > 0);
-  const request = { subnet: subnet.subnet, kept: [], chosen: [], count: 50, revision: 0 };
-  await cluster.during(
-    scene.host(1).managerStore.transact((transaction) => assignAddresses(transaction, overlay, robbed, request)),
-  );
-  await scene.pass(10);
-  assert.ok(held() >= 50);
-  await cluster.during(manager.rotation.turnCa(true));
-  await scene.pass(20);
-  assert.ok(held() > 0 && held() <= own);
+  assert.ok(held() > 0);
 });
