@@ -191,7 +191,11 @@ function clientPlan(
   const netns = paths.netns(sandbox.id);
   const { join } = client;
   const isMeshTask =
-    ports.length > 0 && join?.backend?.service === id && !join.backend.secondary && join.ifname !== "";
+    ports.length > 0 &&
+    join?.backend?.service === id &&
+    !join.backend.secondary &&
+    !join.backend.isStarting && // it does not say yet whether it is secondary
+    join.ifname !== "";
   // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
   // old tasks may still run after an update.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
