@@ -14,6 +14,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
 import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
@@ -23,6 +24,11 @@ import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "..
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
 const together = { quick: 3, long: 2, alone: 1 };
+/** How many files share a process in `npm test`. */
+const batchSize = 8;
+/** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
+const usesProcess =
+  /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8/m;
 /** The guest's processors are emulated: what takes a minute here takes many there. */
 const limitMinutes = { chosen: 45, all: 360 };
 
@@ -125,7 +131,7 @@ function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
   mkdirSync(records);
-  const status = runHere(files, ["--import", resolve("dist/test/coverage/record.js")], {
+  const status = runHere(inBatches(files), ["--import", resolve("dist/test/coverage/record.js")], {
     WEFT_COVERAGE: records,
   });
   const coverage = readCoverage(records, resolve("dist/src"));
@@ -134,6 +140,25 @@ function runWithCoverage(files) {
   const { text, isEnough } = reportCoverage(coverage);
   console.log(`\nLines that the tests have run in their own processes:\n${text}`);
   return status || (isEnough ? 0 : 1);
+}
+
+/**
+ * Lets files share a process if they need nothing of it. Node 20 takes more than a second to load weft's modules, and most files
+ * take less to run.
+ */
+function inBatches(files) {
+  const withKernel = new Set(kernelTests(process.cwd(), files));
+  const canShare = (file) => !withKernel.has(file) && !usesProcess.test(readFileSync(file.source, "utf8"));
+  const sharing = files.filter(canShare);
+  mkdirSync("dist/batches", { recursive: true });
+  const batches = Array.from({ length: Math.ceil(sharing.length / batchSize) }, (_, number) => {
+    const compiled = `dist/batches/${number}.js`;
+    const own = sharing.slice(number * batchSize, (number + 1) * batchSize);
+    const imports = own.map((file) => `import ${JSON.stringify(pathToFileURL(file.compiled).href)};\n`);
+    writeFileSync(compiled, imports.join(""));
+    return { compiled };
+  });
+  return [...batches, ...files.filter((file) => !sharing.includes(file))];
 }
 
 function runHere(files, nodeOptions = [], variables = {}) {
