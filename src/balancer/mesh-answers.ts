@@ -1,12 +1,11 @@
+import { nodeMacPrefix } from "../core/index.ts";
 import { type KernelObject, meshTableName, type NetnsRef } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 
 const { ct, expressionClause, masked, match, meta, payloadBits, priorities, rules, setMeta, withBits } =
   nftables;
 
-/** The first four bytes of the MAC address that a host has in overlay networks. The last two are the host's number. */
-const hostMacPrefix = 0x0257_0000;
-/** Where an Ethernet header has these two parts of its addresses, in bytes. */
+/** Where an Ethernet header has the two parts of a node's MAC address, in bytes. */
 const destination = { prefix: 0, number: 4 } as const;
 const source = { prefix: 6, number: 10 } as const;
 
@@ -19,7 +18,7 @@ const answerTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
 const afterAllRules = 2 ** 31 - 2;
 
 const isHost = ({ prefix }: { readonly prefix: number }) =>
-  match(payloadBits("link", prefix * 8, 32), "==", hostMacPrefix);
+  match(payloadBits("link", prefix * 8, 32), "==", nodeMacPrefix);
 
 /**
  * Returns the objects by which a task answers through the host that its client asked. The client's address is not translated, so the

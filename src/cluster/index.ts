@@ -21,7 +21,7 @@ export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node
 export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf } from "./manager/records.ts";
 export type { AwaitedNode } from "./manager/rotation.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
-export { addOverlay } from "./manager/subnets.ts";
+export { addOverlay, mtuProblemIn } from "./manager/subnets.ts";
 export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";

@@ -186,6 +186,8 @@ export function sandboxPlan(
   const netns = sandboxNetns(paths, sandbox);
   const ordered = inGatewayOrder(attachments);
   const named = ordered.filter(({ network }) => drivers.get(network.driver)?.capabilities.names === true);
+  // A name must not lead into a closed network, because the sandbox may share an open one with its owner.
+  const searched = named.filter(({ network }) => !drivers.get(network.driver)?.cluster?.isClosed(network));
   const hasResolver = named.length > 0 && !sandbox.hostNetns;
   const file = (name: "hosts" | "resolv.conf" | "hostname", content: string): KernelObject => ({
     kind: "file",
@@ -211,7 +213,7 @@ export function sandboxPlan(
         ([key, value]): KernelObject => ({ kind: "sysctl", netns, key, value }),
       ),
       ...defaultRoutes(netns, ordered, sandbox.externalNetns === undefined ? 0 : externalMetric),
-      ...resolverPlan(sandbox, netns, attachments, named),
+      ...resolverPlan(sandbox, netns, attachments, searched),
     );
   }
   const ports = portsPlan(context, sandbox, activeBindings(lostPorts, sandbox), ordered);

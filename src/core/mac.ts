@@ -47,6 +47,17 @@ export function randomMac(random: Random): MacAddress {
   return macFromBytes(bytes);
 }
 
+/** The first four bytes of the MAC address that a node has in overlay networks. The last two are the node's number. */
+export const nodeMacPrefix = 0x0257_0000;
+
+/** Returns the MAC address that a node's bridges of overlay networks have. `number` is the node's in the cluster. */
+export function nodeMac(number: number): MacAddress {
+  const bytes = Buffer.alloc(6);
+  bytes.writeUInt32BE(nodeMacPrefix);
+  bytes.writeUInt16BE(number, 4);
+  return macFromBytes(bytes);
+}
+
 /**
  * Returns 02:42 and the four bytes of the address, as Docker does (moby: libnetwork/netutils/utils.go,
  * GenerateMACFromIP).

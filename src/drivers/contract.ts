@@ -300,6 +300,8 @@ export interface DriverCluster {
    * an endpoint of the network itself. Pure.
    */
   planRemoteEndpoint(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[];
+  /** Whether the network's sandboxes cannot reach each other. They then do not find each other by name either. */
+  isClosed(network: Pick<DriverNetwork, "options">): boolean;
   /**
    * Makes this host an entry of the routing mesh into a network that spans hosts. Returns the host's own addresses in the network.
    * {@link leaveMesh} undoes it, also after an error.

@@ -18,11 +18,12 @@ export { NativeDriver } from "./native-driver.ts";
 export { HostDriver, NullDriver } from "./null-driver.ts";
 export { conflictProbeOption, probesForConflicts, refuseMultipleSubnets } from "./options.ts";
 export type { EncryptingHost, Encryption } from "./overlay/encryption.ts";
-export { nodeMac, type OverlayFacts, type OverlayNode } from "./overlay/facts.ts";
+export type { OverlayFacts, OverlayNode } from "./overlay/facts.ts";
 export {
   checkOverlayMtu,
   checkOverlayOptions,
   isEncrypted,
+  mtuProblem,
   overlayOption,
   vniOf,
 } from "./overlay/options.ts";

@@ -24,7 +24,8 @@ export const tunnelSourcePorts = { from: 768, to: 1023 } as const;
 export const tableName = "weft";
 /** Name of the host's tables that only overlay networks need. */
 export const overlayTableName = "weft-overlay";
-
+/** Name of the host's tables that only overlay networks with `enable_icc=false` need. */
+export const closedTableName = "weft-closed";
 /** Name of the host's table that only encrypted networks need. */
 export const encryptionTableName = "weft-encryption";
 
@@ -38,6 +39,7 @@ export const takenPortsTableName = "weft-taken-ports";
 const ownTables = new Set([
   tableName,
   overlayTableName,
+  closedTableName,
   encryptionTableName,
   serviceTableName,
   meshTableName,
@@ -61,6 +63,7 @@ export const closingSets: ReadonlySet<string> = new Set([
   // Its elements are exceptions from "foreign", so they last as long.
   "routers",
   "encrypted",
+  "closed",
 ]);
 /**
  * Bit of the packet mark by which weft's chain tells the chains of other firewalls that weft has judged the packet.
@@ -69,7 +72,7 @@ export const closingSets: ReadonlySet<string> = new Set([
 export const acceptMark = 0x1000000;
 /**
  * Bit of the packet mark for packets that came from a sandbox. It is needed on bridges that also have a port to the
- * physical network: once a packet has left the bridge, its input interface is the bridge and no longer the port.
+ * physical network, and on closed overlay networks: once a packet has left the bridge, its input interface is the bridge and no longer the port.
  */
 export const sandboxMark = 0x2000000;
 /** Bit of the packet mark for packets that came from another host of an overlay network, or that go to one. */

@@ -42,12 +42,14 @@ export class HostNetworks implements NetworkOperations {
 
   async createNetwork(request: NetworkCreate): Promise<Created> {
     const { controller, cluster } = this.#init;
+    const overlay =
+      request.Driver === "overlay" ? await cluster.createNetwork(overlayRequest(request)) : undefined;
     const network =
-      request.Driver === "overlay"
-        ? controller.network(await cluster.createNetwork(overlayRequest(request)))
-        : await controller.createNetwork(request.Driver, request.Name, networkOptions(request));
+      overlay === undefined
+        ? await controller.createNetwork(request.Driver, request.Name, networkOptions(request))
+        : controller.network(overlay.id);
     this.#emit("create", network);
-    return { Id: network.id, Warnings: [] };
+    return { Id: network.id, Warnings: overlay?.warning === undefined ? [] : [overlay.warning] };
   }
 
   /** Returns the networks that pass the filters, in the order of their creation. */

@@ -1,6 +1,6 @@
 // Services and stacks: the manager places their tasks, and the agent runs them on a node.
 // Start with manager/orchestrate.ts, then agent/task-life.ts.
-// May import: engines, networks, containers, cluster, api, runtime, cnm, balancer, dns, ipam, store, core.
+// May import: engines, networks, containers, cluster, api, runtime, cnm, drivers, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";

@@ -87,10 +87,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
     [["app"], /network with name app already exists/],
     [["--subnet", "10.99.0.0/24", "other"], /overlaps/],
     [["--subnet", "198.18.0.0/24", "other"], /overlaps 198.18.0.0\/24, which node node\d is connected to/],
-    [
-      ["-o", "com.docker.network.bridge.enable_icc=false", "other"],
-      /enable_icc false: sandboxes on different/,
-    ],
+    [["-o", "com.docker.network.bridge.enable_icc=maybe", "other"], /"maybe" should be true or false/],
   ] as const;
   for (const [options, words] of refused) assert.match(await one.refusal(...create, ...options), words);
 

@@ -59,9 +59,12 @@ clusterTest(
       "--health-start-period",
       "5m",
     ];
+    await one.ok("network", "create", "-d", "overlay", "app");
     await one.ok(
       ...create,
       "-d",
+      "--network",
+      "app",
       "--replicas",
       "2",
       "--constraint",
@@ -73,11 +76,11 @@ clusterTest(
       "both tasks start",
       async () => (await one.client.tasks("web")).filter(({ State }) => State === "starting").length === 2,
     );
-    const client = await one.run("client", "--network", "ingress");
+    const client = await one.run("client", "--network", "app");
     const [{ Name = "" } = {}] = await one.client.tasks("web");
     await lab.ok("exec", one.name, "weft", "exec", Name, "touch", "/tmp/well");
     assert.deepEqual(await addresses(client, "tasks.web", 1), [
-      (await one.client.sandbox(Name)).Networks.ingress?.IPAddress,
+      (await one.client.sandbox(Name)).Networks.app?.IPAddress,
     ]);
     await until(
       "no check that took too long is left",
@@ -135,8 +138,9 @@ clusterTest(
 clusterTest(
   "tasks and requests leave a node that does not answer",
   async ({ lab, nodes: [one, two, three], outside }) => {
-    await one.ok(...create, "--replicas", "3", "-p", "8080:80", ...webServer);
-    const client = await two.run("client", "--network", "ingress");
+    await one.ok("network", "create", "-d", "overlay", "app");
+    await one.ok(...create, "--network", "app", "--replicas", "3", "-p", "8080:80", ...webServer);
+    const client = await two.run("client", "--network", "app");
     for (const { name } of [one, two]) await lab.ok("cut", name, "node3");
     const tasks = await settled(one, "web", (all) => all.every(({ Node }) => Node !== "node3"));
     const urls = [`http://${two.ipv4}:8080/`];

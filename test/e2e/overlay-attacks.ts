@@ -1,5 +1,11 @@
-import { type MacAddress, macFromIpv4, parseAddress, parseIpv4, runAll } from "../../src/core/index.ts";
-import { nodeMac } from "../../src/drivers/index.ts";
+import {
+  type MacAddress,
+  macFromIpv4,
+  nodeMac,
+  parseAddress,
+  parseIpv4,
+  runAll,
+} from "../../src/core/index.ts";
 import { isKernelError, openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import {

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type MacAddress, parseAddress } from "../../src/core/index.ts";
-import { nodeMac } from "../../src/drivers/index.ts";
+import { type MacAddress, nodeMac, parseAddress } from "../../src/core/index.ts";
 import { openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { needsKernel } from "../needs-kernel.ts";

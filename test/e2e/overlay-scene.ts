@@ -5,6 +5,7 @@ import {
   type IpAddress,
   type MacAddress,
   macFromIpv4,
+  nodeMac,
   parseAddress,
   parseInterfaceAddress,
   parseIpv4,
@@ -12,7 +13,6 @@ import {
 import {
   bridgeOption,
   type EncryptingHost,
-  nodeMac,
   type OverlayFacts,
   overlayOption,
 } from "../../src/drivers/index.ts";

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type MacAddress, parseMac } from "../../src/core/index.ts";
-import { nodeMac } from "../../src/drivers/index.ts";
+import { type MacAddress, nodeMac, parseMac } from "../../src/core/index.ts";
 import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import {

@@ -1,5 +1,5 @@
 import type { MacAddress } from "../../src/core/index.ts";
-import { nodeMac } from "../../src/drivers/index.ts";
+import { nodeMac } from "../../src/core/index.ts";
 import { encryptedMark, tunnelMark, tunnelSourcePorts } from "../../src/kernel/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import {

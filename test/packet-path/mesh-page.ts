@@ -1,4 +1,4 @@
-import { nodeMac } from "../../src/drivers/index.ts";
+import { nodeMac } from "../../src/core/index.ts";
 import { outsideAddresses } from "../cluster/test-cluster.ts";
 import { converse } from "../e2e/services/conversation.ts";
 import { TestLab } from "../lab/test-lab.ts";

@@ -12,6 +12,7 @@ import {
 import {
   checkOverlayMtu,
   checkOverlayOptions,
+  mtuProblem,
   overlayOption,
   refuseMultipleSubnets,
   vniOf,
@@ -28,11 +29,12 @@ import {
   type SubnetConfig,
   uniqueLocalPool,
 } from "../../ipam/index.ts";
-import type { Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ManagerParts } from "../feature.ts";
 import { besideNodes } from "./beside-nodes.ts";
 import { clusterIn } from "./cluster-records.ts";
 import {
+  mtuBetween,
   type NodeRecord,
   nodeTable,
   type OverlayRecord,
@@ -109,6 +111,18 @@ export function createOverlay(
   };
   overlayTable.put(transaction, id, overlay);
   return overlay;
+}
+
+/**
+ * Returns why the way between the nodes is too narrow for a network, or undefined. This is no reason to refuse the network: otherwise
+ * one worker could prevent it.
+ */
+export function mtuProblemIn(
+  reader: StoreReader,
+  network: Pick<OverlayRequest, "options" | "ipv6">,
+): string | undefined {
+  const nodes = nodeTable.list(reader);
+  return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: mtuBetween(nodes) });
 }
 
 /** Returns the VNI that the user chose, or a free one. Checks all options as the nodes' driver does. */

@@ -18,7 +18,7 @@ import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import type { OverlayRequest } from "../manager/subnets.ts";
+import { mtuProblemIn, type OverlayRequest } from "../manager/subnets.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
@@ -237,13 +237,15 @@ export class ClusterNode {
    * Creates an overlay network in the whole cluster. Resolves when it exists on this host. Throws NOT_A_MANAGER, and the
    * errors of Manager.createOverlay() and Controller.createNetwork(); then the network exists nowhere.
    */
-  async createNetwork(request: OverlayRequest): Promise<Id> {
+  async createNetwork(
+    request: OverlayRequest,
+  ): Promise<{ readonly id: Id; readonly warning: string | undefined }> {
     const manager = this.manager;
     const overlay = await manager.createOverlay(request);
     await this.#records.takeOverlay(overlay.id, overlay);
     await this.#joined.update();
     const problem = this.#joined.overlays.failureOf(overlay.id);
-    if (problem === undefined) return overlay.id;
+    if (problem === undefined) return { id: overlay.id, warning: mtuProblemIn(manager.store, request) };
     await manager.removeOverlay(overlay.id);
     await this.#records.takeOverlay(overlay.id, undefined);
     throw problem;

@@ -1,6 +1,13 @@
 import type { RemoteRecord } from "../../cnm/index.ts";
-import { contains, type Id, type IpAddress, isIpv4, macToBytes, parseAddress } from "../../core/index.ts";
-import { nodeMac } from "../../drivers/index.ts";
+import {
+  contains,
+  type Id,
+  type IpAddress,
+  isIpv4,
+  macToBytes,
+  nodeMac,
+  parseAddress,
+} from "../../core/index.ts";
 import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
 import { mostEndpoints } from "../protocol.ts";
 

@@ -109,10 +109,11 @@ export const sandboxTable: NftTableObject = {
   definition: { family: "bridge", table: tableName, sets: {}, chains: sandboxMarkChains },
 };
 
-/** Returns a function that makes elements of the sets of one of the host's tables of family inet. */
+/** Returns a function that makes elements of the sets of one of the host's tables. */
 export function elementOf<Name extends string>(
   table: string,
   sets: Readonly<Record<Name, nftables.SetType>>,
+  family: "inet" | "bridge" = "inet",
 ): (
   name: Name,
   key: readonly string[] | nftables.SetElement["key"],
@@ -121,7 +122,7 @@ export function elementOf<Name extends string>(
   return (set, key, more = {}) => ({
     kind: "nft-element",
     netns: hostNetns,
-    family: "inet",
+    family,
     table,
     set,
     type: sets[set],

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { type Id, type InterfaceAddress, type MacAddress, macFromBytes } from "../../core/index.ts";
+import type { Id, InterfaceAddress } from "../../core/index.ts";
 import { AddressText, recordOf } from "../../store/index.ts";
 import { answerReader } from "../answers.ts";
 import { BridgeAnswer } from "../bridge/facts.ts";
@@ -53,9 +53,4 @@ export const overlayAnswerOf = answerReader(OverlayAnswer);
  */
 export function hostEndpointId(network: Id, number: number): Id {
   return `${network.slice(0, -4)}${number.toString(16).padStart(4, "0")}` as Id; // still 64 hexadecimal digits
-}
-
-/** Returns the MAC address that a host's bridges of overlay networks have. `number` is the host's in the cluster. */
-export function nodeMac(number: number): MacAddress {
-  return macFromBytes(Uint8Array.of(0x02, 0x57, 0, 0, number >> 8, number & 0xff));
 }

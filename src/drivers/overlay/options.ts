@@ -36,17 +36,18 @@ export function checkOverlayOptions(
   const { options } = network;
   refuseUnknownOptions("overlay", options, Object.values(overlayOption));
   vniOf(options);
-  if (!booleanOption(options, overlayOption.icc, true))
-    throw new WeftError(
-      "INVALID_OPTION",
-      `invalid ${overlayOption.icc} false: sandboxes on different hosts could still talk to each other`,
-    );
+  isClosed(network);
   parseBridgeOptions({ ...network, options: asBridgeOptions(network, node) });
 }
 
 /** Whether the packets between the hosts are encrypted. Throws INVALID_OPTION. */
 export function isEncrypted({ options }: Pick<DriverNetwork, "options">): boolean {
   return booleanOption(options, overlayOption.encrypted, false);
+}
+
+/** Whether the sandboxes may talk only to hosts and to published ports, not to each other. Throws INVALID_OPTION. */
+export function isClosed({ options }: Pick<DriverNetwork, "options">): boolean {
+  return !booleanOption(options, overlayOption.icc, true);
 }
 
 /** Returns the network's VXLAN identifier. 0 belongs to the links that hold the tunnels' ports. Throws INVALID_OPTION. */
@@ -84,15 +85,23 @@ export function overlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, nod
   return Math.max(fitting, least);
 }
 
-/** Throws INVALID_OPTION if the MTU between the hosts is too small for the network. */
-export function checkOverlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): void {
+/** Returns why the MTU between the hosts is too small for the network, or undefined if it is large enough. */
+export function mtuProblem(
+  network: Pick<DriverNetwork, "options" | "ipv6">,
+  node: Underlay,
+): string | undefined {
   const { between, fitting, least } = sizesOf(network, node);
-  if (fitting >= least) return;
-  const what = network.ipv6 ? "an overlay network with IPv6" : "an overlay network";
-  throw new WeftError(
-    "INVALID_OPTION",
-    `${what} needs an MTU of at least ${between + least - fitting} between the hosts, not ${between}`,
-  );
+  if (fitting >= least) return undefined;
+  const needs = `needs an MTU of at least ${between + least - fitting} between the hosts, not ${between}`;
+  return network.ipv6
+    ? `an overlay network with IPv6 ${needs}: raise the MTU, or create the network without IPv6`
+    : `an overlay network ${needs}`;
+}
+
+/** Throws INVALID_OPTION if the network has an {@link mtuProblem}. */
+export function checkOverlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): void {
+  const problem = mtuProblem(network, node);
+  if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
 }
 
 /** Returns the MTU between the hosts, what of it is left for the network's packets, and what they need. All in bytes. */
@@ -109,6 +118,8 @@ export function asBridgeOptions(
   network: Pick<DriverNetwork, "options" | "ipv6">,
   node: Underlay,
 ): DriverOptions {
-  const { [ownOption.vni]: _vni, [ownOption.encrypted]: _encrypted, ...shared } = network.options;
-  return { ...shared, [bridgeOption.mtu]: String(overlayMtu(network, node)) };
+  // The bridge's own way to keep sandboxes apart ends at this host.
+  const own: readonly string[] = [...Object.values(ownOption), overlayOption.icc];
+  const shared = Object.entries(network.options).filter(([name]) => !own.includes(name));
+  return { ...Object.fromEntries(shared), [bridgeOption.mtu]: String(overlayMtu(network, node)) };
 }

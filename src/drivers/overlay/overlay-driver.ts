@@ -7,11 +7,13 @@ import {
   isIpv4,
   macFromIpv4,
   macFromIpv6,
+  nodeMac,
 } from "../../core/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import type { JoinAnswer } from "../answers.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
+import { hostLinkName } from "../bridge/plan.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
@@ -23,14 +25,15 @@ import type {
   EndpointAnswer,
   HostPart,
 } from "../contract.ts";
+import { closedPort } from "../firewall/closed-overlays.ts";
 import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
 import { localRoutes } from "../firewall/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { refuseMultipleSubnets } from "../options.ts";
 import { refuseMissing } from "../parent/index.ts";
 import { planEncryption } from "./encryption.ts";
-import { nodeMac, type OverlayAnswer, type OverlayFacts, overlayAnswerOf } from "./facts.ts";
-import { checkOverlayOptions, isEncrypted } from "./options.ts";
+import { type OverlayAnswer, type OverlayFacts, overlayAnswerOf } from "./facts.ts";
+import { checkOverlayOptions, isClosed, isEncrypted } from "./options.ts";
 import { asBridgeNetwork, planRemote, planTunnel } from "./plan.ts";
 import { planPortHolders } from "./port-holders.ts";
 
@@ -58,6 +61,7 @@ export class OverlayDriver extends NativeDriver {
   };
   readonly cluster: DriverCluster = {
     planRemoteEndpoint: planRemote,
+    isClosed,
     enterMesh: (network) => this.#joinHost(network, network.id),
     leaveMesh: (network) => this.#facts.leaveNetwork(network, network.id),
     planMesh: (network, hostAddresses) => [
@@ -155,6 +159,7 @@ export class OverlayDriver extends NativeDriver {
   ): readonly Wanted[] {
     return [
       ...this.#hostPart(network, hostAddresses),
+      ...(isClosed(network) ? [{ object: closedPort(hostLinkName(endpoint.id)) }] : []),
       ...this.#bridge.planEndpoint(bridged(network), endpoint, join),
     ];
   }

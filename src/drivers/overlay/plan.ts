@@ -1,13 +1,14 @@
-import { addressPart, contains, type Id, type InterfaceAddress, shortId } from "../../core/index.ts";
+import { addressPart, contains, type Id, type InterfaceAddress, nodeMac, shortId } from "../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { announced } from "../announcement.ts";
 import type { RemoteEndpoint } from "../answers.ts";
 import type { DriverNetwork } from "../contract.ts";
+import { closedNetworkObjects } from "../firewall/closed-overlays.ts";
 import { encryptionObjects } from "../firewall/encryption-guard.ts";
 import { guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
-import { hostEndpointId, nodeMac, type OverlayNode, overlayAnswerOf } from "./facts.ts";
-import { asBridgeOptions, isEncrypted, overlayMtu, vniOf } from "./options.ts";
+import { hostEndpointId, type OverlayNode, overlayAnswerOf } from "./facts.ts";
+import { asBridgeOptions, isClosed, isEncrypted, overlayMtu, vniOf } from "./options.ts";
 
 /** Returns the name of an overlay network's VXLAN link. */
 function tunnelName(network: Id): string {
@@ -59,6 +60,7 @@ export function planTunnel(
     { kind: "up", netns: hostNetns, link },
     ...networkGuardObjects({ bridge, mac: nodeMac(node.number), port: node.port }),
     ...(isEncrypted(network) ? encryptionObjects({ link, port }) : []),
+    ...(isClosed(network) ? closedNetworkObjects(bridge, link) : []),
   ];
   const host = announced({
     id: hostEndpointId(network.id, node.number),

@@ -3,11 +3,13 @@ import type { VirtualService } from "../../balancer/index.ts";
 import {
   assignAddresses,
   freeAll,
+  mtuProblemIn,
   type OverlayRecord,
   type OverlayRequest,
   overlayTable,
 } from "../../cluster/index.ts";
 import { type Clock, compact, deepEqual, type Id, stackLabel, WeftError } from "../../core/index.ts";
+import { overlayOption } from "../../drivers/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import {
   type ServiceRecord,
@@ -28,13 +30,16 @@ export interface ServiceParts {
   readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
 }
 
-/** The network of services that name no network. weft creates it for the first such service, unless a user has created it. */
+/**
+ * The network of services that name no network. weft creates it for the first such service, unless a user has created it. Its services
+ * have not asked to meet, so they reach only each other's published ports.
+ */
 const ingress: OverlayRequest = {
   name: "ingress",
   ipv6: true,
   internal: false,
   subnets: [],
-  options: {},
+  options: { [overlayOption.icc]: "false" },
   labels: {},
 };
 
@@ -160,7 +165,13 @@ function networksOf(
         "NETWORK_NOT_FOUND",
         `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay`,
       );
-    const overlay = found ?? parts.createOverlay(transaction, ingress);
+    // Nobody has asked for IPv6, and a VPN between the nodes may leave no room for it.
+    const overlay =
+      found ??
+      parts.createOverlay(transaction, {
+        ...ingress,
+        ipv6: mtuProblemIn(transaction, ingress) === undefined,
+      });
     return { overlay, endpoint: { ...endpoint, Network: overlay.name } };
   };
   const networks = Sandbox.Networks.map(attach);

@@ -1,5 +1,5 @@
 import type { ServiceSpec, StackChange } from "../../api/index.ts";
-import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
+import { mtuProblemIn, type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
@@ -41,9 +41,13 @@ export function putStack(
   // Networks with a chosen subnet come first, so that weft does not give their subnet to another network.
   const networks = stack.networks
     .toSorted((a, b) => b.subnets.length - a.subnets.length)
-    .map((network) =>
-      changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
-    );
+    .map((network) => {
+      const change = changeOf("network", network.name, () =>
+        putNetwork(transaction, parts, stack.name, network),
+      );
+      const problem = mtuProblemIn(transaction, network);
+      return problem === undefined ? change : { ...change, Warnings: [problem] };
+    });
 
   // A port can move to a service that comes earlier in the list. So the port's holder is out of the records until its own turn.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));

@@ -66,7 +66,7 @@ test("a network that no node could create is refused at once, in the words of th
   const cases: readonly (readonly [Partial<OverlayRequest>, RegExp])[] = [
     [{ name: "a b" }, /invalid network name "a b"/],
     [{ options: { colour: "red" } }, /unknown option "colour" for driver overlay/],
-    [{ options: { [overlayOption.icc]: "false" } }, /sandboxes on different hosts could still talk/],
+    [{ options: { [overlayOption.icc]: "maybe" } }, /"maybe" should be true or false/],
     [{ options: { [overlayOption.vni]: "x" } }, /vxlanid_list "x": it should be one number from/],
     [mtu("117"), /an overlay network needs an MTU of at least 118 between the hosts, not 117/],
     [{ ...mtu("1329"), ipv6: true }, /with IPv6 needs an MTU of at least 1330 between the hosts, not 1329/],

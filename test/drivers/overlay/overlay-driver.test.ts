@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   isWeftError,
+  nodeMac,
   parseAddress,
   parseInterfaceAddress,
   parseMac,
@@ -16,7 +17,6 @@ import {
   type DriverPool,
   type HostPart,
   hostParts,
-  nodeMac,
   OverlayDriver,
   type OverlayNode,
   overlayOption,
@@ -138,6 +138,19 @@ const withMtu = (mtu: number) => plain.map((one) => one.replace("mtu 1450", `mtu
 
 const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly string[]])[] = [
   ["a network on its first host", {}, {}, plain],
+  [
+    "a closed network",
+    { options: { [bridgeOption.icc]: "false" } },
+    {},
+    [
+      ...plain,
+      "table bridge weft-closed",
+      "table inet weft-closed",
+      "closed br-net,br-net",
+      "closed vx-net",
+      "closed veth-e",
+    ],
+  ],
   [
     "an internal network",
     { internal: true },
@@ -322,10 +335,10 @@ const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp]
   ],
   ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777215$/],
   [
-    "no communication",
-    { options: { [bridgeOption.icc]: "false" } },
+    "no word for communication",
+    { options: { [bridgeOption.icc]: "maybe" } },
     {},
-    /sandboxes on different hosts could still talk to each other$/,
+    /"maybe" should be true or false$/,
   ],
   [
     "an address of one host",

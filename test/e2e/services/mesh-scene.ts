@@ -15,7 +15,7 @@ import { ask, converse, taskPort } from "./conversation.ts";
 import { withTaskServers } from "./task-servers.ts";
 import { vips, webOn, weigh } from "./vip-scene.ts";
 
-const hostPort = 9090;
+export const hostPort = 9090;
 
 /** Tests a service whose only task is on the third of three hosts. */
 export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
@@ -91,7 +91,8 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
   );
 }
 
-async function publish({ hosts }: OverlayScene, protocols: readonly PortProtocol[]): Promise<void> {
+/** Makes the sandbox on the third host the task behind {@link hostPort}. */
+export async function publish({ hosts }: OverlayScene, protocols: readonly PortProtocol[]): Promise<void> {
   const ports = protocols.map((protocol) => ({ protocol, hostPort, port: taskPort }));
   for (const { host, network } of hosts) {
     const service = { ...webOn(network), ports };

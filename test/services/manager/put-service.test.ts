@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { overlayTable } from "../../../src/cluster/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
 import { ServiceWorld } from "./service-world.ts";
 
@@ -97,6 +98,29 @@ test("a service joins ingress if it has no network for its ports", async () => {
         .join(),
       expected,
     );
+  }
+});
+
+test("ingress is closed, and has IPv6 if the narrowest way between the nodes has room for it", async () => {
+  for (const [vtep, mtu, families] of [
+    ["192.0.2.1", 1500, [4, 6]],
+    ["192.0.2.1", 1330, [4, 6]],
+    ["192.0.2.1", 1329, [4]],
+    ["192.0.2.1", 1280, [4]],
+    ["2001:db8::1", 1350, [4, 6]],
+    ["2001:db8::1", 1349, [4]],
+  ] as const) {
+    const world = new ServiceWorld();
+    await world.addNode({ vtep: parseAddress(vtep), mtu: 9000 });
+    await world.addNode({ vtep: parseAddress(`${vtep}0`), mtu });
+    await world.put({ Ports: [port] });
+    const [{ subnets, options } = assert.fail()] = overlayTable.list(world.store);
+    assert.deepEqual(
+      subnets.map(({ family }) => family),
+      families,
+      `${vtep} ${mtu}`,
+    );
+    assert.deepEqual(options, { "com.docker.network.bridge.enable_icc": "false" });
   }
 });
 

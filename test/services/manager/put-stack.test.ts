@@ -117,3 +117,12 @@ test("a deployment warns if tasks that have to get ready look for each other und
     assert.equal(/use peers\./.test(change?.Warnings?.join() ?? ""), isWarned, JSON.stringify(Command));
   }
 });
+
+test("a deploy warns of a network for which the way between the nodes is too narrow", async () => {
+  const world = new ServiceWorld();
+  await world.addNode({ mtu: 1280 });
+  const networks = [net, { ...net, name: "plain", ipv6: false }];
+  const [dual, plain] = await world.services.deploy({ ...stack, networks, services: [] });
+  assert.match(String(dual?.Warnings), /1330 between the hosts, not 1280: .* without IPv6$/);
+  assert.equal(plain?.Warnings, undefined);
+});

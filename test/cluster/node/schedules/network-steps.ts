@@ -15,7 +15,7 @@ export function createNetwork(scene: Scene, name: string): Promise<boolean> {
   const isBack = name === lastingNetworks[1];
   const options: Record<string, string> = isBack ? { encrypted: "" } : {};
   return scene.command(`create network ${name}`, async (manager, { node }) => {
-    const id = await node.createNetwork({
+    const { id } = await node.createNetwork({
       name,
       ipv6: isBack,
       internal: false,

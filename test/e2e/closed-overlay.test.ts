@@ -1,0 +1,125 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { macFromIpv4, nodeMac, parseIpv4 } from "../../src/core/index.ts";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { broadcastMac, frame, linkOf, packet, RawHost, RawLink, udp } from "../packets/index.ts";
+import { runProgram } from "../peers/programs.ts";
+import { placeAt } from "../place.ts";
+import { everyMessage, families, labelled, labelsIn } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import {
+  neighbourAddresses,
+  type OverlayScene,
+  sandboxOf,
+  underlayOf,
+  withOverlay,
+} from "./overlay-scene.ts";
+import type { PlainAddresses } from "./sandbox-addresses.ts";
+import { ask } from "./services/conversation.ts";
+import { hostPort, publish } from "./services/mesh-scene.ts";
+import { taskOf, withTaskServers } from "./services/task-servers.ts";
+import { until } from "./until.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const protocols = ["tcp", "udp"] as const;
+const macOf = ({ ipv4 }: PlainAddresses) => macFromIpv4(parseIpv4(ipv4));
+/** The task is on the third host. So is its sibling. */
+const [task, sibling] = [sandboxOf(3), sandboxOf(4)];
+
+/** A sandbox that attacks the task, with the number of its host. */
+interface Attacker {
+  readonly key: string;
+  readonly addresses: PlainAddresses;
+  readonly host: 1 | 3;
+}
+
+test("on a closed overlay, sandboxes reach each other's published ports and nothing else", (t) =>
+  withOverlay(
+    "ipv4",
+    (scene) =>
+      withTaskServers(protocols, async (serve) => {
+        const [one, , three] = scene.hosts;
+        const { key } = await three.host.controller.createSandbox("sibling", {
+          endpoints: [{ network: three.network, ipv4Address: sibling.ipv4, ipv6Address: sibling.ipv6 }],
+        });
+        const attackers: readonly Attacker[] = [
+          { key, addresses: sibling, host: 3 },
+          { key: one.sandbox.key, addresses: sandboxOf(1), host: 1 },
+        ];
+        await serve(placeAt("task", three.sandbox.key), task);
+        await publish(scene, protocols);
+
+        for (const value of ["0", "1"] as const) {
+          for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
+          await t.test(`the port answers everybody, with br_netfilter ${value}`, () =>
+            assertPortAnswers(scene, attackers),
+          );
+          await t.test(`no other packet arrives, with br_netfilter ${value}`, async () => {
+            for (const attacker of attackers) assert.deepEqual(await heardFrom(scene, attacker), []);
+          });
+        }
+        await t.test("no name leads into the network", async () => {
+          for (const name of ["web", "tasks.web", "box", "box1.net"])
+            assert.equal(await runProgram(key, "dig", ["+short", "@127.0.0.11", name]), "");
+        });
+        for (const { host } of scene.hosts) assert.deepEqual(await host.controller.drift(), []);
+      }),
+    { [overlayOption.icc]: "false" },
+  ));
+
+async function assertPortAnswers({ hosts, neighbour }: OverlayScene, attackers: readonly Attacker[]) {
+  const calls = [
+    ...[1, 3].map((host) => ({ client: neighbour, host })),
+    ...[1, 3].flatMap((host) =>
+      [...attackers, hosts[2].sandbox].map(({ key }) => ({ client: placeAt(key, key), host })),
+    ),
+    ...([1, 3] as const).map((host) => ({ client: hosts[host === 1 ? 0 : 2].host.netns, host })),
+  ];
+  for (const { client, host } of calls)
+    for (const family of families)
+      for (const protocol of protocols) {
+        const call = { protocol, address: underlayOf(host)[family], port: hostPort };
+        assert.equal(taskOf(await ask(client, call)), "task");
+      }
+}
+
+/** Sends every message to the task by every way, and returns those that arrive. */
+async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<readonly string[]> {
+  const { host, sandbox } = hosts[attacker.host === 1 ? 0 : 2];
+  const port = `veth${(attacker.host === 1 ? sandbox : host.controller.sandbox("sibling")).endpoints()[0]?.id.slice(0, 11)}`;
+  const hops = {
+    directly: macOf(task),
+    "by broadcast": broadcastMac,
+    "through the own host": nodeMac(attacker.host),
+    "through the task's host": nodeMac(3),
+    "through the bridge's port": linkOf(host.netns.path, port).mac,
+  };
+  const sources = { itself: attacker.addresses, "an outsider": neighbourAddresses, another: sandboxOf(2) };
+  const [link, ear] = [RawLink.open(attacker.key, "eth0"), RawHost.open(hosts[2].sandbox.key)];
+  try {
+    for (const family of families)
+      for (const [way, to] of Object.entries(hops))
+        for (const [name, source] of Object.entries(sources))
+          for (const [kind, message] of Object.entries(everyMessage(family, 9))) {
+            const route = { source: source[family], target: task[family] };
+            link.send(
+              frame({ from: link.mac, to }, packet(route, message(`${kind} ${way} as ${name}, ${family}`))),
+            );
+          }
+    // This packet takes the same links after the others.
+    const toPort = { source: attacker.addresses.ipv4, target: underlayOf(attacker.host).ipv4 };
+    const last = packet(toPort, udp(20_000, hostPort, labelled("last")));
+    link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, last));
+    const heard: string[] = [];
+    await until(
+      "the last packet arrives",
+      () => heard.push(...labelsIn(ear.heard())) > 0 && heard.includes("last"),
+    );
+    return heard.filter((label) => label !== "last");
+  } finally {
+    ear.close();
+    await link.close();
+  }
+}
