@@ -29,6 +29,12 @@ function asking(socket: Socket): Socket {
   return socket.resume();
 }
 
+/** Begins a request and never ends it. The server closes an idle connection after 5 s, which a loaded machine needs for the handshakes. */
+function busy(socket: Socket): Socket {
+  socket.write("POST /v1/heartbeat HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
+  return socket.resume();
+}
+
 /** Opens connections one after the other, and returns them when the server has closed the first one. */
 async function openUntilClosed(open: () => Socket, event: string, most: number): Promise<readonly Socket[]> {
   const sockets: Socket[] = [];
@@ -52,7 +58,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
     const tls = clientTls(one.credentials, isRemoved);
     const sockets = [
       ...(await openUntilClosed(() => connect(address), "connect", 400)),
-      ...(await openUntilClosed(() => asking(connectTls({ ...address, ...tls })), "data", 100)),
+      ...(await openUntilClosed(() => busy(connectTls({ ...address, ...tls })), "secureConnect", 100)),
     ];
     assert.ok(sockets.length > 320 && sockets.length < 350, `${sockets.length} connections`);
     await join(server, 3);
