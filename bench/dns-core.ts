@@ -56,7 +56,7 @@ function rate(work: () => void): number {
 function benchResolver(): void {
   const table = new NameTable();
   fill(table);
-  const view = createView(table, [network]);
+  const view = createView(table, { networks: [network] });
   const random = (bound: number) => Math.floor(Math.random() * bound);
   const respond = createResponder({ view: () => view, random, counters: newCounters() });
   const cases: readonly (readonly [what: string, message: Buffer])[] = [
@@ -120,7 +120,7 @@ async function benchService(): Promise<void> {
   const service = new DnsService();
   const sockets = boundPair();
   fill(service);
-  service.view(network.id, [network]);
+  service.view(network.id, { networks: [network] });
   await service.serve(network.id, sockets.fds);
   await service.flush();
   report("UDP loopback: A, one address", await udpRate(sockets.udpPort, query("c500")));

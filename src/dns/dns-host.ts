@@ -6,7 +6,7 @@ import { defaultForwardLimits, Forwarder, type ForwardStats } from "./forward/fo
 import { linuxSockets } from "./forward/linux-sockets.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
 import { NameTable, type Publication } from "./name-table.ts";
-import { createView, type NameLink, type NameView, type NetworkRef } from "./name-view.ts";
+import { createView, type NameView, type ViewConfig } from "./name-view.ts";
 import { createResponder } from "./responder.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
 import { systemTimer } from "./timers.ts";
@@ -53,17 +53,9 @@ export class DnsHost {
     this.#table.withdraw(network, endpoint);
   }
 
-  /**
-   * Sets the networks whose names `sandbox` can see, in gateway order, its aliases and its stacks. Until the first call, the
-   * sandbox sees no names.
-   */
-  view(
-    sandbox: Id,
-    networks: readonly NetworkRef[],
-    links: readonly NameLink[] = [],
-    stacks: readonly string[] = [],
-  ): void {
-    this.#sandbox(sandbox).view = createView(this.#table, networks, links, stacks);
+  /** Sets which names `sandbox` can see. Until the first call, it sees no names. */
+  view(sandbox: Id, config: ViewConfig): void {
+    this.#sandbox(sandbox).view = createView(this.#table, config);
   }
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
@@ -145,7 +137,7 @@ export class DnsHost {
   #sandbox(id: Id): Sandbox {
     const known = this.#sandboxes.get(id);
     if (known !== undefined) return known;
-    const sandbox: Sandbox = { view: createView(this.#table, []), server: undefined };
+    const sandbox: Sandbox = { view: createView(this.#table, { networks: [] }), server: undefined };
     this.#sandboxes.set(id, sandbox);
     return sandbox;
   }

@@ -3,7 +3,7 @@ import type { DnsStats } from "./dns-host.ts";
 import { discardFd } from "./fd.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
 import type { Publication } from "./name-table.ts";
-import type { NameLink, NetworkRef } from "./name-view.ts";
+import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 import type { DnsChange, DnsRequest } from "./worker-messages.ts";
 
@@ -76,23 +76,9 @@ export class DnsService {
     await this.#thread.call({ kind: "stop", sandbox });
   }
 
-  /**
-   * Sets the networks whose names `sandbox` can see, in gateway order, the aliases that only this sandbox has, and the stacks
-   * whose services it prefers. May be called before {@link serve}.
-   */
-  view(
-    sandbox: Id,
-    networks: readonly NetworkRef[],
-    links: readonly NameLink[] = [],
-    stacks: readonly string[] = [],
-  ): void {
-    this.#thread.notify({
-      kind: "view",
-      sandbox,
-      networks: networks.map(({ id, name }) => ({ id, name })),
-      links: links.map((link) => ({ ...link })),
-      stacks: [...stacks],
-    });
+  /** Sets which names `sandbox` can see. May be called before {@link serve}. */
+  view(sandbox: Id, config: ViewConfig): void {
+    this.#thread.notify({ kind: "view", sandbox, config });
   }
 
   /**

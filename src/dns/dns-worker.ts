@@ -37,7 +37,7 @@ function post(reply: WorkerReply<DnsStats | undefined>): void {
 function change(change: DnsChange): void {
   switch (change.kind) {
     case "view":
-      host.view(change.sandbox, change.networks, change.links, change.stacks);
+      host.view(change.sandbox, change.config);
       break;
     case "forward":
       host.forward(change.sandbox, change.forwarding);

@@ -4,6 +4,6 @@
 
 export type { DnsStats } from "./dns-host.ts";
 export { askingAddress, type UpstreamServer } from "./forward/upstream-server.ts";
-export type { NameLink, NetworkRef } from "./name-view.ts";
+export type { ViewConfig } from "./name-view.ts";
 export { ttlSeconds } from "./resolver.ts";
 export { RestartingResolver } from "./restarting-resolver.ts";

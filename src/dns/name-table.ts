@@ -15,6 +15,9 @@ export interface Publication {
   readonly stack?: string | undefined;
 }
 
+/** Stands in the place of a stack for the first names of all services, without their aliases. No stack has an empty name. */
+export const ownNames = "";
+
 /** The distinct addresses of one name, 4 or 16 bytes each. */
 export type Addresses = Readonly<Record<Family, readonly Uint8Array[]>>;
 
@@ -61,7 +64,8 @@ export class NameTable {
     const keys = [...spelled.keys()].flatMap((key) =>
       stack === undefined ? key : [key, inStack(stack, key)],
     );
-    const [firstName] = spelled.values();
+    const [firstKey, firstName] = [...spelled][0] ?? [];
+    if (isService === true && firstKey !== undefined) keys.push(inStack(ownNames, firstKey));
     const own = isService === true ? record.services : record.names;
     record.endpoints.set(endpoint, { names: own, keys, addresses, firstName });
     for (const key of keys) addOwner(own, key, endpoint, addresses);

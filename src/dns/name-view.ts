@@ -1,6 +1,6 @@
 import type { Family, Id, IpAddress } from "../core/index.ts";
 import { type NameKey, nameKey } from "./name.ts";
-import { type Addresses, addressesByFamily, type NameTable } from "./name-table.ts";
+import { type Addresses, addressesByFamily, type NameTable, ownNames } from "./name-table.ts";
 
 /** A network that a sandbox is attached to. */
 export interface NetworkRef {
@@ -27,6 +27,15 @@ interface AddressLink {
 
 /** A name that only one sandbox sees. */
 export type NameLink = NetworkLink | AddressLink;
+
+/** What decides which names one sandbox can see. */
+export interface ViewConfig {
+  /** The sandbox's networks, ordered by their preference as default gateway. */
+  readonly networks: readonly NetworkRef[];
+  readonly links?: readonly NameLink[];
+  /** The stacks whose services the sandbox prefers, in this order. */
+  readonly stacks?: readonly string[];
+}
 
 /** The names that one sandbox can see. */
 export interface NameView {
@@ -55,8 +64,7 @@ interface ScopedNetwork {
 }
 
 /**
- * Creates the view that a sandbox has of `table`. `networks` are the sandbox's networks, ordered by their preference as
- * default gateway.
+ * Creates the view that a sandbox has of `table`.
  *
  * The view first looks up the whole name in each network. Then it splits the name into `<name>.<network>` and searches
  * only the networks with that name, those with the shortest network name first: `web.my.net` is `web.my` in the network
@@ -69,19 +77,15 @@ interface ScopedNetwork {
  *
  * The view takes all steps for the names of services before it takes any for links and containers. So no container can
  * hide a service, whatever name it has and whichever network it is on. Among the services, those of `stacks` come first, in this order.
- * Stacks on a shared network often use the same short names.
+ * Stacks on a shared network often use the same short names. Next comes the service that has the name as its own, so no alias of
+ * another service takes its clients.
  */
-export function createView(
-  table: NameTable,
-  networks: readonly NetworkRef[],
-  links: readonly NameLink[] = [],
-  stacks: readonly string[] = [],
-): NameView {
+export function createView(table: NameTable, { networks, links = [], stacks = [] }: ViewConfig): NameView {
   const ids = networks.map(({ id }) => id);
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
   const services = inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family));
-  const ofStacks = stacks.map((stack) =>
+  const ofStacks = [...stacks, ownNames].map((stack) =>
     inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack)),
   );
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);

@@ -3,7 +3,7 @@ import type { DnsStats } from "./dns-host.ts";
 import { DnsService } from "./dns-service.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
 import type { Publication } from "./name-table.ts";
-import type { NameLink, NetworkRef } from "./name-view.ts";
+import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 import { type StartTimer, systemTimer, type Timer } from "./timers.ts";
 
@@ -27,12 +27,6 @@ export type ResolverEvent =
  * Opens the two bound sockets of a sandbox. It is called again after each crash, because a crash closes the sockets.
  */
 export type OpenSockets = () => ServerFds;
-
-interface View {
-  readonly networks: readonly NetworkRef[];
-  readonly links: readonly NameLink[];
-  readonly stacks: readonly string[];
-}
 
 /** A caller that waits for the next service. */
 interface Waiter {
@@ -62,7 +56,7 @@ export class RestartingResolver {
   readonly #startService: () => DnsService;
   readonly #startTimer: StartTimer;
   readonly #now: () => number;
-  readonly #views = new Map<Id, View>();
+  readonly #views = new Map<Id, ViewConfig>();
   readonly #forwardings = new Map<Id, Forwarding>();
   /** By network id, then by endpoint id. */
   readonly #names = new Map<Id, Map<Id, Publication>>();
@@ -107,15 +101,10 @@ export class RestartingResolver {
   }
 
   /** See {@link DnsService.view}. */
-  view(
-    sandbox: Id,
-    networks: readonly NetworkRef[],
-    links: readonly NameLink[] = [],
-    stacks: readonly string[] = [],
-  ): void {
-    if (networks.length + links.length === 0) this.#views.delete(sandbox);
-    else this.#views.set(sandbox, { networks, links, stacks });
-    this.#current()?.view(sandbox, networks, links, stacks);
+  view(sandbox: Id, config: ViewConfig): void {
+    if (config.networks.length === 0 && !config.links?.length) this.#views.delete(sandbox);
+    else this.#views.set(sandbox, config);
+    this.#current()?.view(sandbox, config);
   }
 
   /** See {@link DnsService.forward}. */
@@ -202,8 +191,7 @@ export class RestartingResolver {
     for (const [network, endpoints] of this.#names) {
       for (const [endpoint, publication] of endpoints) service.publish(network, endpoint, publication);
     }
-    for (const [sandbox, { networks, links, stacks }] of this.#views)
-      service.view(sandbox, networks, links, stacks);
+    for (const [sandbox, config] of this.#views) service.view(sandbox, config);
     for (const [sandbox, forwarding] of this.#forwardings) service.forward(sandbox, forwarding);
     for (const [sandbox, open] of this.#served) void this.#serveAgain(service, sandbox, open);
     for (const { resolve } of this.#waiters.splice(0)) resolve(service);

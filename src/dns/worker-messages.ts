@@ -1,7 +1,7 @@
 import type { Id, WorkerCall } from "../core/index.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
 import type { Publication } from "./name-table.ts";
-import type { NameLink, NetworkRef } from "./name-view.ts";
+import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 
 /** A request to the DNS worker, which answers it. "stats" is answered with DnsStats, and the others with undefined. */
@@ -20,13 +20,7 @@ export type DnsRequest =
 
 /** A change that the DNS worker makes without an answer. */
 export type DnsChange =
-  | {
-      readonly kind: "view";
-      readonly sandbox: Id;
-      readonly networks: readonly NetworkRef[];
-      readonly links: readonly NameLink[];
-      readonly stacks: readonly string[];
-    }
+  | { readonly kind: "view"; readonly sandbox: Id; readonly config: ViewConfig }
   | { readonly kind: "forward"; readonly sandbox: Id; readonly forwarding: Forwarding }
   | { readonly kind: "flush-cache" }
   | {

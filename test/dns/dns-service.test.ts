@@ -32,7 +32,7 @@ async function withService(use: (service: DnsService) => Promise<void>): Promise
 test("a sandbox resolves the names in its view as they are published and withdrawn", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
-    service.view(sandbox, [net]);
+    service.view(sandbox, { networks: [net] });
     await service.serve(sandbox, sockets.fds);
     const client = new UdpClient(sockets.udpPort);
     const ask = async (name: string) => decodeResponse(await client.ask(queryFor(name)));
@@ -43,10 +43,10 @@ test("a sandbox resolves the names in its view as they are published and withdra
     const tcp = await TcpClient.open(sockets.tcpPort);
     tcp.socket.write(framed(queryFor("web")));
     assert.deepEqual(dataOf(decodeResponse((await tcp.take(1))[0])), ["10.0.0.1"]);
-    service.view(sandbox, []);
+    service.view(sandbox, { networks: [] });
     await service.flush();
     assert.equal((await ask("web")).rcode, "NXDOMAIN");
-    service.view(sandbox, [net]);
+    service.view(sandbox, { networks: [net] });
     service.withdraw(net.id, endpoint);
     await service.flush();
     assert.equal((await ask("web")).rcode, "NXDOMAIN");
@@ -65,7 +65,7 @@ test("changes of one turn take effect in order, and flush waits for all earlier 
       service.publish(net.id, endpoint, { names: ["web"], addresses: addresses(address) });
     publish("10.0.0.1");
     const first = service.flush();
-    service.view(sandbox, [net]);
+    service.view(sandbox, { networks: [net] });
     publish("10.0.0.2");
     const served = service.serve(sandbox, sockets.fds);
     service.withdraw(net.id, endpoint);
@@ -79,7 +79,7 @@ test("changes of one turn take effect in order, and flush waits for all earlier 
 
 test("flush resolves even if the service is closed in the same turn", async () => {
   const service = new DnsService();
-  service.view(sandbox, [net]);
+  service.view(sandbox, { networks: [net] });
   const [flushed, closed] = [service.flush(), service.close()];
   await Promise.all([flushed, closed]);
   await assert.rejects(service.flush(), (error) => isWeftError(error, "CONTROLLER_CLOSED"));
@@ -105,7 +105,7 @@ test("a sandbox does not see the networks of others, and stopping it closes only
   await withService(async (service) => {
     const [mine, theirs] = [boundPair(), boundPair()];
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
-    service.view(sandbox, [net]);
+    service.view(sandbox, { networks: [net] });
     await Promise.all([service.serve(sandbox, mine.fds), service.serve(other, theirs.fds)]);
     const [a, b] = [new UdpClient(mine.udpPort), new UdpClient(theirs.udpPort)];
     assert.equal(decodeResponse(await a.ask(queryFor("web"))).rcode, "NOERROR");
@@ -198,7 +198,7 @@ test("the service keeps the process alive only while calls are pending", async (
 test("the service still answers after 20,000 damaged messages over UDP and TCP", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
-    service.view(sandbox, [net]);
+    service.view(sandbox, { networks: [net] });
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
     await service.serve(sandbox, sockets.fds);
     const random = seeded(99);

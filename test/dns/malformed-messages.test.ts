@@ -22,7 +22,7 @@ async function withServer(use: (rig: Rig) => Promise<void>): Promise<void> {
   const net = { id: idOf(1), name: "net" };
   const table = new NameTable();
   table.publish(net.id, idOf(11), { names: ["web"], addresses: addresses("10.0.0.1") });
-  const view = createView(table, [net]);
+  const view = createView(table, { networks: [net] });
   const counters = newCounters();
   const { fds, udpPort, tcpPort } = boundPair();
   const respond = createResponder({ view: () => view, random: seeded(1), counters });

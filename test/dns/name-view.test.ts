@@ -30,7 +30,7 @@ function texts(view: NameView, name: string, family: Family): readonly string[] 
 }
 
 test("a name is looked up as a whole first, then as <name>.<network>", () => {
-  const view = createView(filled(), [front, back, end]);
+  const view = createView(filled(), { networks: [front, back, end] });
   const table: readonly (readonly [name: string, v4: readonly string[] | undefined, why: string])[] = [
     ["web", ["10.1.0.1"], "the first network that has it"],
     ["web.back.end", ["10.2.0.1"], "scoped, and the network's name has capitals and a dot"],
@@ -51,13 +51,13 @@ test("a name is looked up as a whole first, then as <name>.<network>", () => {
 });
 
 test("an address of a family that the first network lacks is found in a later network", () => {
-  const view = createView(filled(), [front, back]);
+  const view = createView(filled(), { networks: [front, back] });
   assert.deepEqual(texts(view, "web", 6), ["fd02::1"]);
   assert.deepEqual(texts(view, "front-only", 6), []);
 });
 
 test("the first network with an address wins", () => {
-  const view = createView(filled(), [back, front]);
+  const view = createView(filled(), { networks: [back, front] });
   assert.deepEqual(texts(view, "web", 4), ["10.2.0.1"]);
 });
 
@@ -66,14 +66,14 @@ test("<name>.<network> searches all networks with the same name", () => {
   const twin = { id: idOf(5), name: "front" };
   table.publish(twin.id, idOf(20), { names: ["web", "twin"], addresses: addresses("10.5.0.1", "fd05::1") });
   const other = { id: idOf(6), name: "other" };
-  const view = createView(table, [front, other, twin]);
+  const view = createView(table, { networks: [front, other, twin] });
   assert.deepEqual(texts(view, "web.front", 4), ["10.1.0.1"]);
   assert.deepEqual(texts(view, "web.front", 6), ["fd05::1"]);
   assert.deepEqual(texts(view, "twin.front", 4), ["10.5.0.1"]);
 });
 
 test("pointers come from the first network that knows the address", () => {
-  const view = createView(filled(), [front, back]);
+  const view = createView(filled(), { networks: [front, back] });
   assert.deepEqual(view.pointers(parseAddress("10.2.0.1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("fd02::1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("10.4.0.1")), []);
@@ -91,7 +91,7 @@ test("a link hides the same name in a network, and only its own sandbox sees it"
     { alias: "whole", network: front.id, name: "bad..name" },
     { alias: "second", network: front.id, name: "db" },
   ];
-  const view = createView(table, networks, links);
+  const view = createView(table, { networks, links });
   const cases: readonly (readonly [name: string, v4: readonly string[] | undefined, why: string])[] = [
     ["db", ["10.1.0.1"], "before the name in a later network"],
     ["db.front", ["10.1.0.1"], "scoped to the link's network"],
@@ -106,7 +106,7 @@ test("a link hides the same name in a network, and only its own sandbox sees it"
   ];
   for (const [name, v4, why] of cases) assert.deepEqual(texts(view, name, 4), v4, `${name}: ${why}`);
   assert.deepEqual(texts(view, "web", 6), [], "the name's own addresses are hidden");
-  assert.deepEqual(texts(createView(table, networks), "db", 4), ["10.2.0.3"], "another sandbox");
+  assert.deepEqual(texts(createView(table, { networks }), "db", 4), ["10.2.0.3"], "another sandbox");
   table.withdraw(front.id, idOf(11));
   assert.deepEqual(
     texts(view, "db", 4),
@@ -119,7 +119,10 @@ test("a link hides the same name in a network, and only its own sandbox sees it"
 
 test("a link to addresses hides the same name everywhere, also if it has no address of the family", () => {
   const links = addresses("192.0.2.1", "192.0.2.2").map((address) => ({ alias: "Web", address }));
-  const view = createView(filled(), [back], [...links, { alias: "six", address: parseAddress("fd09::1") }]);
+  const view = createView(filled(), {
+    networks: [back],
+    links: [...links, { alias: "six", address: parseAddress("fd09::1") }],
+  });
   assert.deepEqual(texts(view, "web", 4), ["192.0.2.1", "192.0.2.2"]);
   assert.deepEqual(texts(view, "web", 6), []);
   assert.deepEqual(texts(view, "web.back.end", 4), ["10.2.0.1"]);
@@ -133,13 +136,13 @@ test("the link in the first network wins if several links have the same alias", 
     { alias: "x", network: back.id, name: "web" },
     { alias: "x", network: front.id, name: "web" },
   ];
-  const view = createView(table, [front, back], links);
+  const view = createView(table, { networks: [front, back], links });
   assert.deepEqual(texts(view, "x", 4), ["10.1.0.1"]);
   assert.deepEqual(texts(view, "x", 6), ["fd02::1"], "the first with an address of the family");
 });
 
 test("underNetwork matches a network's name and its subdomains", () => {
-  const view = createView(filled(), [front, back, { id: idOf(7), name: "bad..name" }]);
+  const view = createView(filled(), { networks: [front, back, { id: idOf(7), name: "bad..name" }] });
   for (const name of ["front", "x.front", "y.x.front", "back.end", "x.back.end"]) {
     assert.equal(view.underNetwork(name), true, name);
   }
@@ -162,7 +165,7 @@ test("names with several dots are split like in a simple implementation", () => 
         for (const [i, { at, name }] of entries.entries()) {
           table.publish(idOf(at), idOf(100 + i), { names: [name], addresses: addresses(`10.0.${at}.${i}`) });
         }
-        const found = createView(table, seen).addresses(labels.join("."), 4);
+        const found = createView(table, { networks: seen }).addresses(labels.join("."), 4);
         assert.deepEqual(found, plainRule(table, seen, labels));
       },
     ),
@@ -194,14 +197,21 @@ test("a service's name wins over each name of a container, also if the service h
     table.publish(id, idOf(11), { names, addresses: addresses("10.6.6.6", "fd66::6") });
   table.publish(end.id, idOf(21), { names: ["Api"], addresses: addresses("10.3.0.9"), isService: true });
   table.publish(end.id, idOf(22), { names: ["tasks.Api"], addresses: [], isService: true });
-  const view = createView(table, [front, end], [{ alias: "api", network: front.id, name: "free" }]);
+  const view = createView(table, {
+    networks: [front, end],
+    links: [{ alias: "api", network: front.id, name: "free" }],
+  });
   const answers = (family: Family) => asked.map((name) => texts(view, name, family));
   assert.deepEqual(answers(4), [["10.3.0.9"], ["10.3.0.9"], [], []]);
   assert.deepEqual(answers(6), [[], [], [], []]);
 
   assert.deepEqual(texts(view, "free", 4), ["10.6.6.6"]);
   assert.deepEqual(texts(view, "api.front", 4), ["10.6.6.6"], "the service is not on this network");
-  assert.deepEqual(texts(createView(table, [front]), "api", 4), ["10.6.6.6"], "nor is this sandbox");
+  assert.deepEqual(
+    texts(createView(table, { networks: [front] }), "api", 4),
+    ["10.6.6.6"],
+    "nor is this sandbox",
+  );
   for (const service of [21, 22]) table.withdraw(end.id, idOf(service));
   assert.deepEqual(answers(4), Array(4).fill(["10.6.6.6"]));
 });
@@ -234,10 +244,41 @@ test("a container finds its own stack's service first, whatever the order of its
       [[], "db.front", 4, ["10.1.0.1", "10.1.0.2"]],
     ] as const)
       assert.deepEqual(
-        texts(createView(table, networks, [], stacks), name, family),
+        texts(createView(table, { networks, stacks }), name, family),
         expected,
         `${stacks} ${name}`,
       );
   table.withdraw(front.id, idOf(2));
-  assert.deepEqual(texts(createView(table, [front], [], ["shop"]), "db", 4), ["10.1.0.1"]);
+  assert.deepEqual(texts(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
+});
+
+test("a service's own name wins over the aliases of other services, except within their stack", () => {
+  const table = new NameTable();
+  const serve = (
+    number: number,
+    network: typeof front,
+    names: string[],
+    stack: string | undefined,
+    ...vips: string[]
+  ) =>
+    table.publish(network.id, idOf(number), { names, addresses: addresses(...vips), isService: true, stack });
+  serve(1, front, ["blog_db", "db"], "blog", "10.1.0.1", "fd01::1");
+  serve(2, front, ["DB"], undefined, "10.1.0.2");
+  serve(3, end, ["other", "db", "blog_db"], undefined, "10.3.0.3", "fd03::3");
+  for (const [stacks, name, family, expected] of [
+    [[], "db", 4, ["10.1.0.2"]],
+    [[], "db", 6, []],
+    [[], "db.front", 4, ["10.1.0.2"]],
+    [[], "db.end", 4, ["10.3.0.3"]],
+    [[], "blog_db", 6, ["fd01::1"]],
+    [["shop"], "db", 4, ["10.1.0.2"]],
+    [["blog"], "db", 4, ["10.1.0.1"]],
+  ] as const)
+    assert.deepEqual(
+      texts(createView(table, { networks: [end, front], stacks }), name, family),
+      expected,
+      `${stacks} ${name}`,
+    );
+  table.withdraw(front.id, idOf(2));
+  assert.deepEqual(texts(createView(table, { networks: [front] }), "db", 4), ["10.1.0.1"]);
 });

@@ -56,7 +56,7 @@ export async function withResolvers(
         [ids.red, red],
         [ids.blue, blue],
       ] as const) {
-        service.view(id, [net]);
+        service.view(id, { networks: [net] });
         service.forward(id, { servers: [{ address: parseAddress("127.0.0.53"), netns: host.path }] });
         await service.serve(id, openUdpAndTcp(netns.path, parseIpv4("127.0.0.11"), 61_053));
       }

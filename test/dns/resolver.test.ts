@@ -13,7 +13,7 @@ const table = new NameTable();
 table.publish(net.id, idOf(11), { names: ["web", "www"], addresses: addresses("10.0.0.1", "fd00::1") });
 table.publish(net.id, idOf(12), { names: ["v4"], addresses: addresses("10.0.0.2") });
 table.publish(net.id, idOf(13), { names: ["odd.arpa"], addresses: addresses("10.0.0.3") });
-const view = createView(table, [net]);
+const view = createView(table, { networks: [net] });
 
 const types = { A: 1, NS: 2, PTR: 12, MX: 15, TXT: 16, AAAA: 28, SRV: 33, HTTPS: 65, ANY: 255 } as const;
 type Type = keyof typeof types;
@@ -93,7 +93,7 @@ test("a PTR answer omits the network's name if the name would be too long", () =
   const name = `${"c".repeat(60)}.${"c".repeat(20)}`;
   table.publish(long.id, idOf(21), { names: [name], addresses: addresses("10.9.0.1") });
   const question = { name: "1.0.9.10.in-addr.arpa", type: types.PTR, bytes: Buffer.alloc(0) };
-  const resolution = resolve(question, createView(table, [long]), seeded(1));
+  const resolution = resolve(question, createView(table, { networks: [long] }), seeded(1));
   assert.equal(told(resolution, "PTR"), `0 ${name}`);
 });
 
@@ -101,7 +101,7 @@ test("answers have all addresses in random order", () => {
   const many = new NameTable();
   const texts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"];
   many.publish(net.id, idOf(11), { names: ["many"], addresses: addresses(...texts) });
-  const seen = createView(many, [net]);
+  const seen = createView(many, { networks: [net] });
   const random = seeded(42);
   const first = new Map<string, number>();
   for (let i = 0; i < 4000; i++) {

@@ -21,7 +21,7 @@ function responder(forward?: Forward) {
   table.publish(net.id, idOf(11), { names: ["Web"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net.id, idOf(12), { names: ["many"], addresses: addresses(...tenDotOne(300)) });
   table.publish(net.id, idOf(13), { names: ["huge"], addresses: addresses(...tenDotOne(6000)) });
-  const view = createView(table, [net]);
+  const view = createView(table, { networks: [net] });
   const counters = newCounters();
   const init = { view: () => view, random: seeded(7), counters };
   return { respond: createResponder({ ...init, upstreams: () => forward }), counters };

@@ -98,10 +98,10 @@ test("after a crash, a new service answers the same names to the same sandboxes"
     resolver.publish(net.id, endpoint, webAt("10.0.0.1"));
     resolver.publish(net.id, gone, { names: ["gone"], addresses: addresses("10.0.0.2") });
     resolver.withdraw(net.id, gone);
-    resolver.view(sandbox, [net], [{ alias: "db", network: net.id, name: "web" }]);
+    resolver.view(sandbox, { networks: [net], links: [{ alias: "db", network: net.id, name: "web" }] });
     resolver.forward(sandbox, { servers: servers("10.0.0.53") });
     for (const id of [sandbox, other, gone]) await resolver.serve(id, rig.open(id));
-    resolver.view(gone, [net]);
+    resolver.view(gone, { networks: [net] });
     await resolver.stop(gone);
     const before = openFdCount();
     await rig.crash();
@@ -123,7 +123,7 @@ test("changes and calls without a running service are handled by the next one", 
     const { resolver, timers } = rig;
     await resolver.flush();
     rig.services[0]?.flushCache(); // crashes the worker, and all later messages are lost
-    resolver.view(sandbox, [net]);
+    resolver.view(sandbox, { networks: [net] });
     resolver.publish(net.id, endpoint, webAt("10.0.0.1"));
     const lost = Promise.all([resolver.flush(), resolver.serve(sandbox, rig.open(sandbox))]);
     await rig.crashed();

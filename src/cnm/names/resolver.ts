@@ -9,10 +9,9 @@ import {
 } from "../../core/index.ts";
 import {
   askingAddress,
-  type NameLink,
-  type NetworkRef,
   type RestartingResolver,
   type UpstreamServer,
+  type ViewConfig,
 } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../kernel/index.ts";
@@ -34,11 +33,8 @@ export interface ListenerSpec {
 }
 
 /** The names that a sandbox can resolve: those of its networks, in gateway order, and its own. */
-export interface ViewSpec {
+export interface ViewSpec extends ViewConfig {
   readonly sandbox: Id;
-  readonly networks: readonly NetworkRef[];
-  readonly links: readonly NameLink[];
-  readonly stacks: readonly string[];
 }
 
 /** The servers to which a sandbox's resolver forwards names that its networks do not have. */
@@ -85,7 +81,10 @@ export function resolverPlan(
       // Programs with a resolver of their own, such as nginx, do not read /etc/hosts.
       ...sandbox.extraHosts.map(({ name, address }) => ({ alias: name, address })),
     ],
-    stacks: stacksOf(sandbox, named),
+    stacks: stacksOf(
+      sandbox.containerId,
+      named.map(({ network }) => network),
+    ),
   };
   const forwarding: ForwardingSpec = {
     sandbox: id,
@@ -107,9 +106,14 @@ export function resolverPlan(
  * Returns the stacks to which a sandbox may belong, the most likely one first. A task's name begins with its stack's name and an
  * underscore. An engine tells the name only after the start, so the stacks of the sandbox's networks count too.
  */
-function stacksOf({ containerId }: SandboxRecord, named: readonly EndpointAttachment[]): readonly string[] {
+export function stacksOf(
+  containerId: string,
+  networks: readonly Pick<NetworkRecord, "labels">[],
+): readonly string[] {
   const byName = [...containerId.matchAll(/_/g)].map(({ index }) => containerId.slice(0, index)).reverse();
-  return [...new Set([...byName, ...named.flatMap(({ network }) => network.labels[stackLabel] ?? [])])];
+  const byNetwork = networks.flatMap(({ labels }) => labels[stackLabel] ?? []);
+  // The task shop_eu_api.1 may belong to shop or to shop_eu. Its networks tell which.
+  return [...new Set([...byName.filter((stack) => byNetwork.includes(stack)), ...byName, ...byNetwork])];
 }
 
 /**
@@ -190,8 +194,8 @@ export function nameHandlers(
   };
   // The resolver replaces a former view or publication in one step, so `change` can do the same as `acquire`.
   const showView = async ({ spec }: HeldObject) => {
-    const { sandbox, networks, links, stacks } = spec as ViewSpec; // only resolverPlan makes this type
-    dns.view(sandbox, networks, links, stacks); // the worker applies messages in order, so the view precedes the names that are published next
+    const { sandbox, ...config } = spec as ViewSpec; // only resolverPlan makes this type
+    dns.view(sandbox, config); // the worker applies messages in order, so the view precedes the names that are published next
   };
   const publish = async ({ spec }: HeldObject) => {
     const named = spec as NameSpec; // only published() makes this type
@@ -217,7 +221,7 @@ export function nameHandlers(
       rank: heldRanks.view,
       acquire: showView,
       change: showView,
-      release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, []), // as above
+      release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, { networks: [] }), // as above
     },
     {
       type: "dns-forward",

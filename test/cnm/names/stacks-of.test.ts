@@ -1,0 +1,17 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { stacksOf } from "../../../src/cnm/names/resolver.ts";
+import { stackLabel } from "../../../src/core/index.ts";
+
+test("a sandbox belongs first to the stack that both its name and a network name, then by its name, then by its networks", () => {
+  for (const [name, ofNetworks, expected] of [
+    ["shop_eu_api.1.x", ["shop"], ["shop", "shop_eu"]],
+    ["shop_eu_api.1.x", ["shop_eu"], ["shop_eu", "shop"]],
+    ["shop_eu_api.1.x", [], ["shop_eu", "shop"]],
+    ["shop_api.1.x", ["blog"], ["shop", "blog"]],
+    ["client", ["blog"], ["blog"]],
+  ] as const) {
+    const networks = [{ labels: {} }, ...ofNetworks.map((stack) => ({ labels: { [stackLabel]: stack } }))];
+    assert.deepEqual(stacksOf(name, networks), expected, `${name} ${ofNetworks}`);
+  }
+});
