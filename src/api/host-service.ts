@@ -157,7 +157,7 @@ export interface ServiceOperations {
   /** Returns the tasks of all services. The filters are `id`, `name`, `service`, `node`, `label`, `state` and `desired-state`. */
   clusterTasks(filters: Filters): Promise<readonly Task[]>;
   /** `version` is the service's version that `spec` is based on. */
-  updateService(reference: string, spec: ServiceSpec, version: number): Promise<void>;
+  updateService(reference: string, spec: ServiceSpec, version: number): Promise<Created>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollBackService(reference: string): Promise<void>;

@@ -36,8 +36,7 @@ export class HostServices implements ServiceOperations {
   async createService(spec: ServiceSpec): Promise<Created> {
     const services = this.#services;
     const warnings = checkSandbox(spec);
-    const service = await services.create(spec);
-    return { Id: service.id, Warnings: [...warnings, ...nameWarnings(this.#node.manager.store, service)] };
+    return this.#withWarnings(await services.create(spec), warnings);
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
@@ -90,9 +89,11 @@ export class HostServices implements ServiceOperations {
     }
   }
 
-  async updateService(reference: string, spec: ServiceSpec, version: number): Promise<void> {
-    checkSandbox(spec);
-    return this.#services.update(reference, spec, version);
+  async updateService(reference: string, spec: ServiceSpec, version: number): Promise<Created> {
+    const services = this.#services;
+    const warnings = checkSandbox(spec);
+    await services.update(reference, spec, version);
+    return this.#withWarnings(services.find(reference), warnings);
   }
 
   rollBackService(reference: string): Promise<void> {
@@ -124,6 +125,10 @@ export class HostServices implements ServiceOperations {
   /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
   get #services(): Services {
     return Services.of(this.#node.manager);
+  }
+
+  #withWarnings(service: ServiceRecord, warnings: readonly string[]): Created {
+    return { Id: service.id, Warnings: [...warnings, ...nameWarnings(this.#node.manager.store, service)] };
   }
 
   #views(services: readonly ServiceRecord[]): readonly Service[] {

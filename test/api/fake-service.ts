@@ -275,7 +275,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },
-    updateService: async () => {},
+    updateService: async () => ({ Id: sampleWebService.Id, Warnings: [] }),
     rollBackService: async () => {},
     removeService: async () => {},
     deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created" }],

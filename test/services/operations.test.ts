@@ -139,3 +139,18 @@ test("users filter the tasks of all services, and learn where a task runs and wh
   assert.match(where(2, "db.1"), /^service db runs no such task on this node: .* on a manager$/);
   assert.deepEqual([where(1, "we"), where(2, "webs.1"), where(1, "")], ["", "", ""]);
 });
+
+test("a creation and an update warn of an alias that is another service's name", async () => {
+  const { services } = await twoHosts();
+  const withAliases = (name: string, ...Aliases: string[]) =>
+    specOf(name, "front", {
+      Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network: "front", Aliases }] },
+    });
+  const warning = (one: string, other: string) =>
+    `on network front, the name db leads to service ${one} and to ${other}: each stack finds its own service, but other containers find only the service db`;
+  assert.deepEqual((await services.createService(withAliases("old", "db", "sql"))).Warnings, []);
+  assert.deepEqual((await services.createService(withAliases("db", "sql"))).Warnings, [warning("db", "old")]);
+  const { Spec, Version } = await services.service("old");
+  const { Warnings } = await services.updateService("old", { ...Spec, ForceUpdate: 1 }, Version);
+  assert.deepEqual(Warnings, [warning("old", "db")]);
+});

@@ -246,7 +246,8 @@ export class WeftClient extends BaseClient {
       /** The version that the change is based on. */
       readonly version: number;
     },
-  ): Promise<void> => this.json("POST", "/v1/services/{service}/update", { reference: service, body, query });
+  ): Promise<api.Created> =>
+    this.json("POST", "/v1/services/{service}/update", { reference: service, body, query });
   /** Gives a service the configuration back that it had before the last change. */
   readonly rollBackService = (service: string): Promise<void> =>
     this.json("POST", "/v1/services/{service}/rollback", { reference: service });

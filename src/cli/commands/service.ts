@@ -199,7 +199,9 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       if (rollback) await context.client.rollBackService(name);
       else {
         const { Spec, Version } = await context.client.service(name);
-        await context.client.updateService(name, changedSpec(Spec, args, changes), { version: Version });
+        const spec = changedSpec(Spec, args, changes);
+        const { Warnings } = await context.client.updateService(name, spec, { version: Version });
+        await context.printWarnings(Warnings);
       }
       await context.print(`${name}\n`);
       await waitForServices(context, [name], given);

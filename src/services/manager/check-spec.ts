@@ -1,8 +1,7 @@
 import type { ServiceSpec } from "../../api/index.ts";
-import { checkName } from "../../cnm/index.ts";
+import { checkHostname, checkName } from "../../cnm/index.ts";
 import { WeftError } from "../../core/index.ts";
 import { parseConstraint } from "./constraints.ts";
-import { checkTaskHostname } from "./placeholders.ts";
 
 /** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
@@ -19,7 +18,7 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
     );
   for (const constraint of Constraints) parseConstraint(constraint);
   for (const { Aliases = [] } of Sandbox.Networks) for (const alias of Aliases) checkName("alias", alias);
-  checkTaskHostname(spec);
+  checkHostname("domain name", Sandbox.Domainname);
   if (Name !== previous.Name || Mode !== previous.Mode)
     refuse("the name and the mode of a service cannot change: remove the service and create it again");
   if (Mode === "global" && spec.Replicas !== 1)

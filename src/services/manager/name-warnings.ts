@@ -8,14 +8,19 @@ export function nameWarnings(reader: StoreReader, service: ServiceRecord): strin
   return [...sharedNames(reader, service), ...unreadyPeers(service.spec)];
 }
 
-/** Within one stack, or among services without a stack, only the user can have chosen a shared name. */
+/**
+ * Within one stack, or among services without a stack, only the user can have chosen a shared alias. But an alias that is another
+ * service's name does not do what the user expects.
+ */
 function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
   const all = virtualTable.list(reader);
   return virtualTable.list(reader, id).flatMap(({ network, name, aliases, stack }) => {
-    const strangers = all.filter((other) => other.network === network && other.stack !== stack);
+    const neighbours = all.filter((other) => other.network === network && other.name !== name);
     return [name, ...aliases].flatMap((own) => {
-      const holders = strangers.filter((other) =>
-        [other.name, ...other.aliases].some((one) => one.toLowerCase() === own.toLowerCase()),
+      const isSame = (one: string) => one.toLowerCase() === own.toLowerCase();
+      const holders = neighbours.filter(
+        (other) =>
+          isSame(other.name) || (other.aliases.some(isSame) && (other.stack !== stack || isSame(name))),
       );
       if (holders.length === 0) return [];
       const where = `network ${overlayTable.get(reader, network)?.name}`;
@@ -23,7 +28,10 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
         .map((other) => other.name)
         .sort()
         .join(", ");
-      return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but other containers have to use a name that only one service has`;
+      const outsiders = [name, ...holders.map((other) => other.name)].some(isSame)
+        ? `other containers find only the service ${own}`
+        : "other containers have to use a name that only one service has";
+      return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but ${outsiders}`;
     });
   });
 }

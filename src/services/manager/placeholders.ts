@@ -22,12 +22,15 @@ const values = new Map<string, (placed: PlacedTask) => string>([
   [".Node.Hostname", ({ node }) => node.hostname],
   [".Task.ID", ({ task }) => shortId(task.id)],
   [".Task.Name", ({ task }) => task.name],
-  [".Task.Slot", ({ task }) => String(task.slot)],
+  [".Task.Slot", ({ task, node }) => (task.slot === 0 ? shortId(node.id) : String(task.slot))], // a global service has no slots
 ]);
 const placeholder = /\{\{([^{}]*)\}\}/g;
 
-/** Throws INVALID_REQUEST if a service's host name has an unknown placeholder, and INVALID_NAME if its last task could not have the name. */
-export function checkTaskHostname(spec: ServiceSpec): void {
+/**
+ * Throws INVALID_REQUEST if a service's host name has an unknown placeholder, and INVALID_NAME if its last task could have the name on
+ * none of `nodes`.
+ */
+export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {
   for (const [whole, name = ""] of spec.Sandbox.Hostname.matchAll(placeholder))
     if (!values.has(name.trim()))
       throw new WeftError(
@@ -37,10 +40,8 @@ export function checkTaskHostname(spec: ServiceSpec): void {
   const id = "0".repeat(64) as Id; // only its length matters
   const slot = spec.Mode === "global" ? 0 : spec.Replicas;
   const task = { id, slot, name: taskName(spec.Name, slot, id), sandbox: spec.Sandbox };
-  checkHostname(
-    "hostname",
-    filledSandbox({ service: { id, spec }, task, node: { id, hostname: "n" } }).Hostname,
-  );
+  const [hostname = "n"] = nodes.map((node) => node.hostname).sort((a, b) => a.length - b.length);
+  checkHostname("hostname", filledSandbox({ service: { id, spec }, task, node: { id, hostname } }).Hostname);
 }
 
 /** Returns a task's sandbox with values for the placeholders in its host name and its variables. Other braces stay. */

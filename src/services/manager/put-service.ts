@@ -4,6 +4,7 @@ import {
   assignAddresses,
   freeAll,
   mtuProblemIn,
+  nodeTable,
   type OverlayRecord,
   type OverlayRequest,
   overlayTable,
@@ -21,6 +22,7 @@ import {
   virtualTable,
 } from "../records.ts";
 import { checkSpec } from "./check-spec.ts";
+import { checkTaskHostname } from "./placeholders.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** What a change of a service needs besides the records. */
@@ -48,7 +50,8 @@ const chosenPorts = { first: 30_000, last: 32_767 } as const;
 
 /**
  * Creates a service, or gives the service `previous` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
- * NETWORK_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec}.
+ * NETWORK_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec} and
+ * {@link checkTaskHostname}.
  */
 export function putService(
   transaction: Transaction,
@@ -57,6 +60,7 @@ export function putService(
   previous?: ServiceRecord,
 ): ServiceRecord {
   checkSpec(desired, previous?.spec);
+  checkTaskHostname(desired, nodeTable.list(transaction));
   const isOther = ({ id }: ServiceRecord) => id !== previous?.id;
   if (serviceTable.find(transaction, "name", desired.Name.toLowerCase()).some(isOther))
     throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);

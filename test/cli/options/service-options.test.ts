@@ -39,6 +39,7 @@ async function updated(line: string): Promise<ServiceSpec | string> {
       service: async () => ({ ...sampleWebService, Spec: former }),
       updateService: async (_name, changed) => {
         spec = changed;
+        return { Id: sampleWebService.Id, Warnings: [] };
       },
     },
   });
@@ -103,3 +104,10 @@ for (const [line, message] of [
   ["--mount-add source=/srv,target=/v", /for a path, add type=bind/],
 ] as const)
   test(`service update ${line} is refused`, async () => assert.match(String(await updated(line)), message));
+
+test("an update prints the daemon's warnings", async () => {
+  const { stderr } = await weft(["service", "update", "-d", "--force", "web"], {
+    service: { updateService: async () => ({ Id: sampleWebService.Id, Warnings: ["a name is taken"] }) },
+  });
+  assert.equal(stderr, "weft: warning: a name is taken\n");
+});

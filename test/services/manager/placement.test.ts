@@ -80,9 +80,28 @@ test("placeholders and the constraint node.id have the ids of the listings", asy
 
 test("a service is refused if no task could have its host name", async () => {
   const world = await worldOf(1);
-  for (const Hostname of [`${"a".repeat(52)}-{{.Task.ID}}`, "{{.Task.Slot}}-", "a b", "{{.Task.Name}}..x"])
+  for (const Hostname of [
+    `${"a".repeat(52)}-{{.Task.ID}}`,
+    "{{.Task.Slot}}-",
+    "a b",
+    "{{.Task.Name}}..x",
+    `${"a".repeat(62)}{{.Node.Hostname}}`,
+  ])
     await assert.rejects(
       world.put({ Sandbox: { Hostname, Command: { Args: ["httpd"] } } }),
       /invalid hostname/,
     );
+});
+
+test("in a global service, the node's id stands for the slot, so the tasks' host names differ", async () => {
+  const world = await worldOf(2);
+  await world.put({
+    Mode: "global",
+    Sandbox: { Hostname: "es-{{.Task.Slot}}", Command: { Args: ["httpd"] } },
+  });
+  await world.run(1000);
+  assert.deepEqual(
+    world.running.map(({ sandbox }) => sandbox.Hostname).sort(),
+    world.nodes.map(({ id }) => `es-${shortId(id)}`).sort(),
+  );
 });

@@ -71,7 +71,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
       version: z.coerce.number().int().meta({ description: "The version that the change is based on." }),
     }),
     body: ServiceSpec,
-    answer: { kind: "nothing" },
+    answer: { kind: "json", status: 200, schema: Created },
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),
   route({
