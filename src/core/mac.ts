@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { addressToBytes, type Ipv4, type Ipv6 } from "./address.ts";
+import { addressToBytes, type Ipv4, type Ipv6, parseIpv4 } from "./address.ts";
 import type { Random } from "./clock.ts";
 import { WeftError } from "./errors.ts";
 
@@ -56,6 +56,16 @@ export function nodeMac(number: number): MacAddress {
   bytes.writeUInt32BE(nodeMacPrefix);
   bytes.writeUInt16BE(number, 4);
   return macFromBytes(bytes);
+}
+
+/** Whether `mac` is the {@link nodeMac} of some number. */
+export function isNodeMac(mac: MacAddress): boolean {
+  return Buffer.from(macToBytes(mac)).readUInt32BE() === nodeMacPrefix;
+}
+
+/** Returns the address of which `mac` is the {@link macFromIpv4}, or undefined if it has another form. */
+export function ipv4FromMac(mac: MacAddress): Ipv4 | undefined {
+  return mac.startsWith("02:42:") ? parseIpv4(macToBytes(mac).subarray(2).join(".")) : undefined;
 }
 
 /**

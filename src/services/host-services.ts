@@ -16,7 +16,7 @@ import { checkCapabilities, checkRequest, namespacesOf } from "../containers/ind
 import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
 import { overlayRequest } from "../networks/index.ts";
 import { sandboxRequest } from "./agent/runtime-executor.ts";
-import { nameWarnings } from "./manager/name-warnings.ts";
+import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { type ServiceRecord, taskTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
@@ -128,7 +128,7 @@ export class HostServices implements ServiceOperations {
   }
 
   #withWarnings(service: ServiceRecord, warnings: readonly string[]): Created {
-    return { Id: service.id, Warnings: [...warnings, ...nameWarnings(this.#node.manager.store, service)] };
+    return { Id: service.id, Warnings: [...warnings, ...serviceWarnings(this.#node.manager.store, service)] };
   }
 
   #views(services: readonly ServiceRecord[]): readonly Service[] {

@@ -108,6 +108,12 @@ async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<r
               frame({ from: link.mac, to }, packet(route, message(`${kind} ${way} as ${name}, ${family}`))),
             );
           }
+    // The task's answers to these packets would open a way to the owner of their source address.
+    for (const family of families) {
+      const route = { source: sandboxOf(2)[family], target: underlayOf(attacker.host)[family] };
+      const forged = packet(route, udp(20_001, hostPort, labelled(`to the port as another, ${family}`)));
+      link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, forged));
+    }
     // This packet takes the same links after the others.
     const toPort = { source: attacker.addresses.ipv4, target: underlayOf(attacker.host).ipv4 };
     const last = packet(toPort, udp(20_000, hostPort, labelled("last")));

@@ -3,10 +3,10 @@ import {
   contains,
   type Id,
   type IpAddress,
+  ipv4FromMac,
   isIpv4,
-  macToBytes,
+  isNodeMac,
   nodeMac,
-  parseAddress,
 } from "../../core/index.ts";
 import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
 import { mostEndpoints } from "../protocol.ts";
@@ -65,10 +65,8 @@ function falseClaim(
     return "its address is outside the network";
   if (addresses.some(isOthers)) return "the managers have given its address to another";
   // weft makes MAC addresses from a node's number, or from an endpoint's IPv4 address: see nodeMac() and macFromIpv4().
-  const isBridge = macAddress.startsWith(nodeMac(0).slice(0, -5));
-  const origin = macAddress.startsWith("02:42:")
-    ? parseAddress(macToBytes(macAddress).subarray(2).join("."))
-    : undefined;
+  const isBridge = isNodeMac(macAddress);
+  const origin = ipv4FromMac(macAddress);
   if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isOthers(origin)))
     return "another node has its MAC address";
   return undefined;

@@ -1,4 +1,4 @@
-import { nodeMacPrefix } from "../../core/index.ts";
+import { familyOf, type IpAddress, nodeMacPrefix } from "../../core/index.ts";
 import {
   closedTableName,
   hostNetns,
@@ -18,6 +18,7 @@ const {
   masked,
   match,
   meta,
+  payload,
   payloadBits,
   priorities,
   rules,
@@ -26,12 +27,18 @@ const {
   withBits,
 } = nftables;
 
-/** The ports of the closed networks' bridges: the links to sandboxes, and the tunnels. */
-const bridgeSets = { closed: { key: ["ifname"] } } as const;
+const bridgeSets = {
+  /** The ports of the closed networks' bridges: the links to sandboxes, and the tunnels. */
+  closed: { key: ["ifname"] },
+  /** Each link to a sandbox, with the sandbox's addresses. */
+  sources4: { key: ["ifname", "ipv4_addr"] },
+  sources6: { key: ["ifname", "ipv6_addr"] },
+} as const;
 /** Each closed network's bridge, twice: as a packet's way in and as its way out. */
 const routerSets = { closed: { key: ["ifname", "ifname"] } } as const;
 
 const fromClosedPort = match(meta("iifname"), "in", set("closed"));
+const fromSandbox = [fromClosedPort, match(meta("iifkind"), "!=", "vxlan")] as const;
 
 /**
  * Lets a sandbox send frames only to hosts. The sender's host judges them, because the receiver's host would have to trust the
@@ -45,11 +52,24 @@ const bridgeTable: NftTableObject = {
     table: closedTableName,
     sets: bridgeSets,
     chains: {
+      prerouting: {
+        hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [[...fromSandbox, goTo("source")]]),
+      },
+      // A sandbox could call its own published port under a neighbour's address. Its answers would then reach the neighbour.
+      source: {
+        rules: rules("bridge", [
+          [match(concat(meta("iifname"), payload("ip saddr")), "in", set("sources4")), accept],
+          [match(concat(meta("iifname"), payload("ip6 saddr")), "in", set("sources6")), accept],
+          // A sandbox needs these packets to find its gateway. No host forwards them.
+          [match(payload("ether type"), "==", "arp"), accept],
+          [match(payload("ip6 saddr"), "==", "fe80::/10"), match(meta("l4proto"), "==", "icmpv6"), accept],
+          [drop],
+        ]),
+      },
       forward: {
         hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [
-          [fromClosedPort, match(meta("iifkind"), "!=", "vxlan"), goTo("from-sandbox")],
-        ]),
+        rules: rules("bridge", [[...fromSandbox, goTo("from-sandbox")]]),
       },
       "from-sandbox": {
         rules: rules("bridge", [
@@ -101,10 +121,16 @@ const routerElement = elementOf(closedTableName, routerSets);
 
 /** Returns the objects that close an overlay network on this host. Each of its sandboxes needs {@link closedPort} too. */
 export function closedNetworkObjects(bridge: string, tunnel: string): readonly KernelObject[] {
-  return [bridgeTable, routerTable, routerElement("closed", [bridge, bridge]), closedPort(tunnel)];
+  return [
+    bridgeTable,
+    routerTable,
+    routerElement("closed", [bridge, bridge]),
+    portElement("closed", [tunnel]),
+  ];
 }
 
-/** Returns the object that keeps the sandbox behind a bridge's port from the other sandboxes. `link` is the port's name. */
-export function closedPort(link: string): KernelObject {
-  return portElement("closed", [link]);
+/** Returns the objects that keep a sandbox from the other sandboxes. `link` is the name of its port on the bridge. */
+export function closedPort(link: string, addresses: readonly IpAddress[]): readonly KernelObject[] {
+  const sources = addresses.map((address) => portElement(`sources${familyOf(address)}`, [link, address]));
+  return [portElement("closed", [link]), ...sources];
 }

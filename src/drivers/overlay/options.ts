@@ -94,7 +94,7 @@ export function mtuProblem(
   if (fitting >= least) return undefined;
   const needs = `needs an MTU of at least ${between + least - fitting} between the hosts, not ${between}`;
   return network.ipv6
-    ? `an overlay network with IPv6 ${needs}: raise the MTU, or create the network without IPv6`
+    ? `an overlay network with IPv6 ${needs}: raise the MTU, or use a network without IPv6`
     : `an overlay network ${needs}`;
 }
 

@@ -1,13 +1,19 @@
 import {
   addressPart,
+  contains,
   deepEqual,
   familyOf,
   type Id,
   type InterfaceAddress,
+  type IpAddress,
+  ipv4FromMac,
   isIpv4,
+  isNodeMac,
+  type MacAddress,
   macFromIpv4,
   macFromIpv6,
   nodeMac,
+  WeftError,
 } from "../../core/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import type { JoinAnswer } from "../answers.ts";
@@ -122,13 +128,14 @@ export class OverlayDriver extends NativeDriver {
 
   /**
    * Other machines remember which MAC address an IP address has. The next endpoint with the same IP address also gets the
-   * same MAC address, so they reach it at once.
+   * same MAC address, so they reach it at once. Throws INVALID_MAC.
    */
   override async createEndpoint(
-    _network: DriverNetwork,
+    network: DriverNetwork,
     { addresses, macAddress }: DriverEndpoint,
   ): Promise<EndpointAnswer> {
     const [first] = addresses.map(addressPart).sort((a, b) => familyOf(a) - familyOf(b));
+    if (macAddress !== undefined) refuseReservedMac(macAddress, network, first);
     if (macAddress !== undefined || first === undefined) return {};
     return { macAddress: isIpv4(first) ? macFromIpv4(first) : macFromIpv6(first) };
   }
@@ -157,9 +164,12 @@ export class OverlayDriver extends NativeDriver {
     join: DriverJoin,
     { hostAddresses = [] }: JoinAnswer,
   ): readonly Wanted[] {
+    const closing = isClosed(network)
+      ? closedPort(hostLinkName(endpoint.id), endpoint.addresses.map(addressPart))
+      : [];
     return [
       ...this.#hostPart(network, hostAddresses),
-      ...(isClosed(network) ? [{ object: closedPort(hostLinkName(endpoint.id)) }] : []),
+      ...closing.map((object) => ({ object })),
       ...this.#bridge.planEndpoint(bridged(network), endpoint, join),
     ];
   }
@@ -213,6 +223,17 @@ export class OverlayDriver extends NativeDriver {
     parts.set(key, part);
     return part;
   }
+}
+
+/** The other hosts would ignore an endpoint with a MAC address that weft gives to a host or to another endpoint. */
+function refuseReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAddress | undefined): void {
+  const origin = ipv4FromMac(mac);
+  const isOthers = origin !== undefined && origin !== own && pools.some(({ pool }) => contains(pool, origin));
+  if (!isNodeMac(mac) && !isOthers) return;
+  throw new WeftError(
+    "INVALID_MAC",
+    `invalid MAC address ${mac}: this overlay network keeps it for ${isOthers ? `the container with the address ${origin}` : "a node"}: choose another one`,
+  );
 }
 
 function bridged(network: DriverNetwork, hostAddresses?: readonly InterfaceAddress[]): DriverNetwork {

@@ -27,6 +27,6 @@ function narrow(Check: string, mtu: number, linkMtu: number): Finding {
     Check,
     Level: "warning",
     Found: `packets of more than ${mtu} bytes are lost, although this host's link allows ${linkMtu}`,
-    Advice: `overlay networks use smaller packets and work. Other programs may hang: give the link, or the route, an MTU of ${mtu}, or let the ICMP errors of routers through`,
+    Advice: `overlay networks use smaller packets, as far as their IPv6 allows. Other programs may hang: give the link, or the route, an MTU of ${mtu}, or let the ICMP errors of routers through`,
   };
 }

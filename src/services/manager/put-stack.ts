@@ -1,12 +1,12 @@
 import type { ServiceSpec, StackChange } from "../../api/index.ts";
-import { mtuProblemIn, type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
+import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
-import { nameWarnings } from "./name-warnings.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
+import { serviceWarnings } from "./service-warnings.ts";
 
 /** The networks and services that a stack should have. */
 export interface StackRequest {
@@ -41,13 +41,9 @@ export function putStack(
   // Networks with a chosen subnet come first, so that weft does not give their subnet to another network.
   const networks = stack.networks
     .toSorted((a, b) => b.subnets.length - a.subnets.length)
-    .map((network) => {
-      const change = changeOf("network", network.name, () =>
-        putNetwork(transaction, parts, stack.name, network),
-      );
-      const problem = mtuProblemIn(transaction, network);
-      return problem === undefined ? change : { ...change, Warnings: [problem] };
-    });
+    .map((network) =>
+      changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
+    );
 
   // A port can move to a service that comes earlier in the list. So the port's holder is out of the records until its own turn.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
@@ -75,7 +71,7 @@ function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChan
 function withWarnings(reader: StoreReader, change: StackChange): StackChange {
   const Warnings = serviceTable
     .find(reader, "name", change.Name.toLowerCase())
-    .flatMap((service) => nameWarnings(reader, service));
+    .flatMap((service) => serviceWarnings(reader, service));
   return Warnings.length === 0 ? change : { ...change, Warnings };
 }
 

@@ -149,6 +149,7 @@ const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly s
       "closed br-net,br-net",
       "closed vx-net",
       "closed veth-e",
+      "sources4 veth-e,10.88.0.3",
     ],
   ],
   [
@@ -263,6 +264,10 @@ test("endpoints get a MAC address that is made from their IP address, unless the
   assert.deepEqual(await answer("fd88::3/64", "10.88.0.3/24"), { macAddress: chosen });
   assert.match(String((await answer("fd88::3/64")).macAddress), /^06:/);
   assert.deepEqual(await driver.createEndpoint(network, endpoint), {});
+  const choose = (mac: string) => driver.createEndpoint(network, { ...endpoint, macAddress: parseMac(mac) });
+  await assert.rejects(choose("02:57:00:00:00:77"), /keeps it for a node/);
+  await assert.rejects(choose("02:42:0a:58:00:04"), /keeps it for the container with the address 10.88.0.4/);
+  for (const mac of ["02:57:00:01:00:77", "02:42:ac:11:00:02"]) assert.deepEqual(await choose(mac), {});
   assert.equal(nodeMac(258), "02:57:00:00:01:02");
 });
 

@@ -118,11 +118,18 @@ test("a deployment warns if tasks that have to get ready look for each other und
   }
 });
 
-test("a deploy warns of a network for which the way between the nodes is too narrow", async () => {
+test("a deploy warns of a service whose network needs larger packets than a node carries", async () => {
   const world = new ServiceWorld();
   await world.addNode({ mtu: 1280 });
   const networks = [net, { ...net, name: "plain", ipv6: false }];
-  const [dual, plain] = await world.services.deploy({ ...stack, networks, services: [] });
-  assert.match(String(dual?.Warnings), /1330 between the hosts, not 1280: .* without IPv6$/);
-  assert.equal(plain?.Warnings, undefined);
+  const changes = await world.services.deploy({
+    ...stack,
+    networks,
+    services: [a, service("b", 82, "plain")],
+  });
+  const warned = changes.flatMap(({ Name, Warnings = [] }) => Warnings.map((text) => `${Name}: ${text}`));
+  assert.match(
+    warned.join("\n"),
+    /^a: network net may lose .* 1330 between the hosts, not 1280: .* without IPv6$/,
+  );
 });

@@ -1,11 +1,22 @@
 import type { ServiceSpec } from "../../api/index.ts";
-import { overlayTable } from "../../cluster/index.ts";
+import { mtuProblemIn, overlayTable } from "../../cluster/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, virtualTable } from "../records.ts";
 
-/** Returns what a user should know about the names of a service that is in the records. */
-export function nameWarnings(reader: StoreReader, service: ServiceRecord): string[] {
-  return [...sharedNames(reader, service), ...unreadyPeers(service.spec)];
+/** Returns what a user should know about a service that is in the records. */
+export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
+  return [...sharedNames(reader, service), ...unreadyPeers(service.spec), ...narrowNetworks(reader, service)];
+}
+
+/** A network may be older than the node whose way is too narrow for it. */
+function narrowNetworks(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
+  return virtualTable.list(reader, id).flatMap(({ network }) => {
+    const overlay = overlayTable.get(reader, network);
+    if (overlay === undefined) return [];
+    const ipv6 = overlay.subnets.some(({ family }) => family === 6);
+    const problem = mtuProblemIn(reader, { options: overlay.options, ipv6 });
+    return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;
+  });
 }
 
 /**
