@@ -191,15 +191,15 @@ async function openHost(options: HostOptions): Promise<OpenHost> {
 }
 
 /**
- * Creates the predefined networks. If the host leaves no subnet for `bridge`, the daemon starts without this network and tries again:
- * all other networks work, and the host's links may change.
+ * Creates the predefined networks. If the host leaves no subnet for `bridge`, or uses the configured one, the daemon starts without
+ * this network and tries again: all other networks work, and the host's links may change.
  */
 async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<void> {
   const create = () => controller.ensurePredefined(predefinedNetworks(config));
   try {
     await create();
   } catch (error) {
-    if (!isWeftError(error, "POOLS_EXHAUSTED")) throw error;
+    if (!isWeftError(error, "POOLS_EXHAUSTED") && !isWeftError(error, "POOL_OVERLAP")) throw error;
     const job = jobs.add("network bridge");
     job.fail(error);
     void job.retry({ pauseMs: 1000 }, create);

@@ -200,7 +200,9 @@ export class Tables {
     const other = nameOrId === "default" ? this.predefined("bridge") : undefined;
     const record = id === undefined ? other : this.networks.get(id);
     if (record === undefined || record.state === "deleting") {
-      throw new WeftError("NETWORK_NOT_FOUND", `network ${nameOrId} not found`);
+      // The user may not have named this network at all, because it is the default.
+      const advice = nameOrId === "bridge" ? ": name another network, or see weft doctor" : "";
+      throw new WeftError("NETWORK_NOT_FOUND", `network ${nameOrId} not found${advice}`);
     }
     return record;
   }

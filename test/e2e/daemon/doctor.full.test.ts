@@ -90,3 +90,22 @@ test("the daemon starts on a host that leaves no subnet free, and creates the ne
     },
     { started: false },
   ));
+
+test("the daemon starts on a host that uses the configured subnet, and says why the network bridge is missing", () =>
+  withDaemon(
+    async (daemon) => {
+      const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
+      ip("link add lan0 up type bridge");
+      ip("route add 10.9.0.0/24 dev lan0");
+      const config = join(daemon.folder, "weft.json");
+      writeFileSync(config, JSON.stringify({ bip: "10.9.0.1/24" }));
+      await daemon.start("--config", config);
+      assert.match(
+        (await complaints(daemon)).join(),
+        /network bridge: .* has 10\.9\.0\.0\/24 on its link lan0/,
+      );
+      ip("link del lan0");
+      await until("the network bridge exists", () => linksIn(daemon.netns).includes("weft0"));
+    },
+    { started: false },
+  ));
