@@ -33,3 +33,29 @@ for (const [what, fields, error] of cases)
     const { status, stderr } = await weft(["service", "scale", "-q", "web=2"], { service: { service } });
     assert.deepEqual([status, stderr], [error === "" ? 0 : 1, error]);
   });
+
+test("a command waits for each of its services, and then warns of their problems and closed ports", async () => {
+  const unsettled = new Set(["web", "db"]);
+  const service = async (name: string) =>
+    unsettled.delete(name)
+      ? { ...sampleWebService, Settled: false }
+      : {
+          ...sampleWebService,
+          Problems: [`${name} has a problem`],
+          ClosedPorts: [`${name} has a closed port`],
+        };
+  const { status, stderr } = await weft(["service", "scale", "-q", "web=2", "db=1"], {
+    service: { service },
+  });
+  assert.equal(status, 0);
+  assert.match(
+    stderr,
+    /web has a problem\n.*web has a closed port\n.*db has a problem\n.*db has a closed port\n$/,
+  );
+});
+
+test("a command with --detach does not wait", async () => {
+  const service = async () => ({ ...sampleWebService, Settled: false, Problems: ["no node fits"] });
+  const { status, stderr } = await weft(["service", "scale", "-d", "web=2"], { service: { service } });
+  assert.deepEqual([status, stderr], [0, ""]);
+});

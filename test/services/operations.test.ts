@@ -154,3 +154,23 @@ test("a creation and an update warn of an alias that is another service's name",
   const { Warnings } = await services.updateService("old", { ...Spec, ForceUpdate: 1 }, Version);
   assert.deepEqual(Warnings, [warning("old", "db")]);
 });
+
+test("tasks are listed by service and slot with the newest first, and a waiting task says what it waits for", async () => {
+  const { scene, services } = await twoHosts();
+  await services.createService(specOf("web", "front", { Replicas: 2 }));
+  await services.createService(specOf("db"));
+  await scene.pass(2);
+  const { Version } = await services.service("db");
+  const Sandbox = { Command: { Args: ["serve", "anew"] }, Networks: [{ Network: "front" }] };
+  await services.updateService("db", specOf("db", "front", { Sandbox }), Version);
+  await scene.pass(0.5);
+  const rows = (await services.clusterTasks({})).map(({ Service, Slot, DesiredState, Message }) =>
+    `${Service}.${Slot} ${DesiredState} ${Message}`.trimEnd(),
+  );
+  assert.deepEqual(rows, [
+    "db.1 running it waits until the task before it has ended",
+    "db.1 shutdown",
+    "web.1 running",
+    "web.2 running",
+  ]);
+});
