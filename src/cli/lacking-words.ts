@@ -18,6 +18,7 @@ const topLevel: Advice = {
   volume: "weft manages no volumes: mount a directory with -v",
   plugin: "weft installs no plugins, but uses the network plugins that run on this host",
   system: "use weft info, weft events or weft network prune",
+  compose: "use weft stack deploy, or docker compose with weft's networks after weft engine add docker",
   create: "use weft run -d, or weft sandbox create for a sandbox without a command",
   cp: "weft copies no files: mount a directory with -v, or use weft exec with tar",
   stats: "weft shows no use of resources: weft top lists a sandbox's processes",

@@ -126,28 +126,28 @@ export async function runCli(
   words: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
-  const argv = withoutContainerWord(words);
   const context = new CliContext(environment);
   try {
-    await perform(argv, context);
+    await perform(words, context);
     return 0;
   } catch (error) {
     if (!(error instanceof Error) || error.message !== "") await context.printError(error);
     if (error instanceof ExitError) return error.status;
     // The other exit statuses of `run` and `exec` belong to the command that they run, as with Docker.
-    const [name, subcommand] = commandsIn(argv);
+    const [name, subcommand] = commandsIn(withShortCommand(words));
     if (["run", "exec"].includes((name === "lab" ? subcommand : name) ?? ""))
       return startFailureNumber(error);
     return error instanceof UsageError ? 2 : 1;
   }
 }
 
-/** Parses `argv` and runs its command, but calls `check` with the command first. Throws the command's errors. */
+/** Parses a command line and runs its command, but calls `check` with the command first. Throws the command's errors. */
 async function perform(
-  argv: readonly string[],
+  words: readonly string[],
   context: CliContext,
   check: (command: Command) => void = () => {},
 ): Promise<void> {
+  const argv = withShortCommand(words);
   const [name] = commandsIn(argv);
   const program = weftProgram(context, name === "help" ? undefined : name).hook(
     "preAction",
@@ -216,11 +216,12 @@ Examples:
 
 Run \`weft COMMAND --help\` for more about a command.`;
 
-/** Turns Docker's long form of a command into the short one: `container stop` into `stop`, and `container ls` into `ps`. */
-function withoutContainerWord(argv: readonly string[]): readonly string[] {
+/** Turns Docker's long form of a command into the short one: `container ls` into `ps`, and `system info` into `info`. */
+function withShortCommand(argv: readonly string[]): readonly string[] {
   const commandWords = commandsIn(argv);
   const [first, second = "--help", ...rest] = commandWords;
-  if (first !== "container") return argv;
+  const isLong = first === "container" || (first === "system" && ["info", "events"].includes(second));
+  if (!isLong) return argv;
   const shortNames: Readonly<Record<string, string>> = { ls: "ps", list: "ps", remove: "rm" };
   return [...argv.slice(0, -commandWords.length), shortNames[second] ?? second, ...rest];
 }

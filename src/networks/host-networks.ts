@@ -175,7 +175,13 @@ export class HostNetworks implements NetworkOperations {
       ...identityKeys,
       driver: ({ driver }, value) => driver === value,
       label: ({ labels }, value) => hasLabel(labels, value),
-      scope: ({ scope }, value) => value === scope,
+      scope: {
+        read: (value) => {
+          // Docker calls the scope of overlay networks `swarm`.
+          const wanted = parseWord("scope", value === "swarm" ? "global" : value, ["local", "global"]);
+          return ({ scope }) => scope === wanted;
+        },
+      },
       type: {
         read: (value) => {
           const isBuiltin = parseWord("type", value, ["builtin", "custom"]) === "builtin";

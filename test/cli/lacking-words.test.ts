@@ -33,6 +33,7 @@ test("each word of Docker is either known to weft or has advice", () => {
 for (const [line, message] of [
   ["pull nginx", /^weft: unknown command 'pull': weft keeps no images: .*weft engine add\n$/],
   ["container pause web", /^weft: unknown command 'pause': use weft kill/],
+  ["compose up", /^weft: unknown command 'compose': use weft stack deploy/],
   ["swarm unlock", /^weft: unknown command 'unlock': weft does not lock/],
   ["swarm init --autolock=true", /^weft: unknown option '--autolock': weft does not lock/],
   ["swarm ca --rotate --ca-cert x", /^weft: unknown option '--ca-cert': /],
@@ -63,6 +64,9 @@ for (const [docker, own] of [
   ["service update web -d --env-add A=1 -- httpd -d", "service update -d --env A=1 web httpd -d"],
   ["stack rm --detach=false shop", "stack rm shop"],
   ["container ls -a", "ps -a"],
+  ["system info", "info"],
+  ["plan container rm -f web", "plan rm -f web"],
+  ["stack ls -f name=shop", "stack ls --filter name=shop"],
   ["container stop --timeout 3 web", "stop -t 3 web"],
 ] as const)
   test(`weft ${docker} does what weft ${own} does`, async () => {

@@ -307,3 +307,19 @@ test("down ends no process of its own container in place of a daemon in another 
     await once(sleeping, "exit");
   }
 });
+
+test("a plan lists each step once, also if the command names a thing twice", async () => {
+  const Steps = [{ Step: "signal", Object: "process 7", Value: { signal: "SIGKILL" } }] as const;
+  const plan = async () => ({ Status: 204, Answer: null, Steps: [...Steps] });
+  const { stdout } = await weft(["plan", "-f", "{{.Object}}", "rm", "-f", "web", "web"], {
+    service: { plan },
+  });
+  assert.equal(stdout, "process 7\n");
+});
+
+for (const subnets of ["0.0.0.0/24 0.0.0.0/24", "0.0.0.0/0 10.7.0.0/24", "fd07::/64 ::/0", "0::0/64 ::/80"])
+  test(`the subnets ${subnets} do not overlap, because an unspecified one means any free one`, async () => {
+    const options = subnets.split(" ").flatMap((subnet) => ["--subnet", subnet]);
+    const { status, stderr } = await weft(["network", "create", ...options, "web"]);
+    assert.equal(status, 0, stderr);
+  });

@@ -60,6 +60,8 @@ suite("the networks of a host", () => {
       await fixture.world.controller.createNetwork("overlay", "far", { options });
       const named = (scope: string) => networks.networks({ scope: [scope] }).map(({ Name }) => Name);
       assert.deepEqual(named("global"), ["far"]);
+      assert.deepEqual(named("swarm"), ["far"]);
+      assert.throws(() => named("cluster"), { code: "INVALID_OPTION" });
       assert.ok(named("local").includes("near"));
       assert.equal((await networks.network("far", { verbose: false })).Scope, "global");
     },

@@ -10,6 +10,7 @@ import { requireRoot, requireTerminal, runInForeground } from "../foreground/att
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 import { processOptions } from "../options/sandbox-options.ts";
 import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
+import { withSandboxOrTask } from "./own-task.ts";
 
 /** `weft exec`. */
 export function execCommand(command: Command, context: CliContext): void {
@@ -19,20 +20,21 @@ export function execCommand(command: Command, context: CliContext): void {
     .argument("<command...>", "Program and its arguments")
     .passThroughOptions()
     .addHelpText("after", examples)
-    .action(async (sandbox: string, args: readonly string[], options: ProcessValues) => {
-      const { client } = context;
+    .action(async (name: string, args: readonly string[], options: ProcessValues) => {
       const program = await foregroundProgram(context, args, options);
-      try {
-        await execInForeground(program, async (request) => {
-          const { Program, Args, Id, Process } = await client.execSandbox(sandbox, request);
-          return { program: Program, args: Args, id: Id, process: Process };
-        });
-      } catch (error) {
-        if (!isWeftError(error, "NO_COMMAND")) throw error;
-        // The sandbox has no container. The program gets its own, with the sandbox's network.
-        const Command = { ...program.request, OpenStdin: program.input };
-        await runInForeground(context, { NetworkMode: `container:${sandbox}`, AutoRemove: true, Command });
-      }
+      await withSandboxOrTask(context, name, async (sandbox) => {
+        try {
+          await execInForeground(program, async (request) => {
+            const { Program, Args, Id, Process } = await context.client.execSandbox(sandbox, request);
+            return { program: Program, args: Args, id: Id, process: Process };
+          });
+        } catch (error) {
+          if (!isWeftError(error, "NO_COMMAND")) throw error;
+          // The sandbox has no container. The program gets its own, with the sandbox's network.
+          const Command = { ...program.request, OpenStdin: program.input };
+          await runInForeground(context, { NetworkMode: `container:${sandbox}`, AutoRemove: true, Command });
+        }
+      });
     });
 }
 

@@ -3,6 +3,7 @@ import { logLinesOf } from "../../api/client/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
+import { withSandboxOrTask } from "./own-task.ts";
 
 /** The options of commands that print output. */
 export interface LogsOptions {
@@ -18,7 +19,9 @@ export function logsCommand(command: Command, context: CliContext): void {
   command.argument("<sandbox>", "Name or ID").option("-f, --follow", "Continue until the command exits");
   addLogOptions(command)
     .option("--until <time>", "Print only output before this time")
-    .action((name: string, options: LogsOptions) => printLogs(context, name, options));
+    .action((name: string, options: LogsOptions) =>
+      withSandboxOrTask(context, name, (sandbox) => printLogs(context, sandbox, options)),
+    );
 }
 
 /** Adds the options that `weft logs` and `weft service logs` share. */

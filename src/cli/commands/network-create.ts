@@ -111,9 +111,9 @@ function ipamConfigOf({
     subnet: parsePrefix(text),
     config: { Subnet: text },
   }));
-  if (
-    configs.some(({ subnet }, at) => configs.slice(0, at).some((former) => overlaps(former.subnet, subnet)))
-  )
+  // An unspecified address asks for any free subnet, which overlaps no other.
+  const named = configs.map(({ subnet }) => subnet).filter((subnet) => !/^(0\.0\.0\.0|::)\//.test(subnet));
+  if (named.some((subnet, at) => named.slice(0, at).some((former) => overlaps(former, subnet))))
     throw new UsageError("multiple overlapping subnet configuration is not supported");
 
   const configFor = (what: string, isInside: (subnet: Prefix) => boolean): Config => {

@@ -63,5 +63,6 @@ async function stepsOf(
         `cannot plan ${commandPath(command)}: only changes of networks and sandboxes can be planned`,
       );
   });
-  return client.steps;
+  // Each request is planned against the present state, so a second name for the same thing repeats its steps.
+  return [...new Map(client.steps.map((step) => [JSON.stringify(step), step])).values()];
 }

@@ -69,7 +69,7 @@ const stackListing: Listing<{ readonly Name: string; readonly Services: number }
 };
 
 function listCommand(command: Command, context: CliContext): void {
-  addColumnFilter(command, stackListing)
+  addColumnFilter(command, stackListing, "-f, --filter <key=value>")
     .description("List the stacks")
     .option("--format <format>", "json, or a template such as '{{.Name}}'")
     .action(async (options: ListingOptions) => {

@@ -3,6 +3,7 @@ import type { SandboxProcess } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
+import { withSandboxOrTask } from "./own-task.ts";
 
 const listing: Listing<SandboxProcess> = {
   columns: [
@@ -22,7 +23,9 @@ export function topCommand(command: Command, context: CliContext): void {
     .argument("<sandbox>", "Name or ID")
     .action(async (name: string, options: { readonly format?: string }) => {
       const render = listingRenderer(listing, options);
-      const processes = await context.client.sandboxProcesses(name);
-      await context.print(render(processes, 0));
+      await withSandboxOrTask(context, name, async (sandbox) => {
+        const processes = await context.client.sandboxProcesses(sandbox);
+        await context.print(render(processes, 0));
+      });
     });
 }

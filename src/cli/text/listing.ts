@@ -53,9 +53,13 @@ export function withFilter({ filter = {} }: ListingOptions, key: string, values:
 }
 
 /** Adds `--filter` to a listing that the daemon does not filter; see {@link filteredByColumns}. */
-export function addColumnFilter<Item>(command: Command, { columns }: Listing<Item>): Command {
+export function addColumnFilter<Item>(
+  command: Command,
+  { columns }: Listing<Item>,
+  flags = "--filter <key=value>",
+): Command {
   const keys = columns.map(({ name }) => name.toLowerCase()).join(", ");
-  return command.option("--filter <key=value>", `Filter by ${keys}`, collectFilters);
+  return command.option(flags, `Filter by ${keys}`, collectFilters);
 }
 
 /**

@@ -126,7 +126,7 @@ export async function fetchCa(
     if (ca !== undefined && digestOf(ca) === caDigest) return ca;
   } catch (error) {
     const cause = signal.aborted ? signal.reason : error;
-    const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}`;
+    const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}: check the address, and whether a firewall drops ${port}/tcp`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
   } finally {
     socket.destroy();

@@ -82,7 +82,11 @@ export class PoolTable {
    */
   allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): Slice {
     const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
-    if (size !== undefined && pools.length === 0) throw new WeftError("INVALID_POOL", "invalid address pool");
+    if (size !== undefined && pools.length === 0)
+      throw new WeftError(
+        "INVALID_POOL",
+        `invalid address pool: no default pool has room for a /${size}: ask for a smaller subnet, or name one`,
+      );
     const [excluded, avoided] = [this.#bitsOf(exclude), this.#bitsOf(avoid)];
     const lengths = new Set([0, ...avoided.map(({ length }) => length).sort((a, b) => a - b)]);
     for (const longestIgnored of lengths)

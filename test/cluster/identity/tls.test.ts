@@ -151,7 +151,10 @@ test("a joining node finds out that it talks to another cluster, or to no manage
   );
   const abort = new AbortController();
   const attempt = fetchCa(tokens.worker, host, await listen(silent), abort.signal);
-  await assert.rejects(attempt, { code: "MANAGER_UNREACHABLE", message: /too late$/ });
+  await assert.rejects(attempt, {
+    code: "MANAGER_UNREACHABLE",
+    message: /too late: check the address, and whether a firewall drops \d+\/tcp$/,
+  });
 
   const closed = createServer();
   const closedPort = await listen(closed);

@@ -121,7 +121,10 @@ describe("pool requests that are refused", () => {
       { pool: "10.0.0.0/8", family: 6 },
       parse("LocalDefault", "10.0.0.0/8", "", "the pool should be an IPv6 block"),
     ],
-    [{ pool: "0.0.0.0/8" }, "invalid address pool"],
+    [
+      { pool: "0.0.0.0/8" },
+      "invalid address pool: no default pool has room for a /8: ask for a smaller subnet, or name one",
+    ],
   ];
   for (const [init, message] of cases) {
     it(message, () => {

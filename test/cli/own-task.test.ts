@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WeftError } from "../../src/core/index.ts";
+import { sampleSummary } from "../api/fake-service.ts";
+import { weft } from "./cli-fixture.ts";
+
+const id = "0123456789ab";
+const names = [
+  `web.1.${id}`,
+  `web.10.${id}`,
+  `db.2.${id}`,
+  `agent.${id}`,
+  `cache.1.${id}`,
+  "cache",
+  "my.box",
+];
+
+const service = {
+  sandboxes: () => names.map((Name) => ({ ...sampleSummary, Name })),
+  sandboxProcesses: async (name: string) => {
+    if (!names.includes(name)) throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${name}`);
+    return [];
+  },
+};
+
+for (const [name, used, message] of [
+  ["web.1", `web.1.${id}`, /^$/],
+  ["web.10", `web.10.${id}`, /^$/],
+  ["db", `db.2.${id}`, /db is a service: weft uses only its task db\.2\./],
+  ["agent", `agent.${id}`, /agent is a service/],
+  ["cache", "cache", /^$/],
+  ["web", "web", /no such sandbox: web\n/],
+  ["db.1", "db.1", /no such sandbox/],
+  ["my", "my", /no such sandbox/],
+] as const)
+  test(`${name} in the place of a sandbox means ${used}`, async () => {
+    const { stderr, calls } = await weft(["top", name], { service });
+    assert.equal(calls.findLast(([operation]) => operation === "sandboxProcesses")?.[1], used);
+    assert.match(stderr, message);
+  });
