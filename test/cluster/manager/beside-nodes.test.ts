@@ -1,0 +1,60 @@
+// The rule: an automatic subnet avoids what each node uses, unless workers claim so much that no subnet is left.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { besideNodes } from "../../../src/cluster/manager/beside-nodes.ts";
+import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
+import { overlaps, parseAddress, parsePrefix, WeftError } from "../../../src/core/index.ts";
+import { parseAddressPools } from "../../../src/ipam/index.ts";
+
+/** What matters of a node. A prefix that ends with ">" is a route. */
+function node(
+  hostname: string,
+  role: NodeRecord["role"],
+  prefixes: readonly string[],
+  address = "192.0.2.1",
+  vtep = address,
+) {
+  const those = (isRoute: boolean) =>
+    prefixes.filter((one) => one.endsWith(">") === isRoute).map((one) => parsePrefix(one.replace(">", "")));
+  const used = { taken: those(false), routed: those(true) };
+  const part: Partial<NodeRecord> = {
+    hostname,
+    role,
+    used,
+    address: parseAddress(address),
+    vtep: parseAddress(vtep),
+  };
+  return part as NodeRecord; // besideNodes() reads no other field
+}
+
+/** Chooses one of the four subnets of 10.0.0.0/22, of which other networks have the first `held`. */
+function choose(nodes: readonly NodeRecord[], held = 0): string {
+  const pools = parseAddressPools([{ base: "10.0.0.0/22", size: 24 }])[4];
+  const subnets = [0, 1, 2, 3].slice(held).map((third) => parsePrefix(`10.0.${third}.0/24`));
+  return besideNodes(nodes, pools, ({ taken, routed }) => {
+    const free = subnets.find((subnet) => ![...taken, ...routed].some((one) => overlaps(one, subnet)));
+    if (free === undefined) throw new WeftError("POOLS_EXHAUSTED", "none is free");
+    return free;
+  });
+}
+
+test("a subnet avoids each node's prefixes, routes, address and tunnel address", () => {
+  const boss = node("boss", "manager", ["10.0.0.2/32"]);
+  assert.equal(choose([boss, node("a", "worker", ["10.0.1.128/25>"])]), "10.0.2.0/24");
+  assert.equal(choose([boss, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
+});
+
+test("only the worker that blocks the most is passed over when nothing is left", () => {
+  const nodes = [node("honest", "worker", ["10.0.0.2/32"]), node("liar", "worker", ["10.0.0.0/22"])];
+  assert.equal(choose(nodes), "10.0.1.0/24");
+});
+
+test("a manager always counts, and so does a worker that blocks only half of the pools", () => {
+  const boss = node("boss", "manager", ["10.0.0.0/22"]);
+  assert.throws(
+    () => choose([node("a", "worker", ["10.0.0.2/32"]), boss]),
+    /node boss is connected to 10.0.0.0\/22/,
+  );
+  const half = node("a", "worker", ["10.0.2.1/32", "10.0.2.2/32", "10.0.3.1/32"]);
+  assert.throws(() => choose([half], 2), { code: "POOLS_EXHAUSTED" });
+});
