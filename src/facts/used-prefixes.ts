@@ -6,6 +6,7 @@ import {
   isLinkLocal,
   isLoopback,
   type Prefix,
+  parseAddress,
   prefixOf,
 } from "../core/index.ts";
 import type { HostFacts } from "./host-facts.ts";
@@ -29,7 +30,7 @@ export function usedPrefixes(
   const specific = routes.filter(isSpecific);
   const machines = [
     ...others,
-    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address),
+    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => unmapped(address)),
     ...routes.flatMap(({ gateways }) => gateways),
   ];
   const taken = new Set([
@@ -44,6 +45,11 @@ export function usedPrefixes(
 /** Returns the prefix that has only this address. */
 export function addressPrefix(address: IpAddress): Prefix {
   return prefixOf(address, bitsOf(familyOf(address)));
+}
+
+/** A host reaches ::ffff:a.b.c.d by IPv4 (RFC 4291 §2.5.5.2). */
+function unmapped(address: IpAddress): IpAddress {
+  return parseAddress(address.replace(/^::ffff:(?=.*\.)/, ""));
 }
 
 /** No network hides a loopback or link-local address. */

@@ -43,6 +43,15 @@ function listed(facts: LinuxFacts): readonly string[] {
   return [...taken, ...routed.map((one) => `${one}>`)].sort();
 }
 
+test("a name server with an IPv4-mapped address takes its IPv4 address", () => {
+  const facts = {
+    hostSubnets: () => [],
+    hostRoutes: () => [],
+    resolvConf: () => "nameserver ::ffff:10.0.0.2\n",
+  };
+  assert.deepEqual(usedPrefixes(facts, []).taken, ["10.0.0.2/32"]);
+});
+
 test("the used prefixes follow the addresses, routers and routes of all tables", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));

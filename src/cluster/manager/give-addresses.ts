@@ -11,6 +11,7 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
 import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
+import { statusOf } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
 import { recallAddresses } from "./remove-overlay.ts";
@@ -76,7 +77,7 @@ export async function withFreeAddresses<T>(
       if (overlay === undefined) throw error; // the same transaction wanted to create the network
       const failed = attempts.get(overlay.id) ?? 0;
       const triesAgain = failed === 0 ? mayRecall() : failed < recallAttempts;
-      if (!triesAgain) throw isFull ? withLargestHolder(store, overlay, error) : error;
+      if (!triesAgain) throw isFull ? withHolders(store, overlay, error) : error;
       if (failed === 0) await store.transact((transaction) => recallAddresses(transaction, overlay.id));
       attempts.set(overlay.id, failed + 1);
     }
@@ -123,14 +124,21 @@ function quotaOf(
   return Math.min(mostAddresses, share + needed);
 }
 
-function withLargestHolder(reader: StoreReader, { id }: OverlayRecord, cause: WeftError): WeftError {
+/** Names the node with the most addresses, and the nodes that cannot give their spare ones back. */
+function withHolders(reader: StoreReader, { id }: OverlayRecord, cause: WeftError): WeftError {
   const counts = holdersOf(reader, id);
   const [largest] = nodeTable
     .list(reader)
     .toSorted((a, b) => (counts.get(b.id) ?? 0) - (counts.get(a.id) ?? 0));
   const count = largest && counts.get(largest.id);
   if (count === undefined) return cause;
-  return new WeftError(cause.code, `${cause.message}: node ${largest?.hostname} has the most, ${count}`, {
-    cause,
-  });
+  const silent = nodeTable
+    .list(reader)
+    .filter((node) => counts.has(node.id) && statusOf(reader, node.id).state !== "ready")
+    .map(
+      ({ hostname }) =>
+        `; node ${hostname} is not ready and keeps its spare addresses: start it, or remove it`,
+    );
+  const holders = `node ${largest?.hostname} has the most, ${count}${silent.join("")}`;
+  return new WeftError(cause.code, `${cause.message}: ${holders}`, { cause });
 }

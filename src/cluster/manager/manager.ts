@@ -208,7 +208,8 @@ export class Manager implements ManagerParts {
   }
 
   /** Creates an overlay network; see addOverlay() for what it throws. */
-  createOverlay(request: OverlayRequest): Promise<OverlayRecord> {
+  async createOverlay(request: OverlayRequest): Promise<OverlayRecord> {
+    await this.addressReports.untilComplete(); // a node may use a subnet that the records lack
     return this.store.transact((transaction) => addOverlay(transaction, this, request));
   }
 

@@ -230,7 +230,8 @@ function checkedName(name: string): string {
   );
 }
 
-function checkedFacts(
+/** Returns a node's facts as its record has them. Throws if the `others` could not work with them. */
+export function checkedFacts(
   { Version, Address, DataAddress, Subnets, Used, Mtu, HasEtcd }: NodeFacts,
   others: readonly NodeRecord[],
 ): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "used" | "mtu" | "hasEtcd"> {

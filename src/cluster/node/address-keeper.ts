@@ -1,4 +1,4 @@
-import { type Job, type Jobs, WeftError } from "../../core/index.ts";
+import { type Clock, type Id, type Job, type Jobs, shortId, WeftError, waitUntil } from "../../core/index.ts";
 import type { OverlayRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller } from "../manager-route.ts";
@@ -11,12 +11,18 @@ export interface AddressKeeperInit {
   readonly managers: ManagerCaller;
   readonly ipam: NodeIpam;
   readonly jobs: Jobs;
+  readonly clock: Clock;
   /** Whether the node's records are those that a manager has now. */
   readonly isFollowing: () => boolean;
+  /** Tells the managers which subnets this host uses. */
+  readonly tellFacts: () => Promise<void>;
 }
 
 /** How often a node compares its addresses with the managers' records, in ms. */
 const compareEveryMs = 5000;
+/** How long after the daemon's start a new endpoint waits for the first comparison, and how often it looks, in ms. */
+const firstComparisonWithinMs = 2000;
+const checkEveryMs = 20;
 
 /**
  * Keeps the managers' records of this node's addresses true. They differ from the node's own after a backup or a snapshot has replaced
@@ -27,10 +33,24 @@ export class AddressKeeper {
   /** Fails with ADDRESS_IN_USE while this node and another holder use the same address. */
   readonly job: Job;
   #owesReport = false;
+  #hasCompared = false;
+  /** In ms of the monotonic clock. */
+  readonly #started: number;
 
   constructor(init: AddressKeeperInit) {
     this.#init = init;
     this.job = init.jobs.add("addresses");
+    this.#started = init.clock.monotonic();
+  }
+
+  /**
+   * Resolves when the node may use its spare addresses. Its store may be a snapshot, and another node may have got them since. The wait
+   * is short, because containers have to start without a manager too.
+   */
+  async untilCompared(): Promise<void> {
+    const { clock } = this.#init;
+    const withinMs = this.#started + firstComparisonWithinMs - clock.monotonic();
+    if (withinMs > 0) await waitUntil(clock, { withinMs, everyMs: checkEveryMs }, () => this.#hasCompared);
   }
 
   /** Compares the addresses until the jobs end. */
@@ -45,13 +65,15 @@ export class AddressKeeper {
   }
 
   async #keep(): Promise<void> {
-    const { records, managers, isFollowing } = this.#init;
+    const { records, managers, isFollowing, tellFacts } = this.#init;
     if (!isFollowing()) return;
     const owesReport = this.#owesReport;
     const duplicates: string[] = [];
     for (const overlay of records.overlays) duplicates.push(...(await this.#claim(overlay)));
+    this.#hasCompared = true;
     if (owesReport) {
       this.#owesReport = false;
+      await tellFacts().catch(() => {}); // the job for the facts tries again, and reports its failure
       await managers.call(managerRoutes.addressesTold).catch(() => {}); // the manager waits only some seconds
     }
     if (duplicates.length > 0)
@@ -69,14 +91,20 @@ export class AddressKeeper {
       const holderOf = records.addresses.holderOf.bind(records.addresses, id);
       if (ipam.addressesIn(pool).every((address) => holderOf(address) === records.member?.node)) continue;
       for (const address of await ipam.claim(pool)) {
-        const holder = holderOf(address);
-        const hostname = holder && records.node(holder)?.hostname;
-        const other = hostname === undefined ? "elsewhere" : `on node ${hostname}`;
+        const other = this.#placeOf(holderOf(address));
         duplicates.push(
           `address ${address} of network ${name} is in use on node ${records.own?.hostname} and ${other}`,
         );
       }
     }
     return duplicates;
+  }
+
+  /** A holder that is no node belongs to a feature, and only managers know its name. */
+  #placeOf(holder: Id | undefined): string {
+    if (holder === undefined) return "elsewhere";
+    const hostname = this.#init.records.node(holder)?.hostname;
+    const id = shortId(holder);
+    return hostname === undefined ? `by ${id} (see weft inspect ${id} on a manager)` : `on node ${hostname}`;
   }
 }

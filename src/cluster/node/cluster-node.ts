@@ -24,7 +24,7 @@ import type { Goodbye } from "../protocol.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
 import { Managers } from "./managers.ts";
-import type { ManagerAddress, MemberRecord } from "./member-record.ts";
+import type { MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import type { NodeLog } from "./node-log.ts";
@@ -32,7 +32,7 @@ import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
 import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
-import { rejoin } from "./rejoin.ts";
+import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
 
@@ -54,15 +54,6 @@ export interface ClusterNodeInit {
 
 /** What the user chose for a new cluster. */
 export type InitOptions = ClusterOptions & HostAddresses;
-
-/** What the user chose for a host that joins a cluster. */
-export interface JoinOptions {
-  /** Not needed by a node whose manager has moved. */
-  readonly token?: string | undefined;
-  readonly manager: ManagerAddress;
-  readonly advertise?: string | undefined;
-  readonly dataPath?: string | undefined;
-}
 
 /** An endpoint of an overlay network, with the host name of its node. */
 export type NodeEndpoint = RemoteRecord & { readonly hostname: string };
@@ -95,6 +86,7 @@ export class ClusterNode {
       random,
       records: this.#records,
       ask: (network, request) => this.managers.call(managerRoutes.assignAddresses, request, network),
+      untilUsable: () => this.#session?.addresses.untilCompared(),
       onIpamError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
@@ -186,7 +178,7 @@ export class ClusterNode {
    */
   async join({ token, manager, advertise, dataPath }: JoinOptions): Promise<MemberRecord> {
     if (this.#session !== undefined)
-      return rejoin(this.#init, this.#quorumParts, { manager, advertise, dataPath });
+      return rejoin(this.#init, this.#quorumParts, { token, manager, advertise, dataPath });
     if (token === undefined)
       throw new WeftError(
         "INVALID_JOIN_TOKEN",
@@ -264,10 +256,11 @@ export class ClusterNode {
     return this.#session?.role.manager !== undefined;
   }
 
-  /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
+  /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM and NODE_CLONED. */
   get manager(): Manager {
-    const { manager } = this.#joined.role;
-    if (manager !== undefined) return manager;
+    const { role, removal } = this.#joined;
+    if (role.manager !== undefined) return role.manager;
+    if (isWeftError(removal, "NODE_CLONED")) throw removal;
     if (this.#records.own?.role === "manager")
       throw new WeftError(
         "NO_QUORUM",
@@ -280,8 +273,9 @@ export class ClusterNode {
     throw new WeftError("NOT_A_MANAGER", `this node is a worker: run this command on a manager${which}`);
   }
 
-  /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster. */
+  /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster, or is a clone. */
   async health(): Promise<NodeHealth | undefined> {
+    if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // its silent nodes would only hide that cause
     return this.#session && healthOf(this.#quorumParts, this);
   }
 

@@ -57,6 +57,12 @@ export class FactsKeeper {
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 
+  /** As {@link keep}, but looks at the host again even if it has just done so. */
+  keepNow(): Promise<void> {
+    this.#found = undefined;
+    return this.keep();
+  }
+
   /** No other manager can refuse the clone of a sole manager. But then a manager still answers at the address that this host lacks. */
   async #isClonedManager({ membership, address }: NodeRecord): Promise<boolean> {
     const { facts, managers } = this.#init;

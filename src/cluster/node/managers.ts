@@ -52,6 +52,7 @@ export class Managers implements ManagerCaller {
   #basis = "";
   /** Tells this daemon from one on a copy of this host. */
   readonly #daemon: Id;
+  #cloned: WeftError | undefined;
 
   constructor(init: ManagersInit) {
     this.#init = init;
@@ -64,7 +65,13 @@ export class Managers implements ManagerCaller {
     body?: Body,
     reference?: string,
   ): Promise<Answer> {
+    if (this.#cloned !== undefined) return Promise.reject(this.#cloned);
     return this.#ask((manager) => manager.call(route, body, reference));
+  }
+
+  /** Lets each further {@link call} fail with `error`. A manager would take a clone's words for the node's while the node restarts. */
+  silenceClone(error: WeftError): void {
+    this.#cloned = error;
   }
 
   /** Returns the connection to one manager. Throws NOT_A_MANAGER for an unknown node. */

@@ -17,6 +17,7 @@ import { type HostFacts, usedPrefixes } from "../../facts/index.ts";
 import { mostUsedPrefixes, type NodeFacts } from "../protocol.ts";
 import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
+import type { NodeRecords } from "./node-records.ts";
 import { summarise, withoutNested } from "./summarise.ts";
 
 /** The parts of a host that {@link nodeFacts} asks. */
@@ -28,6 +29,8 @@ export interface FactSources {
   readonly nameservers?: readonly IpAddress[];
   /** Without it, the host's own networks are left out. */
   readonly controller?: Pick<Controller, "networks">;
+  /** Without them, all overlay networks are left out. */
+  readonly records?: Pick<NodeRecords, "overlays">;
 }
 
 /**
@@ -58,11 +61,15 @@ export async function nodeFacts(
   };
 }
 
-/** Returns what overlay networks have to avoid on this host, which includes its other networks. */
-function usedOf({ facts, nameservers = [], controller }: FactSources): NodeFacts["Used"] {
+/**
+ * Returns what overlay networks have to avoid on this host. That includes its other networks, and each overlay network that still has
+ * containers here although a restore has taken it from the managers' records.
+ */
+function usedOf({ facts, nameservers = [], controller, records }: FactSources): NodeFacts["Used"] {
   const { taken, routed } = usedPrefixes(facts, nameservers);
+  const isForgotten = (network: string) => records?.overlays.every(({ id }) => id !== network);
   const pools = (controller?.networks() ?? [])
-    .filter(({ driver }) => driver !== "overlay")
+    .filter(({ id, driver, joined }) => driver !== "overlay" || (joined && isForgotten(id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0); // a network without IPAM has all addresses
   return {

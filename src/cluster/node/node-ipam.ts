@@ -37,6 +37,8 @@ export type HeldAddresses = z.infer<typeof HeldAddresses>;
 export interface NodeIpamParts {
   /** Asks a manager for addresses. Throws MANAGER_UNREACHABLE and the manager's errors. */
   readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
+  /** Resolves when the addresses in the node's store may be used. */
+  readonly untilUsable?: () => Promise<void> | undefined;
   /** Writes the record of a pool to the node's store. Undefined deletes it. */
   readonly save: (pool: PoolId, record: HeldAddresses | undefined) => Promise<void>;
   /** Reports that the spare addresses could not be filled up, which the next request tries again. */
@@ -173,6 +175,7 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #takeSpare(pool: PoolId): Promise<IpAddress> {
+    await this.#parts.untilUsable?.();
     try {
       if (this.#spare(pool).length === 0) await this.#ask(pool, [], enoughSpare, true);
     } catch (error) {
@@ -185,6 +188,7 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #takeChosen(pool: PoolId, address: IpAddress): Promise<IpAddress> {
+    await this.#parts.untilUsable?.();
     const isTaken = () => this.#usedIn(pool).has(address) || this.#recordOf(pool).host === address;
     if (!isTaken() && !this.#recordOf(pool).all.includes(address)) await this.#ask(pool, [address], 0, true);
     if (isTaken())

@@ -41,6 +41,8 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   readonly random: Random;
   /** Called when the host cannot get spare addresses, although a manager answers. */
   readonly onIpamError: (error: unknown) => void;
+  /** Resolves when the host may use the addresses in its store. */
+  readonly untilUsable: () => Promise<void> | undefined;
   /** Return undefined while this host takes no part in a cluster. */
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
@@ -67,13 +69,14 @@ export class NodeOverlay implements OverlayFacts {
   readonly #heard = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
-    const { store, clock, random, ask, onIpamError } = init;
+    const { store, clock, random, ask, onIpamError, untilUsable } = init;
     this.#init = init;
     this.peers = new IpsecPeers(new FolderStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
     const records = [...heldTable.entries(store)];
     this.ipam = new NodeIpam(
       {
         ask,
+        untilUsable,
         save: (pool, record) =>
           store.transact((transaction) => {
             if (record === undefined) heldTable.delete(transaction, pool);

@@ -1,5 +1,5 @@
 import type { Network, NetworkOptions } from "../../cnm/index.ts";
-import { type Id, type Job, type Jobs, namingPart } from "../../core/index.ts";
+import { type Id, type Job, type Jobs, namingPart, WeftError } from "../../core/index.ts";
 import { checkOverlayMtu, overlayOption } from "../../drivers/index.ts";
 import { mtuBetween, type OverlayRecord, overlayTable, retiredTable } from "../manager/records.ts";
 import { mostReleased } from "../protocol.ts";
@@ -72,6 +72,11 @@ export class OverlayKeeper {
     // The operator has removed the network by force, and another network may wait for its name.
     if (this.#init.records.all(retiredTable).has(network.id))
       for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
+    if (network.joined)
+      throw new WeftError(
+        "NETWORK_HAS_ENDPOINTS",
+        `the cluster no longer has network ${network.name}, as after a restore: remove or disconnect its containers on this host`,
+      );
     await network.delete();
   }
 

@@ -1,21 +1,32 @@
-import { compact, isWeftError } from "../../core/index.ts";
-import type { MemberRecord } from "./member-record.ts";
+import { compact, isWeftError, WeftError } from "../../core/index.ts";
+import { checkedFacts } from "../manager/nodes.ts";
+import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import { inCluster } from "./node-records.ts";
 import type { QuorumParts } from "./quorum.ts";
+
+/** What the user chose for a host that joins a cluster. */
+export interface JoinOptions {
+  /** Not needed by a node of the cluster. */
+  readonly token?: string | undefined;
+  readonly manager: ManagerAddress;
+  readonly advertise?: string | undefined;
+  readonly dataPath?: string | undefined;
+}
 
 /** How long the command waits for the manager's records, in ms. */
 const recordsWithinMs = 5000;
 
 /**
- * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and its own, if the host no longer has the
- * chosen ones. The node keeps its identity, and its containers keep their networks. Throws IN_CLUSTER if the node lacks nothing or the
+ * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and new ones of its own. A token means that
+ * the user takes the host for a new one, so then only a node that lacks an address changes.
+ * The node keeps its identity, and its containers keep their networks. Throws IN_CLUSTER if the node lacks nothing or the
  * address leads to another cluster, INVALID_OPTION, and the errors of Managers.moveTo(); then nothing has changed.
  */
 export async function rejoin(
   host: FactSources,
   { session, records }: QuorumParts,
-  { manager, advertise, dataPath }: Pick<MemberRecord, "manager" | "advertise" | "dataPath">,
+  { token, manager, advertise, dataPath }: JoinOptions,
 ): Promise<MemberRecord> {
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
@@ -24,12 +35,21 @@ export async function rejoin(
     () => false,
     () => true, // the next call throws the reason, unless the user has named another address
   );
-  if (!lacksManager && !lacksAddress) throw inCluster();
-
   const wanted = compact({ advertise, dataPath });
   const isChosen = Object.keys(wanted).length > 0;
+  if (!lacksManager && !lacksAddress) {
+    if (token !== undefined) throw inCluster();
+    if (!isChosen)
+      throw new WeftError(
+        "IN_CLUSTER",
+        "this node reaches its managers already, and needs no other address: there is nothing to do",
+      );
+  }
+
   const chosen = isChosen ? [] : (records.joined.chosen ?? []);
   const facts = await nodeFacts(host, { ...records.joined, manager, ...wanted, chosen });
+  const others = records.nodes.filter(({ id }) => id !== records.joined.node);
+  checkedFacts(facts, others);
   try {
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {

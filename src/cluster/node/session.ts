@@ -57,7 +57,7 @@ export class Session {
   readonly paths: Paths;
   readonly remotes: RemoteEndpoints;
   readonly follower: RecordFollower;
-  readonly #addresses: AddressKeeper;
+  readonly addresses: AddressKeeper;
   readonly #heartbeats: Heartbeats;
   readonly #certificate: NodeCertificate;
   readonly #facts: FactsKeeper;
@@ -96,10 +96,11 @@ export class Session {
       onRecords: (news) => this.#onRecords(news),
       onRemoved: (error) => void this.#onRemoved(error),
     });
-    this.#addresses = new AddressKeeper({
+    this.addresses = new AddressKeeper({
       ...parts,
       ipam: init.overlay.ipam,
       isFollowing: () => this.follower.isFollowing,
+      tellFacts: () => this.#facts.keepNow(),
     });
     this.#heartbeats = new Heartbeats({ ...parts, stream: this.follower.job, words: () => this.#words() });
     this.#certificate = new NodeCertificate({ ...parts, role: this.role, heartbeats: this.#heartbeats.job });
@@ -149,7 +150,7 @@ export class Session {
     );
     repeat("silent hosts", probeEveryMs, () => this.remotes.probe());
     this.follower.run();
-    this.#addresses.run();
+    this.addresses.run();
     this.#heartbeats.run();
   }
 
@@ -242,7 +243,7 @@ export class Session {
 
   async #onRecords(news: RecordNews): Promise<void> {
     this.remotes.checkDoubted();
-    this.#addresses.onRecords(news);
+    this.addresses.onRecords(news);
     if (news.isOnlyAddresses) return;
     await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
     void this.update(); // further changes may arrive before it begins
@@ -252,6 +253,7 @@ export class Session {
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
     this.#init.records.isClone = error.code === "NODE_CLONED";
+    if (this.#init.records.isClone) this.managers.silenceClone(error);
     await this.#halt(false);
     await this.remotes.forgetAll();
   }
@@ -275,7 +277,7 @@ export class Session {
   #words(): Omit<Heartbeat, "Run"> {
     // While no manager answers, the missing records say nothing about this node. A manager that returns would move its new tasks.
     const isHeard = this.#heartbeats.job.failure === undefined;
-    const { failure } = this.#addresses.job;
+    const { failure } = this.addresses.job;
     return {
       KeysRevision: this.#gossip.keysRevision,
       CasRevision: this.#facts.casRevision,

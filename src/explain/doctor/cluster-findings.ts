@@ -44,7 +44,8 @@ export function clusterFindings({
 }
 
 const nodeAdvice: Readonly<Record<NodeState, string>> = {
-  ready: "do so on one of these nodes; weft ps there lists the containers with their addresses",
+  ready:
+    "do so on one of these nodes; weft network inspect NETWORK there lists the containers with their addresses",
   unready: "remove the cause on that node; it then takes tasks again by itself",
   away: "start weft there before the cluster's restart grace ends, or its tasks move",
   disconnected:

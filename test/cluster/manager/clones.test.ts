@@ -1,6 +1,7 @@
 // The rule: one identity has one host. The one that runs keeps it, and a copy is told how to become a new node.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { replaceEntries } from "../../../src/store/index.ts";
 import { MemoryHost } from "../node/memory-cluster.ts";
 import { ServiceScene } from "../node/service-scene.ts";
@@ -46,6 +47,7 @@ for (const [what, managers, number] of [
         `copy of node host${number}, which runs at 192.0.2.${number}: .* weft cluster leave --force`,
       ),
     );
+    assert.throws(() => copy.node.manager, { code: "NODE_CLONED" });
 
     await cluster.during(copy.node.leave({ force: true }));
     const token = scene.manager.authority.joinToken("worker");
@@ -80,3 +82,16 @@ for (const end of ["powerOff", "stop"] as const)
     assert.equal(scene.statusOf(3), "ready");
     assert.deepEqual(moved.failingJobs(), []);
   });
+
+test("a refused copy does not speak for the node while the original's daemon restarts", async () => {
+  const scene = await ServiceScene.create();
+  await scene.pass(2);
+  const copy = await copyOf(scene, scene.host(3));
+  await scene.pass(30);
+  await scene.host(3).stop();
+  await scene.pass(15);
+  await assert.rejects(scene.cluster.during(copy.node.managers.call(managerRoutes.addressesTold)), {
+    code: "NODE_CLONED",
+  });
+  assert.equal(await scene.cluster.during(copy.node.health()), undefined);
+});

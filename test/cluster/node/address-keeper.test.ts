@@ -101,3 +101,39 @@ test("a worker whose store went back in time uses no spare address that another 
   for (let i = 0; i < 8; i++) taken.push(...(await run(2)));
   assert.equal(new Set(taken).size, 2 * 9);
 });
+
+test("a worker whose store went back in time uses no such address right after its start either", async () => {
+  const { scene, run } = await withApp();
+  const [first = ""] = await run(2);
+  await scene.pass(1);
+  const goBack = snapshotOf(scene, scene.host(2));
+  const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
+  const taken = [...(await run(3, { ipv4Address: spare }))];
+  await goBack();
+  taken.push(...(await run(2)));
+  assert.equal(new Set(taken).size, 2 * 2);
+});
+
+test("a new network avoids the subnets of one that the manager has forgotten, while that has containers", async () => {
+  const scene = await ServiceScene.create();
+  const create = async (name: string) => {
+    const { node, controller } = scene.host(1);
+    await scene.cluster.during(node.createNetwork({ ...front, name, ipv6: true, subnets: [] }));
+    return controller
+      .network(name)
+      .info()
+      .pools.map(({ pool }) => pool);
+  };
+  const goBack = snapshotOf(scene, scene.host(1));
+  const subnets = await create("newer");
+  await scene.pass(1);
+  const { controller } = scene.host(2);
+  const endpoints = [{ network: controller.network("newer") }];
+  await scene.cluster.during(controller.createSandbox("box", { endpoints }));
+  await goBack();
+  subnets.push(...(await create("next")));
+  assert.equal(new Set(subnets).size, 4);
+  await scene.pass(5);
+  assert.equal(controller.network("next").name, "next");
+  assert.match(JSON.stringify(scene.host(2).failingJobs()), /no longer has network newer/);
+});

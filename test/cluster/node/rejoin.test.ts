@@ -64,3 +64,13 @@ test("a node that has its manager cannot join, and a host in no cluster needs a 
   await scene.cluster.during(scene.host(2).node.leave({ force: true }));
   await assert.rejects(scene.host(2).node.join({ manager }), /--token is missing/);
 });
+
+test("a node that lacks nothing takes an address of its own without a token, and is not told to leave", async () => {
+  const scene = await ServiceScene.create(2);
+  const { node, address } = scene.host(2);
+  const manager = { host: scene.host(1).address, port: 2377 };
+  const join = (more = {}) => scene.cluster.during(node.join({ manager, ...more }));
+  await assert.rejects(join(), /there is nothing to do$/);
+  await assert.rejects(join({ token: "WEFT-1-other", dataPath: address }), /run weft cluster leave first/);
+  assert.equal((await join({ dataPath: address })).dataPath, address);
+});

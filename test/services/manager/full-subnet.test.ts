@@ -38,3 +38,21 @@ for (const subnet of ["10.50.0.0/28", "fd50::/124"])
       await assert.doesNotReject(cluster.during(command(services)), name);
     }
   });
+
+test("the message for a full subnet names the node that cannot give its spare addresses back", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster } = scene;
+  const tiny = { ...front, name: "tiny", subnets: [{ subnet: "10.50.0.0/30" }] };
+  await cluster.during(scene.host(1).node.createNetwork(tiny));
+  await scene.pass(1);
+  const { controller } = scene.host(3);
+  await cluster.during(
+    controller.createSandbox("box", { endpoints: [{ network: controller.network("tiny") }] }),
+  );
+  await scene.host(3).powerOff();
+  await scene.pass(20);
+  await assert.rejects(
+    cluster.during(Services.of(scene.manager).create(specOf("new", "tiny"))),
+    /has the most, 2; node host3 is not ready and keeps its spare addresses: start it, or remove it$/,
+  );
+});
