@@ -3,7 +3,7 @@
 // May import: networks, containers, api, runtime, cnm, ipam, store, core.
 
 export { Attachments } from "./attachments.ts";
-export { publishOption } from "./docker/messages.ts";
+export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
 export { HostEngines } from "./host-engines.ts";
 export { engineFindings } from "./tested-versions.ts";

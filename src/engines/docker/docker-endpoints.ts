@@ -32,6 +32,8 @@ interface CreatedEndpoint {
   /** The user's beginning of the interface's name. */
   readonly prefix: string | undefined;
   readonly weftPublishes: boolean;
+  /** The container's name, if its creator has told it. */
+  readonly name: string | undefined;
 }
 
 /** The parts of the daemon that {@link DockerEndpoints} uses. */
@@ -65,7 +67,7 @@ export class DockerEndpoints {
   }
 
   /** Notes an endpoint, and answers its MAC address. Throws NETWORK_NOT_FOUND, INVALID_OPTION and ADDRESS_IN_USE. */
-  async create({ NetworkID, EndpointID, Interface, Options: { ifname, weftPublishes } }: EndpointRequest) {
+  async create({ NetworkID, EndpointID, Interface, Options: { ifname, ...wishes } }: EndpointRequest) {
     const { networks, ipam } = this.#init;
     const network = await networks.network(NetworkID);
     const prefix = ifname === undefined ? undefined : prefixFor(ifname);
@@ -79,7 +81,7 @@ export class DockerEndpoints {
       const reservation = await ipam.reserve(network, familyOf(address), address);
       macAddress ??= reservation.macAddress;
     }
-    this.#created.set(EndpointID, { network, addresses, macAddress, prefix, weftPublishes });
+    this.#created.set(EndpointID, { network, addresses, macAddress, prefix, ...wishes });
     // Docker refuses an answer about something that it has chosen itself.
     return { Interface: chosen === undefined ? { MacAddress: macAddress } : {} };
   }
@@ -98,7 +100,7 @@ export class DockerEndpoints {
     const Container = containerOf(SandboxKey);
     const request = Attach.parse({
       Container,
-      Name: Container,
+      Name: created.name ?? Container,
       Netns: SandboxKey,
       Endpoint: endpointConfig(created),
       Ports: publisher === "weft" ? Options.published.map(portText) : [],

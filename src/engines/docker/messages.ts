@@ -55,6 +55,11 @@ export const EndpointMessage = z.object({
 
 /** The driver option of an endpoint by which weft publishes the container's ports instead of Docker. weft's tasks have it. */
 export const publishOption = "weft.publish";
+/**
+ * The driver option with the container's name, which Docker itself tells only after the start. weft's tasks have it, because their first
+ * lookups need it to find their own stack's services.
+ */
+export const nameOption = "weft.name";
 
 export const EndpointRequest = EndpointMessage.extend({
   NetworkID: z.string(),
@@ -67,11 +72,13 @@ export const EndpointRequest = EndpointMessage.extend({
     .object({
       "com.docker.network.endpoint.ifname": z.string().optional(),
       [publishOption]: z.enum(["true", "false"]).optional(),
+      [nameOption]: z.string().optional(),
     })
     .nullish()
     .transform((options) => ({
       ifname: options?.["com.docker.network.endpoint.ifname"],
       weftPublishes: options?.[publishOption] === "true",
+      name: options?.[nameOption],
     })),
 });
 export type EndpointRequest = z.infer<typeof EndpointRequest>;

@@ -4,7 +4,7 @@ import type { HealthCheck } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
-import { EngineApi, publishOption } from "../../engines/index.ts";
+import { EngineApi, nameOption, publishOption } from "../../engines/index.ts";
 import { type TaskRecord, taskLabel } from "../records.ts";
 import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
@@ -54,7 +54,8 @@ export class EngineExecutor implements Executor {
     // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
-    const EndpointConfig = docker === undefined ? {} : { DriverOpts: { [publishOption]: "true" } };
+    const EndpointConfig =
+      docker === undefined ? {} : { DriverOpts: { [publishOption]: "true", [nameOption]: task.name } };
     const EndpointsConfig = Object.fromEntries(networks.slice(0, 1).map((name) => [name, EndpointConfig]));
     const config = {
       ...containerConfig(task, task.image),

@@ -251,3 +251,8 @@ for (const networks of [
       );
     },
   );
+
+dockerTest("a task has its name before its program starts", async (docker, host) => {
+  await docker.connect({ network: "app", driverOptions: { "weft.name": "shop_api.1.0123456789ab" } });
+  assert.equal(onlySandbox(host).containerId, "shop_api.1.0123456789ab");
+});

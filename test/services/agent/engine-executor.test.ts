@@ -24,7 +24,7 @@ dockerTest(
     const executor = new EngineExecutor(host.engines, host.controller);
     await assert.rejects(executor.start(taskOn("app", "alike"), signal), /Docker refuses the network alike/);
     await executor.start(taskOn("app", "back"), signal);
-    const marked = { DriverOpts: { "weft.publish": "true" } };
+    const marked = { DriverOpts: { "weft.publish": "true", "weft.name": "web.1" } };
     const [created, connected] = host.engine.bodies;
     assert.deepEqual(
       [created?.NetworkingConfig, connected?.EndpointConfig],
