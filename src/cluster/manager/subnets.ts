@@ -62,10 +62,10 @@ export interface SubnetSource {
 }
 
 /**
- * The first VNI that weft chooses. Docker's swarm counts from 4096 (moby: daemon/libnetwork/drivers/overlay/ovmanager),
+ * The VNIs at which weft begins to look for a free one. Docker's swarm counts from 4096 (moby: daemon/libnetwork/drivers/overlay/ovmanager),
  * and one host can have each VNI only once for a UDP port.
  */
-const firstVni = 0x80_0000;
+const startVnis = { first: 0x80_0000, count: 0x70_0000 } as const;
 
 /** Records a new overlay network with the cluster's address pools; see {@link createOverlay}. */
 export function addOverlay(
@@ -101,7 +101,7 @@ export function createOverlay(
   const overlay: OverlayRecord = {
     id,
     name,
-    vni: chooseVni(request, others, nodes),
+    vni: chooseVni(id, request, others, nodes),
     internal,
     subnets: chooseSubnets(request, others, nodes, source),
     options: request.options,
@@ -127,12 +127,14 @@ export function mtuProblemIn(
 
 /** Returns the VNI that the user chose, or a free one. Checks all options as the nodes' driver does. */
 function chooseVni(
+  id: Id,
   { options, ipv6, internal }: OverlayRequest,
   others: readonly OverlayRecord[],
   nodes: readonly NodeRecord[],
 ): number {
   const taken = new Map(others.map((other) => [other.vni, other.name]));
-  let free = firstVni;
+  // The id is random. So a network does not get the VNI of one that a restore has taken from the records, and that nodes still have.
+  let free = startVnis.first + (Number.parseInt(id.slice(0, 6), 16) % startVnis.count);
   while (taken.has(free)) free++;
   const complete = { [overlayOption.vni]: String(free), ...options };
   const node = { vtep: nodes[0]?.vtep ?? parseAddress("0.0.0.0"), mtu: 65_535 }; // no worker's narrow path may prevent a network

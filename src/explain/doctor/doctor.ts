@@ -71,7 +71,7 @@ async function daemonFindings(
 }
 
 function jobFinding({ component, name, error }: FailingJob): Finding {
-  const Advice = "weft tries again by itself; the message says what is missing";
+  const Advice = "remove the cause that the message names; weft then tries again by itself";
   return { Check: `${component}: ${name}`, Level: "problem", Found: messageOf(error), Advice };
 }
 

@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { type AssignedAddresses, assignAddresses, freeAll } from "../../../src/cluster/manager/addresses.ts";
 import type { NodeRecord, OverlayRecord } from "../../../src/cluster/manager/records.ts";
+import { overlayTable, retiredTable } from "../../../src/cluster/manager/records.ts";
 import { createOverlay, type OverlayRequest } from "../../../src/cluster/manager/subnets.ts";
 import { type Id, isWeftError, parseAddress, parsePrefix, systemClock } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
@@ -32,6 +33,23 @@ const create = (store: Store, number: number, more: Partial<OverlayRequest> = {}
   );
 const addresses = (...texts: readonly string[]) => texts.map(parseAddress);
 const nothing = { kept: [], chosen: [], count: 0 };
+
+test("a network's VNI follows from its id, unless a lost node may still use this VNI", async () => {
+  const store = new MemoryStore();
+  const createWith = (start: string, last: string) =>
+    store.transact((transaction) => {
+      const own = `${start.padEnd(63, "0")}${last}` as Id; // 64 hexadecimal digits
+      return createOverlay(transaction, own, { ...request, name: start + last }, source, systemClock);
+    });
+  const lost = await createWith("123456", "1");
+  assert.equal(lost.vni, 0x92_3456);
+  assert.equal((await createWith("ffffff", "1")).vni, 0x9f_ffff);
+  await store.transact((transaction) => {
+    overlayTable.delete(transaction, lost.id);
+    retiredTable.put(transaction, lost.id, lost);
+  });
+  assert.equal((await createWith("123456", "2")).vni, 0x92_3457);
+});
 
 test("each overlay network has subnets and a VNI of its own", async () => {
   const store = new MemoryStore();

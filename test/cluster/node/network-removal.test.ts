@@ -10,8 +10,8 @@ function remove(scene: ServiceScene, force = false): Promise<void> {
 async function create(scene: ServiceScene, name: string, subnet?: string) {
   const subnets = subnet === undefined ? [] : [{ subnet }];
   await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name, subnets }));
-  const { vni, subnets: given } = scene.manager.overlays().find((one) => one.name === name) ?? assert.fail();
-  return `${vni} ${given[0]?.subnet}`;
+  const { subnets: given } = scene.manager.overlays().find((one) => one.name === name) ?? assert.fail();
+  return given[0]?.subnet;
 }
 
 test("a network stays while a node uses it, also with force, and goes when nodes have only spare addresses", async () => {
@@ -21,7 +21,7 @@ test("a network stays while a node uses it, also with force, and goes when nodes
     await assert.rejects(remove(scene, force), /has active endpoints on host2: remove/);
   await scene.cluster.during(scene.host(2).controller.sandbox("box").delete());
   await remove(scene);
-  assert.equal(await create(scene, "front"), "8388608 10.0.0.0/24");
+  assert.equal(await create(scene, "front"), "10.0.0.0/24");
 });
 
 test("of a container's start and its network's removal, only one succeeds", async () => {
@@ -50,14 +50,14 @@ test("of a container's start and its network's removal, only one succeeds", asyn
 });
 
 for (const end of ["returns", "is removed"])
-  test(`a silent node's network goes only by force, and its subnet and VNI stay taken until the node ${end}`, async () => {
+  test(`a silent node's network goes only by force, and its subnet stays taken until the node ${end}`, async () => {
     const scene = await ServiceScene.create();
     await scene.run(2, "box");
     await scene.host(2).kill();
     await scene.pass(12);
     await assert.rejects(remove(scene), /may be in use on host2, which no manager hears: .* --force/);
     await remove(scene, true);
-    assert.equal(await create(scene, "front"), "8388609 10.0.1.0/24");
+    assert.equal(await create(scene, "front"), "10.0.1.0/24");
     await assert.rejects(create(scene, "chosen", "10.0.0.0/25"), /a lost node may still use/);
     if (end === "returns") {
       await scene.cluster.during(scene.host(2).start());
@@ -70,7 +70,7 @@ for (const end of ["returns", "is removed"])
         .map((one) => one.record().addresses[0]?.address);
       assert.match(String(addresses), /^10\.0\.1\.\d+\/24$/);
     } else await scene.cluster.during(scene.manager.removeNode(scene.idOf(2)));
-    assert.equal(await create(scene, "next"), "8388608 10.0.0.0/24");
+    assert.equal(await create(scene, "next"), "10.0.0.0/24");
   });
 
 test("the subnet of a network that two lost nodes may use stays taken until both have let go", async () => {
@@ -80,7 +80,7 @@ test("the subnet of a network that two lost nodes may use stays taken until both
   await scene.pass(12);
   await remove(scene, true);
   await scene.cluster.during(scene.manager.removeNode(scene.idOf(2)));
-  assert.equal(await create(scene, "first"), "8388609 10.0.1.0/24");
+  assert.equal(await create(scene, "first"), "10.0.1.0/24");
   await scene.cluster.during(scene.manager.removeNode(scene.idOf(3)));
-  assert.equal(await create(scene, "second"), "8388608 10.0.0.0/24");
+  assert.equal(await create(scene, "second"), "10.0.0.0/24");
 });
