@@ -152,7 +152,7 @@ export class NodeIpam implements IpamDriver {
     return [...new Set([...all, ...this.#usedIn(pool), ...(host === undefined ? [] : [host])])];
   }
 
-  /** Tells the manager all addresses of this node. Returns those that are in use here, but that another holder keeps. */
+  /** Tells the manager all addresses of this node. Returns the addresses that this node uses although another holder has them. */
   async claim(pool: PoolId): Promise<readonly IpAddress[]> {
     await this.#ask(pool, [], 0, true);
     const { all } = this.#recordOf(pool);
