@@ -28,6 +28,7 @@ export { isManagerAway } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";
 export type { NodeHealth } from "./node/node-health.ts";
 export { NodeRecords } from "./node/node-records.ts";
+export { narrowOverlays } from "./node/overlay-keeper.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
 export { listOf, longestMessage, Message } from "./protocol.ts";

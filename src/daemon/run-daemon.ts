@@ -9,6 +9,7 @@ import {
   type Folders,
   isWeftError,
   Jobs,
+  messageOf,
   runAll,
   socketPath,
   systemClock,
@@ -47,8 +48,8 @@ import { planRequest } from "./operations/planner.ts";
 export interface DaemonOptions extends Folders {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
-  /** Called once, when the socket answers and the stored state has been restored. */
-  readonly onReady?: () => void;
+  /** Called once, when the socket answers and the stored state has been restored. `warnings` say what is missing. */
+  readonly onReady?: (warnings: readonly string[]) => void;
   /** Called once, when the daemon was told to stop, before it closes anything. */
   readonly onEnding?: () => void;
 }
@@ -73,6 +74,8 @@ interface OpenHost {
   readonly metrics: DaemonMetrics;
   readonly log: DaemonLog;
   readonly config: DaemonConfig;
+  /** What the host lacks after its start. */
+  readonly warnings: readonly string[];
   /** Closes everything. Commands and networks continue. */
   close(): Promise<void>;
 }
@@ -120,7 +123,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       ...(metricsPort === undefined ? {} : { metricsPort: Number(metricsPort) }),
     });
     log.info({ component: "daemon", root: options.root, run: options.run, version: weftVersion }, "ready");
-    options.onReady?.();
+    options.onReady?.(open.warnings);
     metrics
       .load()
       .catch((error: unknown) => log.error({ component: "metrics", err: error }, "cannot load the metrics"));
@@ -137,11 +140,11 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
 /**
  * Removes all sandboxes and networks, restores every host setting that weft changed, and removes both folders. Throws
  * CONTROLLER_RUNNING while a daemon runs, FOLDER_NOT_OWN if a folder contains other files, and an error for everything
- * that could not be removed.
+ * that could not be removed. Tells `warn` what is left outside of weft.
  */
-export async function purgeHost(folders: Folders): Promise<void> {
+export async function purgeHost(folders: Folders, warn: (warning: string) => void): Promise<void> {
   refuseOtherFiles(folders);
-  const { service, manager, controller, node, agent, log, close } = await openHost({
+  const { service, manager, controller, node, agent, close } = await openHost({
     ...folders,
     purges: true,
   });
@@ -152,19 +155,19 @@ export async function purgeHost(folders: Folders): Promise<void> {
         "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
       );
     await node.leaveForGood().catch((error: unknown) => {
-      log.warn(
-        { err: error },
-        "no manager knows that this node is gone: remove the node there with weft node rm",
+      if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // the cluster has no such node
+      warn(
+        `no manager knows that this node is gone (${messageOf(error)}): remove the node there with weft node rm`,
       );
     });
     await agent
       .removeAll()
-      .catch((error: unknown) => log.warn({ err: error }, "a container engine still has tasks of services"));
+      .catch((error: unknown) => warn(`a container engine still has tasks of services: ${messageOf(error)}`));
     await manager.removeAll();
     for (const { Name } of await service.engines.engines())
       await service.engines
         .removeEngine(Name)
-        .catch((error: unknown) => log.warn({ err: error }, `${Name} still lists weft's networks`));
+        .catch((error: unknown) => warn(`${Name} still lists weft's networks: ${messageOf(error)}`));
     await controller.purge();
   } finally {
     await close();
@@ -192,17 +195,19 @@ async function openHost(options: HostOptions): Promise<OpenHost> {
 
 /**
  * Creates the predefined networks. If the host leaves no subnet for `bridge`, or uses the configured one, the daemon starts without
- * this network and tries again: all other networks work, and the host's links may change.
+ * this network and tries again: all other networks work, and the host's links may change. Returns a warning then.
  */
-async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<void> {
+async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<string[]> {
   const create = () => controller.ensurePredefined(predefinedNetworks(config));
   try {
     await create();
+    return [];
   } catch (error) {
     if (!isWeftError(error, "POOLS_EXHAUSTED") && !isWeftError(error, "POOL_OVERLAP")) throw error;
     const job = jobs.add("network bridge");
     job.fail(error);
     void job.retry({ pauseMs: 1000 }, create);
+    return [`weft runs without the network bridge for now: ${error.message}`];
   }
 }
 
@@ -256,8 +261,9 @@ async function open(
   const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
   // After the cluster has heard of the shutdown, and while the commands can still look up names.
   undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
+  const warnings: string[] = [];
   if (options.purges !== true) {
-    await createPredefined(controller, config, jobs.group(ending.signal));
+    warnings.push(...(await createPredefined(controller, config, jobs.group(ending.signal))));
     node.start(controller);
     // Before the controller releases the announcements, so that no node hears of their end.
     undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));
@@ -357,6 +363,7 @@ async function open(
     metrics,
     log,
     config,
+    warnings,
     close,
   };
 }

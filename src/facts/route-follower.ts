@@ -1,4 +1,12 @@
-import { addressPart, familyOf, type IpAddress, isLinkLocal, lengthOf, type Prefix } from "../core/index.ts";
+import {
+  addressPart,
+  containsPrefix,
+  familyOf,
+  type IpAddress,
+  isLinkLocal,
+  lengthOf,
+  type Prefix,
+} from "../core/index.ts";
 import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
 import {
   MulticastSocket,
@@ -9,7 +17,8 @@ import {
   rtnetlink,
 } from "../kernel/netlink/index.ts";
 
-const { decodeAddress, decodeLink, decodeRoute, listLinks, listSiteRoutes, siteRoutesFilter } = rtnetlink;
+const { decodeAddress, decodeLink, decodeRoute, listLinks, listRules, listSiteRoutes, siteRoutesFilter } =
+  rtnetlink;
 const { RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, RTNLGRP_LINK } = rtnetlink;
 const {
   RT_SCOPE_LINK,
@@ -111,14 +120,15 @@ export class RouteFollower {
       }));
   }
 
-  /** Returns the routes, also the default routes. Throws KernelError. */
+  /** Returns the routes, also the default routes, and those that follow from the rules of policy routing. Throws KernelError. */
   routes(): readonly HostRoute[] {
-    return this.#current().map((route) => ({
+    const routes = this.#current().map((route) => ({
       destination: route.destination,
       table: route.table ?? RT_TABLE_MAIN,
       link: this.#links.get(route.link ?? 0)?.name,
       gateways: gatewaysOf(route),
     }));
+    return [...routes, ...listRules(this.#socket).flatMap((rule) => routeOfRule(rule, routes))];
   }
 
   close(): void {
@@ -206,6 +216,24 @@ export class RouteFollower {
     const link = this.#links.get(route.link);
     return link !== undefined && (!isOwnLink(link) || gatewaysOf(route).length > 0);
   }
+}
+
+/** FIB_RULE_INVERT of include/uapi/linux/fib_rules.h: `ip rule add not …`. */
+const invertedRule = 2;
+
+/**
+ * A rule such as `to 172.18.0.0/16 lookup 100` turns the default route of its table into a specific route. A rule for the table `main`
+ * only exempts its destination from other rules.
+ */
+function routeOfRule(
+  { to, table, flags = 0 }: rtnetlink.Rule,
+  routes: readonly HostRoute[],
+): readonly HostRoute[] {
+  if (to === undefined || table === mainTable || (flags & invertedRule) !== 0) return [];
+  const broader = routes.find(
+    (route) => route.table === table && route.destination !== to && containsPrefix(route.destination, to),
+  );
+  return broader === undefined ? [] : [{ ...broader, destination: to }];
 }
 
 /** Whether the route leads to a subnet that is directly on a link. */

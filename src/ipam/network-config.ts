@@ -112,7 +112,13 @@ function parseSubnet(
   }
   if (!subnet.canonical) problems.push(`invalid subnet ${text}: it should be ${subnet.prefix}`);
   const namesAddresses = ipRange !== "" || gateway !== "" || Object.keys(auxAddresses).length > 0;
-  if (lengthOf(subnet.prefix) === 0 && !namesAddresses) return anyPool(family);
+  if (lengthOf(subnet.prefix) === 0) {
+    if (namesAddresses)
+      problems.push(
+        `invalid subnet ${text}: it means any free subnet, so name one that has the gateway, ip-range and aux-address`,
+      );
+    return anyPool(family);
+  }
   return {
     family,
     subnet: subnet.prefix,

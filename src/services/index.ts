@@ -6,5 +6,6 @@ export { EngineExecutor } from "./agent/engine-executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
+export { taskLabel } from "./records.ts";
 export { serviceFeature } from "./service-feature.ts";
 export { whereTasksRun } from "./task-names.ts";

@@ -153,11 +153,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
     125,
     "option '--sysctl <key=value>' argument 'net.a' is invalid. It should be KEY=VALUE; see `weft run --help`",
   ],
-  [
-    "run -d --env-file /not/there true",
-    125,
-    "--env-file: ENOENT: no such file or directory, open '/not/there'",
-  ],
+  ["run -d --env-file /not/there true", 125, "--env-file: cannot read /not/there: no such file or directory"],
   [
     "run -d --restart sometimes true",
     125,

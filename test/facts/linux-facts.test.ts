@@ -55,6 +55,27 @@ test("a new route is visible at once, and so is its removal", async () => {
   });
 });
 
+test("a rule of policy routing makes a specific route of its table's default route", async () => {
+  await onHost((host, facts) => {
+    const ip = (command: string) => host.exec("ip", ...command.split(" "));
+    addPair(host, "vpn0");
+    for (const family of ["-4", "-6"]) ip(`${family} route add default dev vpn0 table 100`);
+    ip("route add default dev vpn0");
+    ip("route add 172.22.0.0/16 dev vpn0 table 102");
+    ip("rule add to 172.18.0.0/16 lookup 100");
+    ip("-6 rule add to fd00:7::/48 lookup 100");
+    ip("rule add to 172.19.0.0/16 lookup main");
+    ip("rule add not to 172.20.0.0/16 lookup 100");
+    ip("rule add to 172.21.0.0/16 lookup 102");
+    ip("rule add to 172.22.0.0/16 lookup 102");
+    const specific = facts.hostRoutes().filter(({ destination }) => /^(172|fd00)/.test(destination));
+    assert.deepEqual(
+      specific.map(({ destination, table, link }) => `${destination} ${table} ${link}`).sort(),
+      ["172.18.0.0/16 100 vpn0", "172.22.0.0/16 102 vpn0", "fd00:7::/48 100 vpn0"],
+    );
+  });
+});
+
 test("routes disappear with their link, and when the link goes down", async () => {
   await onHost((host, facts) => {
     for (const [name, address] of [

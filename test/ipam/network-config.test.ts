@@ -24,6 +24,15 @@ describe("parseNetworkConfig", () => {
     assert.deepEqual(parseNetworkConfig(config(subnets)), parseNetworkConfig(config([])));
   });
 
+  it("refuses addresses in any subnet", () => {
+    for (const subnet of [
+      { subnet: "0.0.0.0/0", gateway: "10.0.0.1" },
+      { subnet: "0.0.0.0/0", ipRange: "10.0.0.0/24" },
+      { subnet: "::/0", auxAddresses: { nas: "fd00::9" } },
+    ])
+      assert.throws(() => parseNetworkConfig(config([subnet])), /it means any free subnet, so name one/);
+  });
+
   it("reads all parts, IPv4 first, in their canonical forms", () => {
     const subnets = [
       { subnet: "FD00:0::/64", gateway: "fd00:0:0:0::1" },

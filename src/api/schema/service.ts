@@ -217,6 +217,8 @@ export const Task = z
     Slot: z.number().int().meta({ description: "Counts a service's replicas from 1. 0 for mode global." }),
     Node: z.string().meta({ description: "The node's hostname. Empty while no node has the task." }),
     Networks: z.array(z.string()).meta({ description: "The names of its networks." }),
+    Image: z.string().meta({ description: "Empty for a task without an image." }),
+    Ports: z.array(ServicePort).meta({ description: "Its ports of mode host." }),
     DesiredState: z.enum(["running", "shutdown"]),
     State: TaskState,
     Message: z.string().meta({ description: "Why the task waits or has ended." }),

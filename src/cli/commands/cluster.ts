@@ -1,4 +1,3 @@
-import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
@@ -6,6 +5,7 @@ import { familyOf, parseDuration, parsePrefix, systemClock, waitUntil } from "..
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { choice } from "../options/service-options.ts";
+import { readUserFile } from "../options/user-file.ts";
 import {
   addColumnFilter,
   filteredByColumns,
@@ -134,11 +134,12 @@ function joinCommand(command: Command, context: CliContext): void {
     .argument("<manager>", "Address of a manager, with its port if it is not 2377")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
       const token = Token === "-" ? await context.readLine() : Token;
-      const { NodeId } = await new Progress(context.environment).during(
+      const { NodeId, Warnings } = await new Progress(context.environment).during(
         `Joining the cluster at ${manager}`,
         () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),
       );
       await context.print(`This host is now node ${idText(NodeId, false)} of the cluster.\n`);
+      await context.printWarnings(Warnings);
       await warnOfQuorum(context);
     });
 }
@@ -157,7 +158,7 @@ function restoreCommand(command: Command, context: CliContext): void {
     .description("Make this host the only manager of the cluster in a backup")
     .argument("<file>", "File from `weft cluster backup`")
     .action(async (file: string, addresses: FieldsOf<typeof options>) => {
-      const Backup = await readFile(resolve(context.environment.cwd(), file), "base64");
+      const Backup = readUserFile(resolve(context.environment.cwd(), file)).toString("base64");
       const { NodeId } = await context.client.restoreCluster({ Backup, ...addresses });
       await context.print(
         `This host is now node ${idText(NodeId, false)}, the only manager of the restored cluster.\n`,

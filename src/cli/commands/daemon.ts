@@ -48,8 +48,8 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
     await runDaemon({
       ...folders,
       config: options.config === undefined ? undefined : resolve(cwd(), options.config),
-      onReady: () => {
-        report.send({ pid: process.pid });
+      onReady: (warnings) => {
+        report.send({ pid: process.pid, warnings });
         manager.ready(`Serving ${socketPath(folders.run)}`);
       },
       onEnding: () => manager.stopping(stoppingStatus),

@@ -131,12 +131,12 @@ function isRunning(pid: number): boolean {
 }
 
 /** `weft __purge ROOT RUN`, which `weft down --purge` starts in the daemon's network namespace. */
-export function purgeCommand(command: Command): void {
+export function purgeCommand(command: Command, context: CliContext): void {
   command
     .argument("<root>")
     .argument("<run>")
     .action(async (root: string, run: string) => {
       const { purgeHost } = await import("../../daemon/index.ts");
-      await purgeHost({ root, run });
+      await purgeHost({ root, run }, (warning) => void context.printWarnings([warning]));
     });
 }

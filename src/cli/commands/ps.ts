@@ -50,12 +50,13 @@ export function sandboxListCommand(
   context: CliContext,
   defaults: { readonly all: boolean },
 ) {
-  addListingOptions(command, "name, id, label, status, network, exited, publish or expose").action(
-    async (options: ListingOptions & { readonly all?: boolean }) => {
-      const render = listingRenderer(listing, options);
-      const { all } = { ...defaults, ...options };
-      const sandboxes = await context.client.sandboxes({ all, filters: options.filter });
-      await context.print(render(sandboxes, context.environment.now()));
-    },
-  );
+  addListingOptions(
+    command,
+    "name, id, label, status, network, exited, publish, expose, before, since or is-task",
+  ).action(async (options: ListingOptions & { readonly all?: boolean }) => {
+    const render = listingRenderer(listing, options);
+    const { all } = { ...defaults, ...options };
+    const sandboxes = await context.client.sandboxes({ all, filters: options.filter });
+    await context.print(render(sandboxes, context.environment.now()));
+  });
 }

@@ -25,7 +25,7 @@ import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
-import { addTaskListOptions, taskListing } from "./tasks.ts";
+import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
 import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /** `weft service …`. */
@@ -91,37 +91,27 @@ export const serviceListing: Listing<Service> = {
       header: "COMMAND",
       value: ({ Spec }, { whole }) => {
         const command = Spec.Sandbox.Command.Args.join(" ");
-        return `${imageText(Spec, whole)} ${whole ? command : shorten(command, 30)}`.trim();
+        return `${imageText(Spec.Image?.Name ?? "", whole)} ${whole ? command : shorten(command, 30)}`.trim();
       },
     },
-    { name: "Image", header: "IMAGE", value: ({ Spec }, { whole }) => imageText(Spec, whole) },
+    {
+      name: "Image",
+      header: "IMAGE",
+      value: ({ Spec }, { whole }) => imageText(Spec.Image?.Name ?? "", whole),
+    },
     {
       name: "Networks",
       header: "NETWORKS",
       value: ({ Spec: { Sandbox } }) =>
         Sandbox.NetworkMode || Sandbox.Networks.map(({ Network }) => Network).join(","),
     },
-    {
-      name: "Ports",
-      header: "PORTS",
-      value: ({ Spec }) =>
-        Spec.Ports.map(
-          ({ Published, Target, Protocol, Mode }) =>
-            `${Mode === "ingress" ? "*:" : ""}${Published}->${Target}/${Protocol}`,
-        ).join(", "),
-    },
+    { name: "Ports", header: "PORTS", value: ({ Spec }) => portsText(Spec.Ports) },
     { name: "Update", header: "UPDATE", value: ({ UpdateStatus }) => UpdateStatus?.State ?? "" },
     { name: "Labels", header: "LABELS", value: ({ Spec }) => labelsText(Spec.Labels) },
   ],
   shown: ["ID", "Name", "Mode", "Replicas", "Command", "Networks", "Ports", "Update"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
-
-/** An image's tag tells what runs, so only its digest is left out. */
-function imageText({ Image }: Service["Spec"], whole: boolean): string {
-  const name = Image?.Name ?? "";
-  return whole ? name : name.replace(/@sha256:.*/, "");
-}
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or mode")

@@ -1,6 +1,6 @@
 // What `weft service ps`, `weft stack ps` and `weft node ps` share.
 import type { Command } from "commander";
-import type { Task } from "../../api/index.ts";
+import type { ServicePort, Task } from "../../api/index.ts";
 import { durationText } from "../../core/index.ts";
 import { addListingOptions, idText, type Listing } from "../text/listing.ts";
 
@@ -11,6 +11,8 @@ export const taskListing: Listing<Task> = {
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
     { name: "Node", header: "NODE", value: ({ Node }) => Node },
     { name: "Networks", header: "NETWORKS", value: ({ Networks }) => Networks.join(",") },
+    { name: "Image", header: "IMAGE", value: ({ Image }, { whole }) => imageText(Image, whole) },
+    { name: "Ports", header: "PORTS", value: ({ Ports }) => portsText(Ports) },
     { name: "DesiredState", header: "DESIRED STATE", value: ({ DesiredState }) => DesiredState },
     { name: "CurrentState", header: "CURRENT STATE", value: (task, { now }) => stateText(task, now) },
     { name: "Error", header: "MESSAGE", value: ({ Message }) => Message },
@@ -18,6 +20,21 @@ export const taskListing: Listing<Task> = {
   shown: ["Name", "Node", "Networks", "DesiredState", "CurrentState", "Error"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
+
+/** Returns an image's name. Its tag tells what runs, so only its digest is left out unless `whole` is true. */
+export function imageText(image: string, whole: boolean): string {
+  return whole ? image : image.replace(/@sha256:.*/, "");
+}
+
+/** Returns ports as `*:8080->80/tcp`. The star marks a port of the routing mesh. */
+export function portsText(ports: readonly ServicePort[]): string {
+  return ports
+    .map(
+      ({ Published, Target, Protocol, Mode }) =>
+        `${Mode === "ingress" ? "*:" : ""}${Published}->${Target}/${Protocol}`,
+    )
+    .join(", ");
+}
 
 /** Adds the options of a command that lists tasks. */
 export function addTaskListOptions(command: Command): Command {

@@ -35,6 +35,7 @@ export function upCommand(command: Command, context: CliContext): void {
       if (readiness === undefined) throw new ExitError(1, await causeOfEnd(await daemon.ended, log, folders));
       if ("error" in readiness) throw new ExitError(1, readiness.error);
       daemon.child.unref();
+      await context.printWarnings(readiness.warnings);
       if (hasSystemdUnit(socketPath(folders.run)))
         await context.printWarnings([
           `systemd does not know this daemon, and will not start it after a boot: for that, run \`weft down && ${enableUnitCommand}\``,

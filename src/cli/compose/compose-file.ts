@@ -1,10 +1,10 @@
-import { readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { text as readStream } from "node:stream/consumers";
 import { type Document, LineCounter, parseDocument, visit } from "yaml";
 import { ServiceSpec, type StackSpecInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
+import { readUserFile } from "../options/user-file.ts";
 import { ComposeValue, type Remark } from "./compose-value.ts";
 import { declarationsOf, type StackOrigin } from "./declarations.ts";
 import { sessionOf } from "./service.ts";
@@ -25,7 +25,7 @@ export async function readComposeFile(
   environment: Pick<CliEnvironment, "cwd" | "env" | "stdin">,
 ): Promise<Translation> {
   const file = resolve(environment.cwd(), path);
-  const text = await (path === "-" ? readStream(environment.stdin) : readFile(file, "utf8"));
+  const text = path === "-" ? await readStream(environment.stdin) : readUserFile(file).toString();
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter, merge: true, prettyErrors: false });
   const remarks = yamlErrors(document);

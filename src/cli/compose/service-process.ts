@@ -1,8 +1,9 @@
 // The keys of a Compose file's service that describe its programs.
-import { readFileSync } from "node:fs";
+
 import { resolve } from "node:path";
 import type { ServiceSpecInput } from "../../api/index.ts";
 import { shellWords } from "../options/shell-words.ts";
+import { readUserFile } from "../options/user-file.ts";
 import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackOrigin } from "./declarations.ts";
@@ -53,7 +54,9 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
 /** The variables are sorted, so another order in the file replaces no task. */
 function environmentOf(service: ComposeValue, { folder, variables }: StackOrigin): string[] {
   const inFiles = (service.get("env_file")?.items() ?? [])
-    .flatMap((file) => file.parse((path) => readFileSync(resolve(folder, path), "utf8").split(/\r?\n/)) ?? [])
+    .flatMap(
+      (file) => file.parse((path) => readUserFile(resolve(folder, path)).toString().split(/\r?\n/)) ?? [],
+    )
     .map((line) => line.trimStart())
     .filter((line) => line !== "" && !line.startsWith("#"))
     .map(splitAtEquals);

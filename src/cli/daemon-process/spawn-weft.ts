@@ -29,7 +29,9 @@ export function endOf(child: ChildProcess): Promise<number> {
 }
 
 /** What a daemon reports to the process that started it: that it is ready, or why it cannot start. */
-export type Readiness = { readonly pid: number } | { readonly error: string };
+export type Readiness =
+  | { readonly pid: number; readonly warnings: readonly string[] }
+  | { readonly error: string };
 
 /** Holds the number of the file descriptor on which a daemon reports its readiness. */
 const readyVariable = "WEFT_READY_FD";
@@ -86,7 +88,9 @@ function parseReadiness(report: string): Readiness | undefined {
   try {
     const readiness: unknown = JSON.parse(report);
     if (typeof readiness !== "object" || readiness === null) return undefined;
-    if ("pid" in readiness && typeof readiness.pid === "number") return { pid: readiness.pid };
+    const warnings =
+      "warnings" in readiness && Array.isArray(readiness.warnings) ? readiness.warnings.map(String) : [];
+    if ("pid" in readiness && typeof readiness.pid === "number") return { pid: readiness.pid, warnings };
     return "error" in readiness && typeof readiness.error === "string"
       ? { error: readiness.error }
       : undefined;

@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { SandboxCreateInput } from "../../api/index.ts";
@@ -23,6 +22,7 @@ import {
 } from "../weft-command.ts";
 import { longMount, tmpfsMount, volumeMount } from "./mounts.ts";
 import { firstNetworkOptions, networkFields, parseNetwork } from "./network-attachment.ts";
+import { readUserFile } from "./user-file.ts";
 
 // The tables below map the options of `weft run` and `weft sandbox create` to the fields of the API request.
 
@@ -220,7 +220,7 @@ function securityOption(value: string, environment: CliEnvironment): string {
 
 function readText(option: string, path: string, { cwd }: CliEnvironment): string {
   try {
-    return readFileSync(resolve(cwd(), path), "utf8");
+    return readUserFile(resolve(cwd(), path)).toString();
   } catch (error) {
     throw new UsageError(`${option}: ${messageOf(error)}`);
   }

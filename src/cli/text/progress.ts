@@ -45,10 +45,13 @@ export class Progress {
     return work().finally(() => ended.abort());
   }
 
-  /** How many rows fit. The cursor cannot return to lines that have left the terminal's top. */
+  /**
+   * How many rows fit. The cursor cannot return to lines that have left the terminal's top. The first line stays free too: tmux copies
+   * a screen to its history if it is erased from there.
+   */
   get mostRows(): number {
     if (!this.#isTerminal) return Number.POSITIVE_INFINITY;
-    return Math.max(0, (this.#environment.terminals().size.rows || 24) - 2);
+    return Math.max(0, (this.#environment.terminals().size.rows || 24) - 3);
   }
 
   #redraw(rows: readonly ProgressRow[], summary: string): string {

@@ -1,9 +1,10 @@
 import type { Network, NetworkOptions } from "../../cnm/index.ts";
-import { type Id, type Job, type Jobs, namingPart, WeftError } from "../../core/index.ts";
-import { checkOverlayMtu, overlayOption } from "../../drivers/index.ts";
+import { type Id, type Job, type Jobs, WeftError } from "../../core/index.ts";
+import { mtuProblem, overlayOption } from "../../drivers/index.ts";
 import { mtuBetween, type OverlayRecord, overlayTable, retiredTable } from "../manager/records.ts";
 import { mostReleased } from "../protocol.ts";
 import { clusterIpam, networkOption } from "./node-ipam.ts";
+import type { NodeRecords } from "./node-records.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
 
 /** The parts of a node that {@link OverlayKeeper} uses. */
@@ -52,9 +53,8 @@ export class OverlayKeeper {
       });
     // A network on too narrow a path still works for small packets, and wherever the path is wide. So it is created anyway.
     await this.#mtuJob.attempt(() => {
-      const underlay = { vtep: own.vtep, mtu: mtuBetween(records.nodes) };
-      for (const overlay of records.overlays)
-        namingPart("network", overlay.name, () => checkOverlayMtu(networkOptions(overlay), underlay));
+      const [problem] = narrowOverlays(records);
+      if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
     });
   }
 
@@ -119,4 +119,14 @@ function networkOptions({ id, vni, internal, subnets, options, labels }: Overlay
       subnets: subnets.map(({ subnet }) => ({ subnet })),
     },
   } satisfies NetworkOptions;
+}
+
+/** Says for each overlay network why the way between the nodes is too narrow for it. */
+export function narrowOverlays({ own, nodes, overlays }: NodeRecords): string[] {
+  if (own === undefined) return [];
+  const underlay = { vtep: own.vtep, mtu: mtuBetween(nodes) };
+  return overlays.flatMap((overlay) => {
+    const problem = mtuProblem(networkOptions(overlay), underlay);
+    return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;
+  });
 }

@@ -47,6 +47,7 @@ export async function takeAddress(
   const withMac =
     ipam.capabilities.requiresMacAddress && mac !== undefined ? { [macAddressOption]: mac } : {};
   const options = { ...network.ipamOptions, ...withMac };
+  const reasons: string[] = [];
   for (const one of network.pools) {
     const { poolId, pool } = one;
     if (one.family !== family || (named !== undefined && !contains(pool, named))) continue;
@@ -59,6 +60,8 @@ export async function takeAddress(
     } catch (error) {
       if (named !== undefined && isWeftError(error, "ADDRESS_IN_USE")) throw inUse(context, network, named);
       if (named !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
+      // The built-in driver's addresses are all on this host. Another driver may know who has them.
+      if (network.ipamDriver !== "default") reasons.push(`: ${error.message}`);
     }
   }
   if (named !== undefined) {
@@ -69,7 +72,7 @@ export async function takeAddress(
     return takeAddress(context, network, family, { ...wish, avoidedAddresses: [] });
   throw new WeftError(
     "NO_AVAILABLE_ADDRESSES",
-    `no available IPv${family} addresses on this network's address pools: ${network.name} (${network.id})`,
+    `no available IPv${family} addresses on this network's address pools: ${network.name} (${network.id})${reasons.join("")}`,
   );
 }
 

@@ -22,6 +22,7 @@ import {
   type ManagerAddress,
   managerPort,
   type NodeRecord,
+  narrowOverlays,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import { quorumFinding, twoAddressesFinding } from "../../explain/index.ts";
@@ -155,6 +156,7 @@ export class HostCluster implements ClusterOperations {
       label: ({ labels }, value) => hasLabel(labels, value),
       "node.label": ({ labels }, value) => hasLabel(labels, value),
       role: wordKey("role", NodeRole.options, ({ role }) => role),
+      membership: wordKey("membership", ["accepted", "pending"], () => "accepted"), // a valid token admits a node at once
       availability: wordKey("availability", ["active", "pause", "drain"], ({ availability }) => availability),
       status: wordKey("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
     });
@@ -200,7 +202,7 @@ export class HostCluster implements ClusterOperations {
   /** Runs `work`, which makes this host a node of a cluster. */
   async #become(work: () => ReturnType<ClusterNode["join"]>): Promise<ClusterMembership> {
     const { cluster, node } = await this.#membership.run("", work);
-    return { ClusterId: cluster, NodeId: node };
+    return { ClusterId: cluster, NodeId: node, Warnings: narrowOverlays(this.#node.records) };
   }
 
   #find(reference: string): NodeRecord {

@@ -24,7 +24,15 @@ import type {
   Version,
   WaitResult,
 } from "../../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel, identityKeys, parsePorts, parseWord } from "../../api/index.ts";
+import {
+  type FilterKeys,
+  filterBy,
+  hasLabel,
+  identityKeys,
+  parseFlag,
+  parsePorts,
+  parseWord,
+} from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, HostDrift } from "../../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
@@ -54,6 +62,7 @@ import { diagnose, type EventLog } from "../../explain/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { type PortBinding, parseExposed } from "../../ports/index.ts";
 import { type Launcher, readLog } from "../../runtime/index.ts";
+import { taskLabel } from "../../services/index.ts";
 import type { DaemonConfig } from "../config.ts";
 
 /** The parts of a daemon that {@link Host} uses. */
@@ -258,6 +267,24 @@ export class Host implements HostOperations {
       },
     },
     exited: ({ ending, process }, value) => process === undefined && String(ending?.code ?? "") === value,
+    before: {
+      read: (value) => {
+        const other = this.#init.registry.find(value);
+        return ({ created }) => created < other.created;
+      },
+    },
+    since: {
+      read: (value) => {
+        const other = this.#init.registry.find(value);
+        return ({ created }) => created > other.created;
+      },
+    },
+    "is-task": {
+      read: (value) => {
+        const isTask = parseFlag("is-task", value);
+        return ({ config }) => hasLabel(config.Labels, taskLabel) === isTask;
+      },
+    },
     network: {
       read: (value) => {
         const name = this.#networkName(value);

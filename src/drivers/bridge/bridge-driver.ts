@@ -198,9 +198,13 @@ export class BridgeDriver extends NativeDriver {
     for (const { subnet, link, joined } of this.#facts.hostSubnets()) {
       const conflict = own.find((one) => (joined ? overlaps(one, subnet) : containsPrefix(one, subnet)));
       if (conflict === undefined || link === bridge) continue;
+      const advice =
+        network.options[bridgeOption.defaultBridge] === "true"
+          ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
+          : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
       throw new WeftError(
         "POOL_OVERLAP",
-        `cannot create network ${network.name} (${conflict}): the host has ${subnet} on its link ${link} and could no longer reach it: choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`,
+        `cannot create network ${network.name} (${conflict}): the host has ${subnet} on its link ${link} and could no longer reach it: ${advice}`,
       );
     }
   }

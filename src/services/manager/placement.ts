@@ -85,6 +85,19 @@ function kindOf({ service, version }: TaskRecord): string {
   return `${service} ${version}`;
 }
 
+/**
+ * A node that has rejected a task and then runs one shows that the cause has changed. So all earlier rejections say nothing any more:
+ * the cause may be gone on the other nodes too.
+ */
+function forgetOutdated(rejections: Map<Id | undefined, number>, running: readonly TaskRecord[]): void {
+  const recoveries = [...rejections].flatMap(([node, rejected]) => {
+    const starts = running.filter((task) => task.node === node && task.changed > rejected);
+    return starts.length === 0 ? [] : Math.min(...starts.map(({ changed }) => changed));
+  });
+  const lastRecovery = Math.max(0, ...recoveries);
+  for (const [node, rejected] of rejections) if (rejected < lastRecovery) rejections.delete(node);
+}
+
 /** Counts what runs on each node. */
 class NodeLoad {
   readonly #counts = new Map<string, number>();
@@ -104,6 +117,11 @@ class NodeLoad {
           (this.#rejections.get(kindOf(task)) ?? new Map()).set(node, changed),
         );
     }
+    for (const [kind, rejections] of this.#rejections)
+      forgetOutdated(
+        rejections,
+        board.all.filter((task) => task.state === "running" && kindOf(task) === kind),
+      );
   }
 
   /** Returns when a node has lately rejected such a task, in ms since 1970, or 0. The node may lack the program or the port. */

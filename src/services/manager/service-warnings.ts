@@ -1,11 +1,17 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { mtuProblemIn, overlayTable } from "../../cluster/index.ts";
+import { stackLabel } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, virtualTable } from "../records.ts";
 
 /** Returns what a user should know about a service that is in the records. */
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
-  return [...sharedNames(reader, service), ...unreadyPeers(service.spec), ...narrowNetworks(reader, service)];
+  return [
+    ...sharedNames(reader, service),
+    ...foreignStandIns(reader, service),
+    ...unreadyPeers(service.spec),
+    ...narrowNetworks(reader, service),
+  ];
 }
 
 /** A network may be older than the node whose way is too narrow for it. */
@@ -45,6 +51,29 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
       return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but ${outsiders}`;
     });
   });
+}
+
+/** A task finds its own stack's service only on a network that both have. Otherwise the name may lead to a service of another stack. */
+function foreignStandIns(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
+  const stack = spec.Labels[stackLabel];
+  if (stack === undefined) return [];
+  const networks = new Set(virtualTable.list(reader, id).map(({ network }) => network));
+  const all = virtualTable.list(reader);
+  const near = all.filter(({ network }) => networks.has(network));
+  const holdersOf = (alias: string) =>
+    near.filter(({ name, aliases }) =>
+      [name, ...aliases].some((one) => one.toLowerCase() === alias.toLowerCase()),
+    );
+  const warnings = all
+    .filter((own) => own.stack === stack)
+    .flatMap(({ name, aliases }) =>
+      aliases.flatMap((alias) => {
+        const holders = holdersOf(alias);
+        if (holders[0] === undefined || holders.some((holder) => holder.stack === stack)) return [];
+        return `for service ${spec.Name}, the name ${alias} leads to ${holders[0].name} and not to ${name}: give ${spec.Name} a network of ${name} if it needs that service`;
+      }),
+    );
+  return [...new Set(warnings)];
 }
 
 /** Tasks that wait for each other under the name of the ready ones would wait for ever. */

@@ -106,7 +106,7 @@ const remarks = {
     ["command: echo 'a", "4: services.web.command: a quote has no end"],
     ["networks: [far]", "4: services.web.networks: undefined network far"],
     ["volumes: [data:/b]", "4: services.web.volumes: undefined volume data"],
-    ["env_file: /none/such", "4: services.web.env_file: ENOENT"],
+    ["env_file: /none/such", "4: services.web.env_file: cannot read /none/such: no such file or directory"],
     ["healthcheck: { retries: 1 }", "4: services.web.healthcheck: it needs a test"],
     ["\n  other:", "5: services.other: it needs an image or a command"],
     ["\n  other: { build: ., command: a }", "5: services.other.build: weft builds no images"],

@@ -66,6 +66,6 @@ test("a terminal gets a table that changes in place, unless it is dumb", async (
 });
 
 test("a small terminal gets the tasks that move, in lines that do not wrap", async () => {
-  const text = await progressOf("service scale web=2", { terminal, size: () => ({ columns: 26, rows: 3 }) });
+  const text = await progressOf("service scale web=2", { terminal, size: () => ({ columns: 26, rows: 4 }) });
   assert.equal(text.split("\x1b[2A")[0], "web.2               pend…\nservice web: 1 of 2 task…\n");
 });

@@ -248,7 +248,7 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
       await cluster.during(host.node.health());
       assert.match(
         String(host.failingJobs()),
-        /^packet sizes: network both: .* at least 1330 between the hosts, not 1300: raise the MTU/,
+        /^packet sizes: network both may lose large packets: .* at least 1330 between the hosts, not 1300: raise the MTU/,
       );
     }
     cluster.mtus.delete(between);

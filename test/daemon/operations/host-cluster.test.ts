@@ -8,7 +8,7 @@ import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { caFindings } from "../../../src/explain/doctor/ca-findings.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryCluster, MemoryHost } from "../../cluster/node/memory-cluster.ts";
-import { ServiceScene } from "../../cluster/node/service-scene.ts";
+import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
 
 test("of two clients that create a cluster, one succeeds, also after a crash while there was half a cluster", async () => {
   const cluster = new MemoryCluster("two clients");
@@ -72,4 +72,34 @@ test("a new cluster takes Docker's address with a port, a lifetime of certificat
   const { CertificateExpiry } = await cluster.during(operations.inspect());
   assert.deepEqual([Address, Availability, CertificateExpiry], [host.address, "drain", 7200]);
   await host.kill();
+});
+
+test("a host whose link is too narrow for a network is warned when it joins", async () => {
+  const scene = await ServiceScene.create(2);
+  const { cluster } = scene;
+  const manager = new HostCluster(scene.host(1).node);
+  await cluster.during(scene.host(1).node.createNetwork({ ...front, name: "both", ipv6: true }));
+  const { Token, Manager } = await manager.joinToken("worker", { rotate: false });
+  for (const [number, mtu, warnings] of [
+    [4, 1330, []],
+    [5, 1280, ["network both may lose large packets"]],
+  ] as const) {
+    const host = new MemoryHost(cluster, number);
+    host.facts.hostLinks.set("eth0", {
+      name: "eth0",
+      kind: "device",
+      mtu,
+      ours: false,
+      loopback: false,
+      up: true,
+      running: true,
+    });
+    cluster.hosts.push(host);
+    await cluster.during(host.start());
+    const { Warnings } = await cluster.during(new HostCluster(host.node).join({ Token, Manager }));
+    assert.deepEqual(
+      Warnings.map((warning) => warning.split(":")[0]),
+      warnings,
+    );
+  }
 });

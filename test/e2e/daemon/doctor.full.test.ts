@@ -99,7 +99,10 @@ test("the daemon starts on a host that uses the configured subnet, and says why 
       ip("route add 10.9.0.0/24 dev lan0");
       const config = join(daemon.folder, "weft.json");
       writeFileSync(config, JSON.stringify({ bip: "10.9.0.1/24" }));
-      await daemon.start("--config", config);
+      assert.match(
+        (await daemon.start("--config", config)).join(),
+        /without the network bridge for now: .* give "bip" or "bip6" in weft's configuration another subnet/,
+      );
       assert.match(
         (await complaints(daemon)).join(),
         /network bridge: .* has 10\.9\.0\.0\/24 on its link lan0/,

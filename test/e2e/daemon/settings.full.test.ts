@@ -109,12 +109,26 @@ suite("settings of a sandbox", () => {
       assert.equal((await daemon.ok("ps", "-aq")).split("\n").length, 1);
     }));
 
-  test("sandboxes are found by their published and exposed ports", () =>
+  test("sandboxes are found by their ports, their age and their task", () =>
     withDaemon(async (daemon) => {
       const listed = async (...filters: readonly string[]) =>
         daemon.ok("ps", "-a", "--format", "{{.Names}}", ...filters.flatMap((one) => ["--filter", one]));
       await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", "--expose", "443", "sleep", "1000");
-      await daemon.ok("run", "-d", "--name", "dns", "-p", "5353:53/udp", "sleep", "1000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "dns",
+        "-p",
+        "5353:53/udp",
+        "-l",
+        "weft.task=1",
+        "sleep",
+        "1000",
+      );
+      assert.deepEqual([await listed("before=dns"), await listed("before=web")], ["web", ""]);
+      assert.deepEqual([await listed("since=web"), await listed("since=dns")], ["dns", ""]);
+      assert.deepEqual([await listed("is-task=true"), await listed("is-task=false")], ["dns", "web"]);
       assert.equal(await listed("publish=8080"), "web");
       assert.equal(await listed("publish=80"), "");
       assert.equal(await listed("publish=8000-8090/tcp"), "web");

@@ -47,7 +47,7 @@ export interface TestDaemon {
   /** Starts the command line without waiting for its end. */
   open(...args: readonly string[]): WeftProcess;
   /** Starts a daemon with `weft daemon`. Resolves when it is ready. Throws its output if it does not start. */
-  start(...options: readonly string[]): Promise<void>;
+  start(...options: readonly string[]): Promise<readonly string[]>;
   /** Starts a daemon without waiting for it. */
   launch(...options: readonly string[]): ChildProcess;
   /** Ends the daemon by a signal, by default SIGKILL, and waits for its end. */
@@ -137,10 +137,12 @@ class Daemon implements TestDaemon {
     return stdout.trim();
   }
 
-  async start(...options: readonly string[]): Promise<void> {
+  /** Returns the warnings that `weft up` would print. */
+  async start(...options: readonly string[]): Promise<readonly string[]> {
     // the fourth stream of launch is a pipe
     const told: unknown = JSON.parse(await text(this.launch(...options).stdio[3] as Readable));
-    if (typeof told === "object" && told !== null && "pid" in told) return;
+    if (typeof told === "object" && told !== null && "warnings" in told && Array.isArray(told.warnings))
+      return told.warnings.map(String);
     throw new Error(`the daemon did not start: ${JSON.stringify(told)}`);
   }
 

@@ -51,8 +51,12 @@ test("the message for a full subnet names the node that cannot give its spare ad
   );
   await scene.host(3).powerOff();
   await scene.pass(20);
+  const message =
+    /has the most, 2; node host3 is not ready and keeps its spare addresses: start it, or remove it$/;
+  await assert.rejects(cluster.during(Services.of(scene.manager).create(specOf("new", "tiny"))), message);
+  const other = scene.host(2).controller;
   await assert.rejects(
-    cluster.during(Services.of(scene.manager).create(specOf("new", "tiny"))),
-    /has the most, 2; node host3 is not ready and keeps its spare addresses: start it, or remove it$/,
+    cluster.during(other.createSandbox("late", { endpoints: [{ network: other.network("tiny") }] })),
+    message,
   );
 });

@@ -55,6 +55,20 @@ test("all tasks find the one node that takes them, however many nodes reject the
   }
 });
 
+test("all tasks find the one node that takes them, also if it has rejected some before", async () => {
+  for (const nodes of [2, 3, 4])
+    for (const Replicas of [2, 4, 7]) {
+      const world = await worldOf(nodes);
+      world.faultState = "rejected";
+      world.fault = () => "no such program";
+      await world.put({ Replicas, Restart: { Delay: 1 } });
+      await world.run(4000);
+      world.fault = ({ node }) => (node === world.nodes[1]?.id ? undefined : "no such program");
+      await world.run(60_000);
+      assert.equal(spreadOf(world)[1], Replicas, `${Replicas} tasks on ${nodes} nodes`);
+    }
+});
+
 test("nodes that have all rejected a task get it again in turn", async () => {
   const world = await worldOf(2);
   const tried: string[] = [];

@@ -101,6 +101,26 @@ test("a deployment warns of a name that another stack or a plain service has on 
   ]);
 });
 
+test("a deployment warns if a name leads to another stack, because the own service is on no common network", async () => {
+  const { services } = await deployed();
+  const on = (Name: string, alias: string, ...networks: string[]) => {
+    const Networks = networks.map((Network) => ({ Network, Aliases: [alias] }));
+    return ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["serve"] }, Networks } });
+  };
+  const deploy = (name: string, ...specs: ServiceSpec[]) =>
+    services.deploy({ name, networks: [{ ...net, name: `${name}_back` }], services: specs, prune: false });
+  await deploy("blog", on("blog_db", "DB", "net"));
+  for (const [networks, warnings] of [
+    [["net"], ["for service shop_api, the name db leads to blog_db and not to shop_db"]],
+    [["net", "shop_back"], []],
+    [["ingress"], []],
+  ] as const) {
+    const done = await deploy("shop", on("shop_api", "api", ...networks), on("shop_db", "db", "shop_back"));
+    const found = done.flatMap(({ Warnings = [] }) => Warnings.map((warning) => warning.split(":")[0]));
+    assert.deepEqual(found, warnings, networks.join());
+  }
+});
+
 test("a deployment warns if tasks that have to get ready look for each other under the name of the ready ones", async () => {
   const { services } = await deployed();
   const Health = { Args: ["true"] };
