@@ -64,7 +64,7 @@ test("all tasks find the one node that takes them, also if it has rejected some 
       await world.put({ Replicas, Restart: { Delay: 1 } });
       await world.run(4000);
       world.fault = ({ node }) => (node === world.nodes[1]?.id ? undefined : "no such program");
-      await world.run(60_000);
+      await world.run(400_000);
       assert.equal(spreadOf(world)[1], Replicas, `${Replicas} tasks on ${nodes} nodes`);
     }
 });

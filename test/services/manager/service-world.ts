@@ -1,12 +1,12 @@
 // A manager's records, and nodes that do what the records ask of them. Time passes only by `run`.
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
-import { nodeTable } from "../../../src/cluster/index.ts";
+import { type LeaderJob, nodeTable } from "../../../src/cluster/index.ts";
 import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
 import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
-import { type Id, newId, parseAddress } from "../../../src/core/index.ts";
+import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
 import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { hasEnded, mayReturn, type TaskRecord } from "../../../src/services/records.ts";
@@ -33,6 +33,9 @@ export class ServiceWorld {
   readonly #random;
   readonly parts: ServiceParts;
   readonly services: Services;
+  /** The leader's own job, which decides only after a change or at a time that it has noted. */
+  readonly #orchestrator: LeaderJob;
+  #known: { readonly revision: number; readonly tasks: readonly TaskRecord[] } = { revision: -1, tasks: [] };
 
   constructor(seed = "services") {
     this.#random = seededRandom(seed);
@@ -53,6 +56,7 @@ export class ServiceWorld {
       },
       this.parts,
     );
+    this.#orchestrator = this.services.orchestratorJob();
   }
 
   async addNode(fields: Partial<NodeRecord> = {}): Promise<NodeRecord> {
@@ -102,18 +106,26 @@ export class ServiceWorld {
             ? { state: "down", reason: "its host does not answer" }
             : this.statuses.get(id);
           if (silence === undefined) silenceTable.delete(transaction, id);
-          else silenceTable.put(transaction, id, silence);
+          else if (!deepEqual(silence, silenceTable.get(transaction, id)))
+            silenceTable.put(transaction, id, silence);
         }
       });
-      await this.services.decide();
+      await this.#orchestrator.run({ runAgainIn: () => {} });
       this.onStep();
-      for (const task of this.services.tasks()) await this.#work(task);
+      for (const task of this.#tasks) await this.#work(task);
     }
   }
 
   /** The tasks that run. */
   get running(): readonly TaskRecord[] {
-    return this.services.tasks().filter(({ state }) => state === "running");
+    return this.#tasks.filter(({ state }) => state === "running");
+  }
+
+  /** Most steps change nothing, and reading all tasks takes most of a step's time. */
+  get #tasks(): readonly TaskRecord[] {
+    const { revision } = this.store;
+    if (revision !== this.#known.revision) this.#known = { revision, tasks: this.services.tasks() };
+    return this.#known.tasks;
   }
 
   /** Ends a task as a crash would. */
