@@ -26,7 +26,7 @@ export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";
-export type { NodeHealth } from "./node/node-health.ts";
+export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
 export { NodeRecords } from "./node/node-records.ts";
 export { narrowOverlays } from "./node/overlay-keeper.ts";
 export type { NodePath } from "./node/paths.ts";

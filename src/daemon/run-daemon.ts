@@ -1,7 +1,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { type HostService, serveHttp } from "../api/index.ts";
-import { type ClusterFeature, ClusterNode } from "../cluster/index.ts";
+import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
 import { ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
 import {
@@ -18,7 +18,14 @@ import {
   weftVersion,
 } from "../core/index.ts";
 import { Attachments, HostEngines } from "../engines/index.ts";
-import { DaemonMetrics, EventLog, hostMetrics, newRunId, reportControllerEvent } from "../explain/index.ts";
+import {
+  DaemonMetrics,
+  EventLog,
+  hostMetrics,
+  newRunId,
+  overlapWarnings,
+  reportControllerEvent,
+} from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
 import { HostNetworks } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
@@ -296,6 +303,7 @@ async function open(
     cluster: node,
     clock,
     emit: (event) => events.add(event),
+    overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
   });
   const metrics = new DaemonMetrics(() => hostMetrics({ controller, registry, node, jobs }));
   const parts = {

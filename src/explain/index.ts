@@ -4,6 +4,7 @@
 
 export { twoAddressesFinding } from "./doctor/ca-findings.ts";
 export { diagnose } from "./doctor/doctor.ts";
+export { overlapWarnings } from "./doctor/overlap-findings.ts";
 export { quorumFinding } from "./doctor/quorum-finding.ts";
 export { EventLog, newRunId, reportControllerEvent } from "./events/event-log.ts";
 export { hostMetrics } from "./metrics/host-metrics.ts";

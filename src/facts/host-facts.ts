@@ -1,4 +1,4 @@
-import type { Family, InterfaceAddress } from "../core/index.ts";
+import type { Family, InterfaceAddress, IpAddress } from "../core/index.ts";
 import type { AddressGuard, AddressProbe, HeldAddress } from "../kernel/index.ts";
 import type { Feature, FeatureName } from "./features.ts";
 import type { ForeignChain } from "./foreign-chains.ts";
@@ -78,6 +78,8 @@ export interface HostFacts {
   hostAddresses(): readonly HostAddress[];
   /** Returns how packets of the host leave for the Internet, or undefined if there is no way. Throws KernelError. */
   wayOut(family: Family): WayOut | undefined;
+  /** Returns the link by which the host sends to an address, by all its rules and tables. Undefined if it has no route. Throws KernelError. */
+  linkTo(address: IpAddress): string | undefined;
   /** Returns the links that have an IPv4 address and are down, without weft's own. Throws KernelError. */
   downLinks(): readonly string[];
   /**

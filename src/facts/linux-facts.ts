@@ -6,6 +6,7 @@ import {
   type Family,
   familyOf,
   type InterfaceAddress,
+  type IpAddress,
   isLinkLocal,
   leastMtu,
   systemClock,
@@ -37,7 +38,7 @@ import { type HostRoute, type HostSubnet, RouteFollower } from "./route-follower
 import { readSandboxLinks, type SandboxLink } from "./sandbox-links.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
-import { readDownLinks, readWayOut, type WayOut } from "./way-out.ts";
+import { readDownLinks, readLinkTo, readWayOut, type WayOut } from "./way-out.ts";
 
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
 const { RT_TABLE_MAIN, RTPROT_RA } = rtnetlink;
@@ -185,6 +186,10 @@ export class LinuxFacts implements HostFacts {
 
   wayOut(family: Family): WayOut | undefined {
     return readWayOut(this.#socket, family);
+  }
+
+  linkTo(address: IpAddress): string | undefined {
+    return readLinkTo(this.#socket, address);
   }
 
   downLinks(): readonly string[] {

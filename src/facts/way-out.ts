@@ -26,6 +26,12 @@ export function readWayOut(socket: NetlinkSocket, family: Family): WayOut | unde
   return { link, gateway: route?.gateway ?? route?.via, source: route?.preferredSource };
 }
 
+/** Asks the kernel by which link it would send a packet. Returns undefined if it cannot send one. Throws KernelError. */
+export function readLinkTo(socket: NetlinkSocket, address: IpAddress): string | undefined {
+  const link = routeTo(socket, address)?.link;
+  return link === undefined ? undefined : getLink(socket, link)?.name;
+}
+
 /**
  * Returns the links of others that have an IPv4 address and are down. The kernel removes IPv6 addresses when a link goes
  * down. Throws KernelError.

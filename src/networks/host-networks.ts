@@ -30,6 +30,8 @@ export interface HostNetworksInit {
   readonly cluster: ClusterNetworks;
   readonly clock: Pick<Clock, "now">;
   readonly emit: (event: NewEvent) => void;
+  /** Returns what the subnets of a new network hide. */
+  readonly overlapsOf?: (network: Network) => readonly string[];
 }
 
 /** The operations on a host's networks. */
@@ -49,7 +51,8 @@ export class HostNetworks implements NetworkOperations {
         ? await controller.createNetwork(request.Driver, request.Name, networkOptions(request))
         : controller.network(overlay.id);
     this.#emit("create", network);
-    return { Id: network.id, Warnings: overlay?.warning === undefined ? [] : [overlay.warning] };
+    const narrow = overlay?.warning === undefined ? [] : [overlay.warning];
+    return { Id: network.id, Warnings: [...narrow, ...(this.#init.overlapsOf?.(network) ?? [])] };
   }
 
   /** Returns the networks that pass the filters, in the order of their creation. */

@@ -156,6 +156,10 @@ export class FixedFacts implements HostFacts {
     return this.waysOut.get(family);
   }
 
+  linkTo(): string | undefined {
+    return undefined;
+  }
+
   downLinks(): readonly string[] {
     return this.down;
   }

@@ -77,7 +77,8 @@ function valueAt(object: unknown, path: readonly string[]): unknown {
   let value = object;
   path.forEach((name, depth) => {
     const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
-    const field = fields.find(([key, at]) => key === name && at !== undefined);
+    const named = (wanted: string) => fields.find(([key, at]) => key === wanted && at !== undefined);
+    const field = named(name) ?? (name === "ID" ? named("Id") : undefined); // Docker's templates spell it so
     if (field === undefined) {
       throw unknownField(
         path.slice(0, depth + 1),

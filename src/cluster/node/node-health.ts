@@ -3,6 +3,7 @@ import type { UsedPrefixes } from "../../facts/index.ts";
 import { usedBy } from "../manager/beside-nodes.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import type { AwaitedNode } from "../manager/rotation.ts";
+import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
 import { type Quorum, type QuorumParts, quorumOf } from "./quorum.ts";
 
@@ -35,9 +36,7 @@ export async function healthOf(
   const [quorum] = await Promise.all([quorumOf(parts), session.checkPaths({ again: true })]);
   return {
     quorum,
-    usedByOthers: records.nodes
-      .filter(({ id }) => id !== records.own?.id)
-      .map((node) => ({ hostname: node.hostname, ...usedBy(node) })),
+    usedByOthers: usedByOthers(records),
     nodes: records.nodes.length,
     silent: records.nodes.filter(({ id }) => !gossip.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),
@@ -45,4 +44,11 @@ export async function healthOf(
     droppedEntries: gossip.droppedEntries,
     paths: session.paths.all().filter(({ node }) => gossip.isAlive(node.id)),
   };
+}
+
+/** Returns what the other nodes have said that they use. */
+export function usedByOthers({ nodes, member }: NodeRecords): NodeHealth["usedByOthers"] {
+  return nodes
+    .filter(({ id }) => id !== member?.node)
+    .map((node) => ({ hostname: node.hostname, ...usedBy(node) }));
 }

@@ -17,6 +17,7 @@ import {
   wayOutFindings,
 } from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
+import { wayInFindings } from "./way-in-findings.ts";
 
 /** The parts of a running daemon that {@link diagnose} checks. */
 export interface DaemonState {
@@ -64,6 +65,7 @@ async function daemonFindings(
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
     ...overlapFindings(facts, routedSubnets(controller.networks()), dns, cluster?.usedByOthers ?? []),
+    ...wayInFindings(facts, routedSubnets(controller.networks())),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),

@@ -90,6 +90,24 @@ export function overlapFindings(
   });
 }
 
+/** Returns what {@link overlapFindings} would say of a network that a user has just created. */
+export function overlapWarnings(
+  facts: Pick<HostFacts, "hostRoutes" | "resolvConf">,
+  network: Network,
+  dns: readonly string[],
+  others: NodeHealth["usedByOthers"],
+): readonly string[] {
+  // No name server can be a sandbox of this network yet, whatever addresses the host has there.
+  const before = {
+    hostRoutes: () => facts.hostRoutes(),
+    resolvConf: () => facts.resolvConf(),
+    hostAddresses: () => [],
+  };
+  return overlapFindings(before, routedSubnets([network]), dns, others)
+    .filter(({ Level }) => Level === "warning")
+    .map(({ Found }) => `network ${network.name}: ${Found}`);
+}
+
 type Overlap = Pick<Finding, "Level" | "Found">;
 
 function warning(Found: string): Overlap {

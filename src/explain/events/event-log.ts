@@ -1,5 +1,5 @@
-import type { Event, EventQuery, NewEvent } from "../../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel } from "../../api/index.ts";
+import type { EventQuery, NewEvent } from "../../api/index.ts";
+import { Event, type FilterKeys, filterBy, hasLabel, parseWord } from "../../api/index.ts";
 import type { ControllerEvent } from "../../cnm/index.ts";
 import type { DaemonLog } from "../../core/index.ts";
 import {
@@ -16,13 +16,22 @@ import {
 /** The number of events that are kept, so that clients can continue after a break. */
 const maxEvents = 10_000;
 
+const isAboutSandbox = ({ Type, Actor }: Event, value: string) =>
+  Type === "sandbox" ? isActor(Actor, value) : Actor.Attributes.sandbox === value;
+
+/** Docker calls a sandbox a container. */
 const filterKeys: FilterKeys<Event> = {
-  type: ({ Type }, value) => Type === value,
+  type: {
+    read: (value) => {
+      const wanted = parseWord("type", value === "container" ? "sandbox" : value, Event.shape.Type.options);
+      return ({ Type }) => Type === wanted;
+    },
+  },
   event: ({ Action }, value) => Action === value,
   network: ({ Type, Actor }, value) =>
     Type === "network" ? isActor(Actor, value) : Actor.Attributes.network === value,
-  sandbox: ({ Type, Actor }, value) =>
-    Type === "sandbox" ? isActor(Actor, value) : Actor.Attributes.sandbox === value,
+  sandbox: isAboutSandbox,
+  container: isAboutSandbox,
   label: ({ Actor }, value) => hasLabel(Actor.Attributes, value),
 };
 

@@ -20,7 +20,6 @@ export function place(
   const load = new NodeLoad(board);
   const isReady = (node: Id | undefined) => node !== undefined && board.statusOf(node).state === "ready";
   // A node that has just returned says in a moment whether its orphans still run.
-  const slotOf = (task: TaskRecord) => `${task.service} ${slotKey(task)}`;
   const undecided = new Set(board.all.filter((task) => mayReturn(task) && isReady(task.node)).map(slotOf));
   for (const task of board.all) {
     const service = known.get(task.service);
@@ -80,6 +79,10 @@ function whyUnplaced(
   return `no node that fulfils its constraints is ready: node ${first.hostname} is ${state}: ${reason}`;
 }
 
+function slotOf(task: TaskRecord): string {
+  return `${task.service} ${slotKey(task)}`;
+}
+
 /** Returns what tasks with the same configuration have in common. */
 function kindOf({ service, version }: TaskRecord): string {
   return `${service} ${version}`;
@@ -106,8 +109,12 @@ class NodeLoad {
   readonly #rejections = new Map<string, Map<Id | undefined, number>>();
   /** Whether a node has got a task to run, by node and {@link kindOf}. Absent while it has none. */
   readonly #hasStarted = new Map<string, boolean>();
+  /** The `serviceVersion` of each slot's newest task that should run. During a start-first update, an older one runs too, but it will go. */
+  readonly #versions = new Map<string, number>();
 
   constructor(board: TaskBoard) {
+    for (const task of board.all.filter((one) => one.desiredState === "running" && !hasEnded(one)))
+      this.#versions.set(slotOf(task), Math.max(task.serviceVersion, this.#versions.get(slotOf(task)) ?? 0));
     for (const task of board.all) if (task.node !== undefined && !hasEnded(task)) this.add(task.node, task);
     for (const task of board.all) {
       const { state, node, changed } = task;
@@ -141,14 +148,17 @@ class NodeLoad {
 
   add(node: Id, task: TaskRecord): void {
     const { service, ports, desiredState, state } = task;
-    for (const key of desiredState === "running" ? [node, `${node} ${service}`] : [])
-      this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
+    const count = (key: string) => this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
+    if (desiredState === "running") {
+      count(node);
+      if (task.serviceVersion === this.#versions.get(slotOf(task))) count(`${node} ${service}`);
+    }
     for (const { Published, Protocol } of ports) this.#ports.add(`${node} ${Published} ${Protocol}`);
     const key = `${node} ${kindOf(task)}`;
     this.#hasStarted.set(key, this.#hasStarted.get(key) === true || state === "running");
   }
 
-  /** Returns how many tasks a node has, of one service or at all. */
+  /** Returns how many tasks a node has at all, or how many of one service it will keep. */
   count(node: Id, service?: Id): number {
     return this.#counts.get(service === undefined ? node : `${node} ${service}`) ?? 0;
   }

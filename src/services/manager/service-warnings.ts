@@ -15,10 +15,11 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
 }
 
 /** A network may be older than the node whose way is too narrow for it. */
-function narrowNetworks(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
+function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   return virtualTable.list(reader, id).flatMap(({ network }) => {
     const overlay = overlayTable.get(reader, network);
-    if (overlay === undefined) return [];
+    if (overlay === undefined || !spec.Sandbox.Networks.some(({ Network }) => Network === overlay.name))
+      return [];
     const ipv6 = overlay.subnets.some(({ family }) => family === 6);
     const problem = mtuProblemIn(reader, { options: overlay.options, ipv6 });
     return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;

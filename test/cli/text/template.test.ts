@@ -13,6 +13,7 @@ test("a template prints fields, and fields of fields", () => {
   const render = (format: string) => renderTemplate(parseTemplate(format), object);
   assert.equal(render("<{{.A.B}}>{{ .A.c-d }}\\t{{.E}} {{.G}}\\n"), "<x>3\tnull false\n");
   assert.equal(render("{{json .A.B}} {{json .F}} {{.F}} {{.F.1}}"), '"x" [1,"two"] [1,"two"] two');
+  assert.equal(renderTemplate(parseTemplate("{{.ID}} {{.Id}}"), { Id: "1f" }), "1f 1f");
   assert.equal(render("{{json .}}"), JSON.stringify(object));
   for (const format of ["{{.H}}", "{{.constructor}}", "{{.A.B.length}}", "{{.A.Z}}"]) {
     assert.throws(() => render(format), /^UsageError: --format: no field /);

@@ -89,30 +89,19 @@ for (const [field, address] of [
     assert.deepEqual(scene.host(3).failingJobs(), []);
   });
 
-test("a worker whose store went back in time uses no spare address that another node has got since", async () => {
-  const { scene, run } = await withApp();
-  const [first = ""] = await run(2);
-  await scene.pass(1);
-  const goBack = snapshotOf(scene, scene.host(2));
-  const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
-  const taken = [...(await run(3, { ipv4Address: spare }))];
-  await goBack();
-  await scene.pass(1);
-  for (let i = 0; i < 8; i++) taken.push(...(await run(2)));
-  assert.equal(new Set(taken).size, 2 * 9);
-});
-
-test("a worker whose store went back in time uses no such address right after its start either", async () => {
-  const { scene, run } = await withApp();
-  const [first = ""] = await run(2);
-  await scene.pass(1);
-  const goBack = snapshotOf(scene, scene.host(2));
-  const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
-  const taken = [...(await run(3, { ipv4Address: spare }))];
-  await goBack();
-  taken.push(...(await run(2)));
-  assert.equal(new Set(taken).size, 2 * 2);
-});
+for (const pause of [0, 1])
+  test(`${pause} s after its store went back in time, a worker uses no spare address that another node has got since`, async () => {
+    const { scene, run } = await withApp();
+    const [first = ""] = await run(2);
+    await scene.pass(1);
+    const goBack = snapshotOf(scene, scene.host(2));
+    const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
+    const taken = [...(await run(3, { ipv4Address: spare }))];
+    await goBack();
+    if (pause > 0) await scene.pass(pause);
+    for (let i = 0; i < 8; i++) taken.push(...(await run(2)));
+    assert.equal(new Set(taken).size, 2 * 9);
+  });
 
 test("a new network avoids the subnets of one that the manager has forgotten, while that has containers", async () => {
   const scene = await ServiceScene.create();

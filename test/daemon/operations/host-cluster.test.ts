@@ -75,18 +75,18 @@ test("a new cluster takes Docker's address with a port, a lifetime of certificat
 });
 
 test("a host whose link is too narrow for a network is warned when it joins", async () => {
-  const scene = await ServiceScene.create(2);
+  const scene = await ServiceScene.create(1);
   const { cluster } = scene;
   const manager = new HostCluster(scene.host(1).node);
   await cluster.during(scene.host(1).node.createNetwork({ ...front, name: "both", ipv6: true }));
   const { Token, Manager } = await manager.joinToken("worker", { rotate: false });
   for (const [number, mtu, warnings] of [
-    [4, 1330, []],
-    [5, 1280, ["network both may lose large packets"]],
+    [2, 1330, []],
+    [3, 1280, ["network both may lose large packets"]],
   ] as const) {
     const host = new MemoryHost(cluster, number);
-    host.facts.hostLinks.set("eth0", {
-      name: "eth0",
+    host.facts.link = (name) => ({
+      name,
       kind: "device",
       mtu,
       ours: false,
@@ -96,7 +96,9 @@ test("a host whose link is too narrow for a network is warned when it joins", as
     });
     cluster.hosts.push(host);
     await cluster.during(host.start());
-    const { Warnings } = await cluster.during(new HostCluster(host.node).join({ Token, Manager }));
+    const { Warnings } = await cluster.during(
+      new HostCluster(host.node).join({ Token, Manager, AdvertiseAddr: host.address }),
+    );
     assert.deepEqual(
       Warnings.map((warning) => warning.split(":")[0]),
       warnings,

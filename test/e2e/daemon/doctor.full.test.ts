@@ -73,6 +73,36 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
     { started: false, prepare },
   ));
 
+test("a lost route and a VPN's rule before it are named, and the advice mends both", () =>
+  withDaemon(async (daemon) => {
+    const run = (command: string) => daemon.netns.exec("ip", ...command.split(" ").slice(1));
+    const ways = async () => (await complaints(daemon)).filter((one) => one.startsWith("way into"));
+    run("ip link add tun0 up type bridge");
+    run("ip route add 10.7.9.0/24 dev tun0 table 7");
+    const { stderr } = await daemon.weft(
+      "network",
+      "create",
+      "--subnet",
+      "10.7.0.0/16",
+      "-o",
+      "com.docker.network.bridge.name=front",
+      "front",
+    );
+    assert.match(stderr, /warning: network front: the host also has a route to 10\.7\.9\.0\/24 by tun0/);
+    await daemon.ok("run", "-d", "--network", "front", "sleep", "1000");
+    assert.deepEqual(await ways(), []);
+    run("ip route del 10.7.0.0/16");
+    assert.match((await ways()).join(), /^way into front: the host /);
+    run("ip -4 route add 10.7.0.0/16 dev front");
+    run("ip route add default dev tun0 table 52");
+    run("ip rule add priority 5270 lookup 52");
+    assert.match((await ways()).join(), /sends packets for 10\.7\.0\.2 to tun0/);
+    run("ip -4 rule add to 10.7.0.0/16 lookup main priority 100");
+    assert.deepEqual(await ways(), []);
+    for (const undo of ["ip rule del priority 100", "ip rule del priority 5270", "ip link del tun0"])
+      run(undo);
+  }));
+
 test("the daemon starts on a host that leaves no subnet free, and creates the network bridge later", () =>
   withDaemon(
     async (daemon) => {

@@ -4,6 +4,7 @@ import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import {
   hiddenServerFindings,
   overlapFindings,
+  overlapWarnings,
   routedSubnets,
 } from "../../../src/explain/doctor/overlap-findings.ts";
 import { type World, withTwin } from "../../cnm/world.ts";
@@ -33,6 +34,8 @@ test("a network is named if it overlaps a route in any table", () =>
       facts.routes = [{ destination: parsePrefix(destination), table, link: "tun0", gateways: [] }];
       const findings = overlapFindings(facts, subnets, [], []);
       assert.match(findings.map(({ Level, Found }) => `${Level}: ${Found}`).join(), expected);
+      const warnings = overlapWarnings(facts, world.controller.network("n1"), [], []);
+      assert.equal(warnings.length, Number(expected.source.startsWith("^warning")));
       for (const { Check } of findings) assert.equal(Check, "addresses of n1");
     }
   }));
@@ -50,4 +53,8 @@ test("a network is named if it hides a name server, or will hide one", () =>
     assert.equal(overlapFindings(facts, subnets, ["fd07::2"], []).length, 2);
     facts.ownAddresses = [{ address: parseAddress("10.7.0.1") }];
     assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the server may be a sandbox");
+    assert.match(
+      overlapWarnings(facts, world.controller.network("n1"), [], []).join(),
+      /^network n1: 10\.7\.0\.0\/16 will hide the name server 10\.7\.0\.2/,
+    );
   }));

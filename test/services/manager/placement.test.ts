@@ -69,6 +69,28 @@ test("all tasks find the one node that takes them, also if it has rejected some 
     }
 });
 
+test("an update keeps the tasks spread, in each order", async () => {
+  for (const Order of ["start-first", "stop-first"] as const)
+    for (const [Replicas, Parallelism] of [
+      [2, 1],
+      [3, 1],
+      [3, 2],
+      [5, 0],
+    ] as const) {
+      const world = await worldOf(3);
+      await world.put({ Replicas, Update: { Order, Parallelism, Monitor: 0 } });
+      for (let ForceUpdate = 1; ForceUpdate <= 3; ForceUpdate++) {
+        await world.run(20_000);
+        const spread = spreadOf(world);
+        assert.ok(
+          Math.max(...spread) - Math.min(...spread) <= 1,
+          `${Order}, ${Parallelism} at a time: ${spread}`,
+        );
+        await world.put({ ForceUpdate });
+      }
+    }
+});
+
 test("nodes that have all rejected a task get it again in turn", async () => {
   const world = await worldOf(2);
   const tried: string[] = [];

@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type IpAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
+import { routedSubnets } from "../../../src/explain/doctor/overlap-findings.ts";
+import { wayInFindings } from "../../../src/explain/doctor/way-in-findings.ts";
+import { withTwin } from "../../cnm/world.ts";
+
+test("a network is named if the host does not send to its sandboxes by its bridge", () =>
+  withTwin(async ({ controller }) => {
+    const subnets = [{ subnet: "10.7.0.0/16" }, { subnet: "fd07::/64" }];
+    const network = await controller.createNetwork("bridge", "n1", { ipv6: true, ipam: { subnets } });
+    const bridge = network.status().interfaceName;
+    const found = (
+      four: string | undefined,
+      six: string | undefined,
+      own = ["10.7.0.1/16", "fd07::1/64"],
+    ) => {
+      const facts = {
+        addressesOn: () => own.map(parseInterfaceAddress),
+        linkTo: (address: IpAddress) => (address.includes(":") ? six : four),
+      };
+      return wayInFindings(facts, routedSubnets([network])).map(({ Found }) => Found.split(",")[0]);
+    };
+    assert.deepEqual(found("tun0", "tun0"), [], "the network has no sandbox");
+    await controller.createSandbox("box", { endpoints: [{ network }] });
+    assert.deepEqual(found(bridge, bridge), []);
+    assert.deepEqual(found("tun0", bridge), ["the host sends packets for 10.7.0.2 to tun0"]);
+    assert.deepEqual(found(bridge, undefined), ["the host has no route to fd07::2"]);
+    assert.deepEqual(found("tun0", undefined, []), [], "the host has no address in the network");
+  }));
