@@ -1,7 +1,14 @@
 import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
-import { familyOf, parseDuration, parsePrefix, systemClock, waitUntil } from "../../core/index.ts";
+import {
+  familyOf,
+  isWeftError,
+  parseDuration,
+  parsePrefix,
+  systemClock,
+  waitUntil,
+} from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { choice } from "../options/service-options.ts";
@@ -147,8 +154,11 @@ function joinCommand(command: Command, context: CliContext): void {
 /** Prints what is wrong with the number of managers, if this host is a manager. */
 export async function warnOfQuorum(context: CliContext): Promise<void> {
   // A worker refuses this request. No error here may fail the command, whose change has succeeded.
-  const cluster = await context.client.cluster().catch(() => undefined);
-  if (cluster?.Quorum.Advice) await context.printWarnings([cluster.Quorum.Advice]);
+  const advice = await context.client.cluster().then(
+    ({ Quorum }) => Quorum.Advice,
+    (error: unknown) => (isWeftError(error, "NO_QUORUM") ? error.message : ""),
+  );
+  if (advice) await context.printWarnings([advice]);
 }
 
 function restoreCommand(command: Command, context: CliContext): void {

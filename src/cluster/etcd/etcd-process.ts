@@ -128,12 +128,18 @@ export class EtcdProcess {
     });
     createInterface(child.stderr).on("line", (line) => {
       const words = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
-      if (words.length > 0) this.#lastWords = words.join(": ");
+      if (words.length > 0) this.#lastWords = withAdvice(words.join(": "));
     });
     const kill = () => child.kill("SIGKILL");
     signal.addEventListener("abort", kill);
     await once(child, "close").finally(() => signal.removeEventListener("abort", kill));
   }
+}
+
+/** Raft refuses a member that has lost entries which it had confirmed. The member has to get all records anew. */
+export function withAdvice(words: string): string {
+  if (!/tocommit\(\d+\) is out of range/.test(words)) return words;
+  return "its data is older than the others know it, as after a snapshot: on another manager, run weft node demote for this node, and then weft node promote";
 }
 
 /** The error for a host that cannot be one of several managers. */

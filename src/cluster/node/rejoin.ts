@@ -1,5 +1,6 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
 import { checkedFacts } from "../manager/nodes.ts";
+import { votersAmong } from "../manager/records.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import { inCluster } from "./node-records.ts";
@@ -21,7 +22,7 @@ const recordsWithinMs = 5000;
  * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and new ones of its own. A token means that
  * the user takes the host for a new one, so then only a node that lacks an address changes.
  * The node keeps its identity, and its containers keep their networks. Throws IN_CLUSTER if the node lacks nothing or the
- * address leads to another cluster, INVALID_OPTION, and the errors of Managers.moveTo(); then nothing has changed.
+ * address leads to another cluster, NO_QUORUM, INVALID_OPTION, and the errors of Managers.moveTo(); then nothing has changed.
  */
 export async function rejoin(
   host: FactSources,
@@ -30,7 +31,8 @@ export async function rejoin(
 ): Promise<MemberRecord> {
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
-  const lacksManager = isWorker && (await session.managers.survey()).length === 0;
+  const answering = (await session.managers.survey()).length;
+  const lacksManager = isWorker && answering === 0;
   const lacksAddress = await nodeFacts(host, records.joined).then(
     () => false,
     () => true, // the next call throws the reason, unless the user has named another address
@@ -39,11 +41,7 @@ export async function rejoin(
   const isChosen = Object.keys(wanted).length > 0;
   if (!lacksManager && !lacksAddress) {
     if (token !== undefined) throw inCluster();
-    if (!isChosen)
-      throw new WeftError(
-        "IN_CLUSTER",
-        "this node reaches its managers already, and needs no other address: there is nothing to do",
-      );
+    if (!isChosen) throw nothingToJoin(isWorker || 2 * answering > votersAmong(records.nodes).length);
   }
 
   const chosen = isChosen ? [] : (records.joined.chosen ?? []);
@@ -59,4 +57,17 @@ export async function rejoin(
   await session.follower.followNow(recordsWithinMs);
   await session.update();
   return records.joined;
+}
+
+/** A manager cannot take another's address from a user: etcd changes the addresses of its members only with a quorum. */
+function nothingToJoin(reachesManagers: boolean): WeftError {
+  if (reachesManagers)
+    return new WeftError(
+      "IN_CLUSTER",
+      "this node reaches its managers already, and needs no other address: there is nothing to do",
+    );
+  return new WeftError(
+    "NO_QUORUM",
+    "this manager reaches too few managers, and only a quorum can take new addresses: if most managers have moved, run weft cluster restore on one; on the others, run weft cluster leave --force, and join with a token",
+  );
 }

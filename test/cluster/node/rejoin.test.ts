@@ -74,3 +74,13 @@ test("a node that lacks nothing takes an address of its own without a token, and
   await assert.rejects(join({ token: "WEFT-1-other", dataPath: address }), /run weft cluster leave first/);
   assert.equal((await join({ dataPath: address })).dataPath, address);
 });
+
+test("a manager without a quorum is told how to go on, and not that all is well", async () => {
+  const scene = await ServiceScene.create(3, 3);
+  const join = () =>
+    scene.cluster.during(scene.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));
+  await scene.host(3).kill();
+  await assert.rejects(join(), /there is nothing to do$/);
+  await scene.host(2).kill();
+  await assert.rejects(join(), /run weft cluster restore on one/);
+});

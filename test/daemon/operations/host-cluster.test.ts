@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ClusterInit, type ClusterInitInput } from "../../../src/api/index.ts";
 import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { systemClock } from "../../../src/core/index.ts";
+import { parseInterfaceAddress, systemClock } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { caFindings } from "../../../src/explain/doctor/ca-findings.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
@@ -85,6 +85,7 @@ test("a host whose link is too narrow for a network is warned when it joins", as
     [3, 1280, ["network both may lose large packets"]],
   ] as const) {
     const host = new MemoryHost(cluster, number);
+    host.facts.addressesOn = () => [parseInterfaceAddress(`${host.address}/24`)];
     host.facts.link = (name) => ({
       name,
       kind: "device",
