@@ -8,6 +8,8 @@ const page = new URL("../docs/reference/cli.md", import.meta.url);
 const program = new URL("../dist/bundle/main.cjs", import.meta.url).pathname;
 const marker = "<!-- What follows is made by `npm run cli-docs`. -->\n";
 
+const helps = new Map();
+
 const written = readFileSync(page, "utf8");
 const prose = written.slice(0, written.indexOf(marker) + marker.length);
 const text = `${prose}\n${commandsBelow([]).map(section).join("\n")}`;
@@ -34,7 +36,14 @@ function commandsBelow(path) {
   return path.length > 0 && below.length === 0 ? [path] : below.flatMap(commandsBelow);
 }
 
+/** Each help is needed several times, and costs a start of the program. */
 function helpOf(path) {
+  const key = path.join(" ");
+  if (!helps.has(key)) helps.set(key, askForHelp(path));
+  return helps.get(key);
+}
+
+function askForHelp(path) {
   return execFileSync(process.execPath, [program, ...path, "--help"], {
     encoding: "utf8",
     env: { COLUMNS: "80" },

@@ -64,8 +64,8 @@ export function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]
       task.sandbox.NetworkMode === ""
         ? task.sandbox.Networks.map(({ Network }) => Network)
         : [task.sandbox.NetworkMode],
-    Image: task.image?.Name ?? "",
-    Ports: [...task.ports],
+    ...(task.image && { Image: task.image.Name }),
+    ...(task.ports.length > 0 && { Ports: [...task.ports] }),
     DesiredState: task.desiredState,
     State: task.state,
     Message: task.message || hindrance(task),

@@ -174,8 +174,6 @@ export const sampleTask: Task = {
   Slot: 1,
   Node: "east",
   Networks: ["app"],
-  Image: "",
-  Ports: [],
   DesiredState: "running",
   State: "running",
   Message: "",
@@ -248,8 +246,8 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     events: () => inTurn([sampleEvent(1), sampleEvent(2)]),
     metrics: async () => "# TYPE up gauge\nup 1\n",
     backup: () => inTurn([Buffer.from("store")]),
-    init: async () => ({ ClusterId: sampleCluster.Id, NodeId: id, Warnings: [] }),
-    join: async () => ({ ClusterId: sampleCluster.Id, NodeId: id, Warnings: [] }),
+    init: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
+    join: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
     leave: async () => {},
     inspect: async () => sampleCluster,
     update: async () => {},
@@ -266,7 +264,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     async *backupCluster() {
       yield Buffer.from("records");
     },
-    restoreCluster: async () => ({ ClusterId: id, NodeId: id, Warnings: [] }),
+    restoreCluster: async () => ({ ClusterId: id, NodeId: id }),
     updateNode: async () => {},
     removeNode: async () => {},
     createService: async () => ({ Id: id, Warnings: [] }),

@@ -58,6 +58,15 @@ for (const [fields, text] of [
     assert.equal(stdout, `${text}\n`);
   });
 
+test("a template shows a task's image and ports, if it has any", async () => {
+  const Ports = [{ Published: 8080, Target: 80, Protocol: "tcp", Mode: "host" } as const];
+  const service = {
+    clusterTasks: async () => [{ ...sampleTask, Image: "nginx:1@sha256:1f", Ports }, sampleTask],
+  };
+  const { stdout } = await weft(["node", "ps", "--format", "{{.Image}}|{{.Ports}}"], { service });
+  assert.equal(stdout, "nginx:1|8080->80/tcp\n|\n");
+});
+
 test("service ls shows networks, and shortens a command unless --no-trunc is given", async () => {
   const { Spec } = sampleWebService;
   const Sandbox = { ...Spec.Sandbox, Command: { ...Spec.Sandbox.Command, Args: ["x".repeat(40)] } };

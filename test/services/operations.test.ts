@@ -155,6 +155,16 @@ test("a creation and an update warn of an alias that is another service's name",
   assert.deepEqual(Warnings, [warning("old", "db")]);
 });
 
+test("a task is listed with its image and its own ports", async () => {
+  const { scene, services } = await twoHosts();
+  const own = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
+  const Ports = [own, { Published: 82, Target: 80 }];
+  await services.createService(specOf("web", "front", { Image: { Name: "nginx:1" }, Ports }));
+  await scene.pass(1);
+  const [task] = await services.tasks("web");
+  assert.deepEqual([task?.Image, task?.Ports], ["nginx:1", [own]]);
+});
+
 test("tasks are listed by service and slot with the newest first, and a waiting task says what it waits for", async () => {
   const { scene, services } = await twoHosts();
   await services.createService(specOf("web", "front", { Replicas: 2 }));

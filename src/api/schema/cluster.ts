@@ -85,7 +85,7 @@ export type ClusterJoin = z.infer<typeof ClusterJoin>;
 
 /** The ids that a host gets when it creates or joins a cluster. */
 export const ClusterMembership = z
-  .strictObject({ ClusterId: z.string(), NodeId: z.string(), Warnings: z.array(z.string()) })
+  .strictObject({ ClusterId: z.string(), NodeId: z.string(), Warnings: z.array(z.string()).optional() })
   .meta({ id: "ClusterMembership" });
 export type ClusterMembership = z.infer<typeof ClusterMembership>;
 

@@ -141,7 +141,8 @@ function joinCommand(command: Command, context: CliContext): void {
     .argument("<manager>", "Address of a manager, with its port if it is not 2377")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
       const token = Token === "-" ? await context.readLine() : Token;
-      const { NodeId, Warnings } = await new Progress(context.environment).during(
+      // A daemon that has not restarted since an upgrade sends no warnings.
+      const { NodeId, Warnings = [] } = await new Progress(context.environment).during(
         `Joining the cluster at ${manager}`,
         () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),
       );

@@ -97,7 +97,7 @@ test("a host whose link is too narrow for a network is warned when it joins", as
     });
     cluster.hosts.push(host);
     await cluster.during(host.start());
-    const { Warnings } = await cluster.during(
+    const { Warnings = [] } = await cluster.during(
       new HostCluster(host.node).join({ Token, Manager, AdvertiseAddr: host.address }),
     );
     assert.deepEqual(
