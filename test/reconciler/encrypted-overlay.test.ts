@@ -88,23 +88,26 @@ for (const underlay of ["192.0.2.", "fd99::"])
       const wire = RawLink.open(two.host.path, "eth0");
       try {
         const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
-        const child = one.host.start("busybox", [...pings, "150"], { stdio: ["ignore", "pipe", "inherit"] });
-        let printed = "";
-        child.stdout?.on("data", (chunk: Buffer) => {
-          printed += String(chunk);
-        });
-        const closed = once(child, "close");
-        let generation = 1;
-        while (child.exitCode === null) {
-          const next = generation + 1;
-          await use([one, two], underlay, { send: generation, receive: [generation, next] });
-          await use([one, two], underlay, { send: next, receive: [generation, next] });
-          await use([one, two], underlay, { send: next, receive: [next] });
-          generation = next;
+        // A slow machine needs several runs of ping to change the keys three times.
+        for (let generation = 1; generation <= 3; ) {
+          const child = one.host.start("busybox", [...pings, "150"], {
+            stdio: ["ignore", "pipe", "inherit"],
+          });
+          let printed = "";
+          child.stdout?.on("data", (chunk: Buffer) => {
+            printed += String(chunk);
+          });
+          const closed = once(child, "close");
+          while (child.exitCode === null) {
+            const next = generation + 1;
+            await use([one, two], underlay, { send: generation, receive: [generation, next] });
+            await use([one, two], underlay, { send: next, receive: [generation, next] });
+            await use([one, two], underlay, { send: next, receive: [next] });
+            generation = next;
+          }
+          await closed;
+          assert.match(printed, /150 packets transmitted, 150 packets received/);
         }
-        await closed;
-        assert.match(printed, /150 packets transmitted, 150 packets received/);
-        assert.ok(generation > 3, `the keys changed ${generation - 1} times`);
         assert.deepEqual(overheard(wire), { udp: false, esp: true, text: false });
         one.host.exec("nft", "delete table inet marking");
         one.host.exec("busybox", ...pings, "1");

@@ -29,9 +29,12 @@ function asking(socket: Socket): Socket {
   return socket.resume();
 }
 
-/** Begins a request and never ends it. The server closes an idle connection after 5 s, which a loaded machine needs for the handshakes. */
+/**
+ * Begins a request and never ends it. The server closes an idle connection after 5 s, which a loaded machine needs for the handshakes.
+ * It is no heartbeat, because a fast machine would use up their quota before the limit of connections.
+ */
 function busy(socket: Socket): Socket {
-  socket.write("POST /v1/heartbeat HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
+  socket.write("POST /v1/node HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
   return socket.resume();
 }
 
