@@ -195,7 +195,7 @@ export class RouteFollower {
     if (isGone || !up || isOwnLink({ group })) this.#doubt((route) => usesLink(route, index));
   }
 
-  /** Has all routes read again if one of them may be gone. */
+  /** Marks the routes as stale if the kernel may have removed one, so that the next read lists them anew. */
   #doubt(mayBeGone: (route: Route) => boolean): void {
     this.#stale ||= [...this.#routes.values()].some(mayBeGone);
   }
