@@ -162,7 +162,7 @@ export async function purgeHost(folders: Folders, warn: (warning: string) => voi
         "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
       );
     await node.leaveForGood().catch((error: unknown) => {
-      if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // the cluster has no such node
+      if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // the original stays, or the node is gone already
       warn(
         `no manager knows that this node is gone (${messageOf(error)}): remove the node there with weft node rm`,
       );

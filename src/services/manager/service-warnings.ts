@@ -8,7 +8,7 @@ import { type ServiceRecord, virtualTable } from "../records.ts";
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
   return [
     ...sharedNames(reader, service),
-    ...foreignStandIns(reader, service),
+    ...namesOfOtherStacks(reader, service),
     ...unreadyPeers(service.spec),
     ...narrowNetworks(reader, service),
   ];
@@ -55,7 +55,7 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
 }
 
 /** A task finds its own stack's service only on a network that both have. Otherwise the name may lead to a service of another stack. */
-function foreignStandIns(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
+function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   const stack = spec.Labels[stackLabel];
   if (stack === undefined) return [];
   const networks = new Set(virtualTable.list(reader, id).map(({ network }) => network));
