@@ -39,6 +39,7 @@ export { checkRecords, hasRecords, restoreRecords } from "./records/root-folder.
 export type { HostDrift } from "./recovery/drift.ts";
 export type { RepairCounters } from "./recovery/self-repair.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
+export { namedMachines } from "./sandboxes/named-machines.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";
 export { endpointOption } from "./sandboxes/sysctl-options.ts";
 export type { TwinStep } from "./twin/twin.ts";

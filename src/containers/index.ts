@@ -18,4 +18,4 @@ export {
   summaryView,
 } from "./container-view.ts";
 export { endCommands } from "./end-commands.ts";
-export type { HandoverOptions } from "./open-sandboxes.ts";
+export { type HandoverOptions, parseExtraHosts } from "./open-sandboxes.ts";

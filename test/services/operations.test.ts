@@ -184,3 +184,24 @@ test("tasks are listed by service and slot with the newest first, and a waiting 
     "web.2 running",
   ]);
 });
+
+for (const way of ["create", "update", "deploy"] as const)
+  test(`a network that a service's ${way} makes hides no machine that the service names`, async () => {
+    const { scene, services } = await twoHosts();
+    const Sandbox = {
+      Command: { Args: ["serve"] },
+      Dns: ["10.0.1.2"],
+      ExtraHosts: ["db:10.0.2.9", "host:host-gateway", "six=[2001:db8::5]"],
+    };
+    const spec = specOf("web", "", { Sandbox });
+    if (way === "create") await services.createService(spec);
+    if (way === "update") {
+      await services.createService(specOf("web"));
+      await services.updateService("web", spec, 1);
+    }
+    // The stack's first service makes the network, and its second one names the machines.
+    const Services = [specOf("first", "ingress"), spec];
+    if (way === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+    const ingress = scene.manager.overlays().find(({ name }) => name === "ingress");
+    assert.equal(ingress?.subnets[0]?.subnet, "10.0.3.0/24");
+  });

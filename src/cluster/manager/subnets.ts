@@ -3,6 +3,7 @@ import {
   type Clock,
   type Family,
   type Id,
+  type IpAddress,
   newId,
   overlaps,
   parseAddress,
@@ -17,6 +18,7 @@ import {
   refuseMultipleSubnets,
   vniOf,
 } from "../../drivers/index.ts";
+import { addressPrefix } from "../../facts/index.ts";
 import {
   type AddressPoolConfig,
   BuiltinAllocator,
@@ -51,6 +53,8 @@ export interface OverlayRequest {
   readonly subnets: readonly SubnetConfig[];
   readonly options: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
+  /** Machines that an automatic subnet must not hide, and that no node knows of yet. */
+  readonly machines?: readonly IpAddress[];
 }
 
 /** What subnets are chosen from. */
@@ -148,7 +152,7 @@ function chooseVni(
 
 /** The subnets are chosen from the records alone, so that no allocation is forgotten when another manager takes over. */
 function chooseSubnets(
-  { ipv6, subnets }: OverlayRequest,
+  { ipv6, subnets, machines = [] }: OverlayRequest,
   others: readonly OverlayRecord[],
   nodes: readonly NodeRecord[],
   { cluster, pools }: SubnetSource,
@@ -175,7 +179,11 @@ function chooseSubnets(
       ...(subnet && { pool: subnet }),
     };
     const { pool } = besideNodes(nodes, poolsOf[family], ({ taken, routed }) =>
-      allocator.requestPool({ ...request, exclude: taken, avoid: routed }),
+      allocator.requestPool({
+        ...request,
+        exclude: [...taken, ...machines.map(addressPrefix)],
+        avoid: routed,
+      }),
     );
     return { family, subnet: pool, range: ipRange ?? pool, reserved: auxAddresses };
   });

@@ -1,19 +1,22 @@
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import type { Controller } from "../../cnm/index.ts";
+import { type Controller, namedMachines } from "../../cnm/index.ts";
 import {
   addressPart,
+  contains,
   type IpAddress,
   isIpv4,
   isLinkLocal,
+  isLoopback,
   leastMtu,
   lengthOf,
+  type Prefix,
   parseAddress,
   WeftError,
   weftVersion,
 } from "../../core/index.ts";
-import { type HostFacts, usedPrefixes } from "../../facts/index.ts";
+import { addressPrefix, type HostFacts, usedPrefixes } from "../../facts/index.ts";
 import { mostUsedPrefixes, type NodeFacts } from "../protocol.ts";
 import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
@@ -27,8 +30,8 @@ export interface FactSources {
   readonly network?: NodeNetwork;
   /** The name servers in the daemon's configuration. */
   readonly nameservers?: readonly IpAddress[];
-  /** Without it, the host's own networks are left out. */
-  readonly controller?: Pick<Controller, "networks">;
+  /** Without it, the host's own networks and sandboxes are left out. */
+  readonly controller?: Pick<Controller, "networks" | "sandboxes">;
   /** Without them, all overlay networks are left out. */
   readonly records?: Pick<NodeRecords, "overlays">;
 }
@@ -72,10 +75,24 @@ function usedOf({ facts, nameservers = [], controller, records }: FactSources): 
     .filter(({ id, driver, joined }) => driver !== "overlay" || (joined && isForgotten(id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0); // a network without IPAM has all addresses
+  const named = controller === undefined ? [] : machinesOutside(controller);
   return {
     taken: summarise(withoutNested(taken), mostUsedPrefixes),
-    routed: summarise([...routed, ...pools], mostUsedPrefixes),
+    routed: summarise([...routed, ...pools, ...named], mostUsedPrefixes),
   };
+}
+
+/** Returns the machines that this host's sandboxes name. An address of a network is a container's, and no news to the managers. */
+function machinesOutside(controller: Pick<Controller, "networks" | "sandboxes">): readonly Prefix[] {
+  const subnets = controller
+    .networks()
+    .flatMap((network) => network.info().pools.map(({ pool }) => pool))
+    .filter((pool) => lengthOf(pool) > 0);
+  return controller
+    .sandboxes()
+    .flatMap((sandbox) => namedMachines(sandbox.info()))
+    .filter((address) => !isLoopback(address) && !subnets.some((subnet) => contains(subnet, address)))
+    .map(addressPrefix);
 }
 
 /** How many choices of addresses a node remembers. */

@@ -26,6 +26,7 @@ import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { nativeDriversLock } from "../recovery/changed-facts.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
+import { namedMachines } from "../sandboxes/named-machines.ts";
 import { createConfigNetwork, withConfig } from "./config-networks.ts";
 import { finishDeletion } from "./network.ts";
 import { type NetworkOptions, scopeOf } from "./network-options.ts";
@@ -224,9 +225,10 @@ async function allocate(
   );
 }
 
-/** Returns what the host could no longer reach if a network had it. In a cluster, that includes the nodes and their networks. */
+/** Returns what the host and its sandboxes could no longer reach if a network had it. In a cluster, that includes the nodes and their networks. */
 function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefixes {
-  const { taken, routed } = usedPrefixes(facts, otherMachines());
+  const named = [...tables.sandboxes.all()].flatMap(namedMachines);
+  const { taken, routed } = usedPrefixes(facts, [...otherMachines(), ...named]);
   const overlays = [...tables.networks.all()].filter(({ driver }) => driver === "overlay");
   return { taken: [...taken, ...overlays.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
 }

@@ -1,3 +1,4 @@
+import { isIP } from "node:net";
 import { type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
 import {
   addOverlay,
@@ -7,11 +8,14 @@ import {
   statusTables,
   withFreeAddresses,
 } from "../../cluster/index.ts";
+import { parseExtraHosts } from "../../containers/index.ts";
 import {
   deepEqual,
   findByPrefix,
   type Id,
+  type IpAddress,
   newId,
+  parseAddress,
   refuseShortId,
   WeftError,
   waitUntil,
@@ -96,7 +100,7 @@ export class Services {
 
   /** Creates a service. Its tasks start soon after. Throws the errors of {@link putService}. */
   create(spec: ServiceSpec): Promise<ServiceRecord> {
-    return this.#transactWithVips((transaction) => putService(transaction, this.#parts, spec));
+    return this.#transactWithVips((transaction) => putService(transaction, this.#partsFor([spec]), spec));
   }
 
   /**
@@ -111,7 +115,7 @@ export class Services {
           "SERVICE_CHANGED",
           `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
         );
-      putService(transaction, this.#parts, spec, service);
+      putService(transaction, this.#partsFor([spec]), spec, service);
     });
   }
 
@@ -133,7 +137,9 @@ export class Services {
 
   /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
   deploy(stack: StackRequest): Promise<readonly StackChange[]> {
-    return this.#transactWithVips((transaction) => putStack(transaction, this.#parts, stack));
+    return this.#transactWithVips((transaction) =>
+      putStack(transaction, this.#partsFor(stack.services), stack),
+    );
   }
 
   /** Records what a node says about its tasks and ports. An ended task stays ended. */
@@ -189,6 +195,16 @@ export class Services {
     return this.#store.transact((transaction) => this.#decide(transaction).write(transaction, this.#parts));
   }
 
+  /** Returns parts whose new networks do not hide the machines that these services name. The nodes tell of them only when tasks run. */
+  #partsFor(specs: readonly ServiceSpec[]): ServiceParts {
+    const machines = specs.flatMap(machinesOf);
+    return {
+      ...this.#parts,
+      createOverlay: (transaction, request) =>
+        this.#parts.createOverlay(transaction, { ...request, machines }),
+    };
+  }
+
   /** Runs a transaction that may give a service VIPs. */
   #transactWithVips<T>(work: (transaction: Transaction) => T): Promise<T> {
     return withFreeAddresses(this.#manager, () => this.#store.transact(work));
@@ -201,6 +217,13 @@ export class Services {
       leadsSince: this.#leadsSince,
     });
   }
+}
+
+/** Returns the addresses that `--dns` and `--host` give a service's tasks. Throws INVALID_OPTION. */
+function machinesOf({ Sandbox: { Dns, ExtraHosts } }: ServiceSpec): readonly IpAddress[] {
+  return [...Dns, ...Object.values(parseExtraHosts(ExtraHosts)).flat()]
+    .filter((text) => isIP(text) !== 0 && !text.includes("%")) // not host-gateway, and no address of one link
+    .map(parseAddress);
 }
 
 /** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */

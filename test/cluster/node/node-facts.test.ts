@@ -32,3 +32,24 @@ test("a node tells its name servers and its routes", async () => {
   for (const server of ["10.0.0.2/32", "fd00::53/128"]) assert.ok(Used?.taken.includes(server), server);
   assert.ok(Used?.routed.includes("10.0.1.0/24"));
 });
+
+test("a node tells the machines that its sandboxes name, but no containers", async () => {
+  const scene = await ServiceScene.create(1);
+  const { address, facts, controller } = scene.host(1);
+  const inFront =
+    controller
+      .network("front")
+      .info()
+      .pools[0]?.pool.replace(/0\/24$/, "53") ?? assert.fail();
+  await scene.cluster.during(
+    controller.createSandbox("box", {
+      dns: ["10.0.7.2", inFront, "127.0.0.1"],
+      extraHosts: { db: "fd00::5" },
+    }),
+  );
+  const { Used } = await nodeFacts({ facts, controller }, { advertise: address });
+  assert.deepEqual(
+    Used?.routed.filter((prefix) => /\/(32|128)$/.test(prefix)),
+    ["10.0.7.2/32", "fd00::5/128"],
+  );
+});
