@@ -200,6 +200,11 @@ export class Controller {
     return this.#run(() => hearOfRemotes(this.#context, news));
   }
 
+  /** Returns what {@link setServices} was last given. */
+  services(): readonly VirtualService[] {
+    return [...this.#context.tables.services.all()];
+  }
+
   /**
    * Replaces the services of all networks: their names, their VIPs in the sandboxes, and their ports on this host.
    * Endpoint.setBackend() gives a service its tasks. Returns the ports that could not be opened; the next call tries them again.

@@ -93,3 +93,14 @@ for (const [line, service, printed] of [
     const { stdout, stderr } = await weft(["inspect", ...line.split(" ")], { service });
     assert.match(stdout + stderr, printed);
   });
+
+for (const [code, isPrinted] of [
+  ["NO_QUORUM", true],
+  ["NOT_A_MANAGER", false],
+] as const)
+  test(`a join ${isPrinted ? "warns" : "does not warn"} if the node then answers ${code}`, async () => {
+    const service = { inspect: () => Promise.reject(new WeftError(code, "the reason")) };
+    const { stdout, stderr } = await weft(["cluster", "join", "--token", "t", "192.0.2.1"], { service });
+    assert.match(stdout, /is now node/);
+    assert.equal(stderr.includes("warning: the reason"), isPrinted);
+  });

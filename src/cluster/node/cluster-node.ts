@@ -256,6 +256,11 @@ export class ClusterNode {
     return this.#session?.role.manager !== undefined;
   }
 
+  /** Whether this host is a manager whose records follow the cluster. Unlike {@link quorum}, it asks nobody. */
+  get hasQuorum(): boolean {
+    return (this.#session?.role.leadership ?? "no quorum") !== "no quorum";
+  }
+
   /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM and NODE_CLONED. */
   get manager(): Manager {
     const { role, removal } = this.#joined;

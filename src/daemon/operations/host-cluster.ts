@@ -215,7 +215,9 @@ export class HostCluster implements ClusterOperations {
   /** Returns the most urgent thing that a user has to know about a node, or an empty text. */
   #messageAbout({ id, isNamesake }: NodeRecord): string {
     const { manager } = this.#node;
-    // These come first, because a thief can choose the node's status.
+    if (!this.#node.hasQuorum)
+      return "its status may be old, because this manager has no quorum: see weft doctor";
+    // These come before the status, because a thief can choose the node's status.
     if (isContested(manager.store, id))
       return "two machines have its keys, and one may be a thief: remove the node, and let it join again";
     const addresses = manager.rotation.addressesToConfirm(id);

@@ -8,6 +8,7 @@ import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
+import { hiddenNameFindings } from "./name-findings.ts";
 import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import {
@@ -17,7 +18,7 @@ import {
   wayOutFindings,
 } from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
-import { wayInFindings } from "./way-in-findings.ts";
+import { arpFindings, wayInFindings } from "./way-in-findings.ts";
 
 /** The parts of a running daemon that {@link diagnose} checks. */
 export interface DaemonState {
@@ -58,14 +59,17 @@ async function daemonFindings(
   facts: HostFacts,
   { controller, dns, root, cluster, engines, jobs }: DaemonState,
 ): Promise<readonly Finding[]> {
+  const subnets = routedSubnets(controller.networks());
   return [
     ...diskFindings(root),
     ...(cluster === undefined ? [] : clusterFindings(cluster)),
     ...engines.flatMap(engineFindings),
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
-    ...overlapFindings(facts, routedSubnets(controller.networks()), dns, cluster?.usedByOthers ?? []),
-    ...wayInFindings(facts, routedSubnets(controller.networks())),
+    ...overlapFindings(facts, subnets, dns, cluster?.usedByOthers ?? []),
+    ...wayInFindings(facts, subnets),
+    ...arpFindings(facts, subnets),
+    ...hiddenNameFindings(controller),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),

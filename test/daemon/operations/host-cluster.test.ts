@@ -106,3 +106,21 @@ test("a host whose link is too narrow for a network is warned when it joins", as
     );
   }
 });
+
+test("a manager without a quorum says that the status of each node may be old", async () => {
+  const scene = await ServiceScene.create(3, 3);
+  const operations = new HostCluster(scene.host(1).node);
+  const doubted = async () =>
+    (await operations.nodes({})).filter(({ Message }) => /may be old.*no quorum/.test(Message)).length;
+  assert.equal(await doubted(), 0);
+  for (const number of [2, 3]) await scene.cluster.during(scene.host(number).kill());
+  await scene.pass(10);
+  assert.equal(await doubted(), 3);
+});
+
+test("each node is an accepted member, because a valid token admits it at once", async () => {
+  const operations = new HostCluster((await ServiceScene.create(2)).host(1).node);
+  assert.equal((await operations.nodes({ membership: ["accepted"] })).length, 2);
+  assert.deepEqual(await operations.nodes({ membership: ["pending"] }), []);
+  await assert.rejects(operations.nodes({ membership: ["maybe"] }), /accepted/);
+});

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type IpAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
 import { routedSubnets } from "../../../src/explain/doctor/overlap-findings.ts";
-import { wayInFindings } from "../../../src/explain/doctor/way-in-findings.ts";
+import { arpFindings, wayInFindings } from "../../../src/explain/doctor/way-in-findings.ts";
 import { withTwin } from "../../cnm/world.ts";
 
 test("a network is named if the host does not send to its sandboxes by its bridge", () =>
@@ -27,4 +27,19 @@ test("a network is named if the host does not send to its sandboxes by its bridg
     assert.deepEqual(found("tun0", bridge), ["the host sends packets for 10.7.0.2 to tun0"]);
     assert.deepEqual(found(bridge, undefined), ["the host has no route to fd07::2"]);
     assert.deepEqual(found("tun0", undefined, []), [], "the host has no address in the network");
+  }));
+
+test("a network is named if the host answers no ARP request on its bridge", () =>
+  withTwin(async ({ controller }) => {
+    const network = await controller.createNetwork("bridge", "n1", { ipv6: true });
+    const bridge = network.status().interfaceName;
+    const advice = (all: number, own: number) => {
+      const facts = { sysctl: (key: string) => String(key.includes("/all/") ? all : own) };
+      return arpFindings(facts, routedSubnets([network])).map(({ Advice }) => Advice.split(",")[0]);
+    };
+    assert.deepEqual(advice(8, 8), [], "the network has no sandbox");
+    await controller.createSandbox("box", { endpoints: [{ network }] });
+    for (const harmless of [0, 1, 2, 3]) assert.deepEqual(advice(harmless, harmless), []);
+    assert.deepEqual(advice(8, 1), ["sysctl -w net/ipv4/conf/all/arp_ignore=0"]);
+    assert.deepEqual(advice(0, 8), [`sysctl -w net/ipv4/conf/${bridge}/arp_ignore=0`]);
   }));

@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { hiddenNameFindings } from "../../../src/explain/doctor/name-findings.ts";
+import { ServiceScene } from "../../cluster/node/service-scene.ts";
+
+test("a container is named if a service of its network has its name or its alias", async () => {
+  const scene = await ServiceScene.create(1);
+  const { controller } = scene.host(1);
+  const network = controller.network("front");
+  await scene.run(1, "DB");
+  await scene.run(1, "other");
+  await scene.cluster.during(controller.createSandbox("web"));
+  await scene.cluster.during(controller.createSandbox("old", { endpoints: [{ network, aliases: ["www"] }] }));
+  assert.deepEqual(hiddenNameFindings(controller), []);
+
+  await scene.serve("db");
+  const Networks = [{ Network: "front", Aliases: ["www"] }];
+  await scene.serve("web", { Sandbox: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
+  assert.deepEqual(
+    hiddenNameFindings(controller).map(({ Check, Found }) => `${Check}: ${Found}`),
+    [
+      "name DB: on network front, it leads to service db and not to container DB",
+      "name www: on network front, it leads to service web and not to container old",
+    ],
+  );
+});
