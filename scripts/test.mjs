@@ -25,7 +25,7 @@ const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
 const together = { quick: 3, long: 2, alone: 1 };
 /** How many files share a process in `npm test`. */
-const batchSize = 8;
+const batchSize = 16;
 /** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
 const usesProcess =
   /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8/m;
@@ -147,9 +147,7 @@ function runWithCoverage(files) {
  * take less to run.
  */
 function inBatches(files) {
-  const withKernel = new Set(kernelTests(process.cwd(), files));
-  const canShare = (file) => !withKernel.has(file) && !usesProcess.test(readFileSync(file.source, "utf8"));
-  const sharing = files.filter(canShare);
+  const sharing = files.filter(({ source }) => !usesProcess.test(readFileSync(source, "utf8")));
   mkdirSync("dist/batches", { recursive: true });
   const batches = Array.from({ length: Math.ceil(sharing.length / batchSize) }, (_, number) => {
     const compiled = `dist/batches/${number}.js`;
