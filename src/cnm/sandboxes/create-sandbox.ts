@@ -15,7 +15,7 @@ import { checkHostname, checkName, checkResolverWord } from "../names.ts";
 import { applySandbox } from "../plans.ts";
 import type { HostEntry, SandboxRecord } from "../records/records.ts";
 import { deleteSandbox } from "./sandbox.ts";
-import { type NetnsOptions, netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
+import { handoverFacts, type NetnsOptions, netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 import { sandboxSysctls } from "./sysctl-options.ts";
 
 /** The options of a new sandbox. */
@@ -174,7 +174,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
     domainName,
     hostNetns,
     externalNetns: netnsPath,
-    ...(options.handover === true ? { handover: true, ipv6: false } : netnsFacts(context, options, sysctls)),
+    ...(options.handover === true ? handoverFacts(context) : netnsFacts(context, options, sysctls)),
     sysctls,
     extraHosts,
     dns: (options.dns ?? []).map(parseAddress),

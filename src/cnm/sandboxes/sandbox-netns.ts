@@ -110,3 +110,8 @@ function identityOf({ facts, paths }: CnmContext, sandbox: SandboxRecord): strin
     return undefined; // not created yet
   }
 }
+
+/** Returns the facts of a sandbox whose engine has yet to show its namespace. Its ports are bound before, so the host's IPv6 decides. */
+export function handoverFacts(context: CnmContext): Pick<SandboxRecord, "handover" | "ipv6"> {
+  return { handover: true, ipv6: hasIpv6Loopback(context, {}, {}) };
+}
