@@ -1,6 +1,6 @@
 import type { EndpointConfig } from "../api/index.ts";
 import type { Controller, Endpoint } from "../cnm/index.ts";
-import { deepEqual, WeftError } from "../core/index.ts";
+import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
@@ -13,6 +13,8 @@ export interface Description {
   readonly labels: Readonly<Record<string, string>>;
   /** The name servers for names that weft does not know. Default: the present ones. */
   readonly dns?: readonly string[];
+  /** The addresses in the container's `--dns` and `--add-host`. Default: the present ones. */
+  readonly machines?: readonly IpAddress[];
   /** The ports to publish, if none of the container's networks publishes any yet. Default: the present ones. */
   readonly ports?: readonly string[];
   /** The container's additional names, by the name of the network. Other networks keep theirs. */
@@ -83,7 +85,7 @@ export class ContainerNetworks {
   /** Gives a container without a command what its engine says about it. Throws SANDBOX_EXISTS and INVALID_NAME. */
   async describe(
     record: ContainerRecord,
-    { name = record.name, labels, dns, ports, aliases = {} }: Description,
+    { name = record.name, labels, dns, machines, ports, aliases = {} }: Description,
   ): Promise<void> {
     const { id } = record;
     const sandbox = this.#openSandboxes.get(id);
@@ -109,6 +111,7 @@ export class ContainerNetworks {
         if (own !== undefined) await endpoint.setAliases(own);
       }
       if (dns !== undefined) await sandbox?.setDns(dns);
+      if (machines !== undefined) await sandbox?.setMachines(machines);
       if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
       if (!deepEqual(described, record)) await this.#registry.put(described);

@@ -18,4 +18,5 @@ export {
   summaryView,
 } from "./container-view.ts";
 export { endCommands } from "./end-commands.ts";
-export { type HandoverOptions, parseExtraHosts } from "./open-sandboxes.ts";
+export { machinesIn } from "./machines-in.ts";
+export type { HandoverOptions } from "./open-sandboxes.ts";

@@ -175,7 +175,7 @@ function sandboxOptions(
     dns: config.Dns,
     dnsSearch: config.DnsSearch,
     dnsOptions: config.DnsOptions,
-    extraHosts: parseExtraHosts(config.ExtraHosts),
+    extraHosts: extraHosts(config.ExtraHosts),
     ports: config.Ports,
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
@@ -236,7 +236,7 @@ function linksByAlias(links: readonly string[]): Readonly<Record<string, string>
  * Parses entries in the form `name:address`. A name can have several addresses, and IPv6 addresses contain colons.
  * Throws INVALID_OPTION.
  */
-export function parseExtraHosts(entries: readonly string[]): Readonly<Record<string, readonly string[]>> {
+function extraHosts(entries: readonly string[]): Readonly<Record<string, readonly string[]>> {
   const hosts: Record<string, string[]> = {};
   for (const entry of entries) {
     const [, name, address] = /^([^:=]+)[:=](.+)$/.exec(entry) ?? [];

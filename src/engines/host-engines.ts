@@ -223,6 +223,8 @@ export class HostEngines implements EngineOperations {
       Problems.push(`Podman was set up for another major version: ${again}`);
     else if (!hasPodmanFiles(record.backend, this.#root))
       Problems.push(`Podman lacks weft's plugin or settings: ${again}`);
+    if (name === "docker" && Version !== "" && this.#docker !== undefined)
+      Problems.push(...(await this.#docker.lostContainers().catch((error: unknown) => [messageOf(error)])));
     return { Name: name, Socket: socket, Version, Tested: isTested(name, Version), Problems };
   }
 

@@ -2,6 +2,7 @@ import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
+import { machinesIn } from "../containers/index.ts";
 import { WeftError } from "../core/index.ts";
 import { findProgram } from "../runtime/index.ts";
 import type { Attachments } from "./attachments.ts";
@@ -13,7 +14,7 @@ export const podmanSocket = "/run/podman/podman.sock";
 
 const Inspected = z.object({
   Config: z.object({ Labels: z.record(z.string(), z.string()).nullish() }),
-  HostConfig: z.object({ Dns: z.array(z.string()).nullish() }),
+  HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
 
 /** Whether a network namespace is one of Podman's. Other engines with CNI name theirs otherwise. */
@@ -38,7 +39,7 @@ export async function findPodmanVersion(socket: string, root: string): Promise<s
 }
 
 /**
- * Gives a container's sandbox its labels and name servers. Podman tells them to no plugin, and its API answers only after the
+ * Gives a container's sandbox its labels, name servers and extra hosts. Podman tells them to no plugin, and its API answers only after the
  * container has started. Does nothing if Podman has no API. Throws ENGINE.
  */
 export async function describePodmanContainer(
@@ -52,6 +53,7 @@ export async function describePodmanContainer(
   const dns = inspected.HostConfig.Dns ?? [];
   await attachments.describe(Container, {
     labels: inspected.Config.Labels ?? {},
+    machines: machinesIn(inspected.HostConfig),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
   });
 }

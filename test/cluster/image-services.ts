@@ -57,6 +57,8 @@ export function imageServiceTests(engine: TestEngine): void {
     "three replicas answer through the mesh and by their virtual IP": threeReplicas,
     "a task runs only while its health check succeeds": healthChecks,
     "a task gets the options of its service": options,
+    "a task keeps its own port over IPv6, its service's name, and the machines that it names":
+      ownNamesAndPorts,
     "a task says why it could not start": failedStarts,
   };
   for (const [name, work] of Object.entries(tests))
@@ -106,6 +108,34 @@ async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }:
   const { stdout, stderr } = await one.weft("service", "logs", "frontend");
   assert.equal(stdout.match(/^frontend\.\d\.\w+@node\d \| started$/gm)?.length, 3, stdout + stderr);
   assert.equal(stderr.match(/ \| warned$/gm)?.length, 3, stderr);
+}
+
+async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promise<void> {
+  await one.ok("network", "create", "-d", "overlay", "named");
+  const nextSubnet = async () => {
+    await one.ok("network", "create", "-d", "overlay", "next");
+    const { IPAM } = await one.client.network("next");
+    await one.ok("network", "rm", "next");
+    return IPAM.Config[0]?.Subnet ?? assert.fail("no subnet");
+  };
+  const free = await nextSubnet();
+  assert.equal(await nextSubnet(), free);
+  const machines = ["--host", `far:${free.replace("0/24", "5")}`];
+  const db = "--name db --hostname db --network named -p published=8086,target=80,mode=host".split(" ");
+  await one.ok(...create, ...db, ...machines, ...onFirstNode, "--image", "box", "sh", "-c", server);
+  const page = outside.exec(
+    "timeout",
+    "10",
+    "busybox",
+    "wget",
+    "-qO-",
+    `http://[${one.ipv6}]:8086/cgi-bin/who`,
+  );
+  assert.match(await page, /^db /m);
+
+  // The node tells the managers of the machine some seconds after the start.
+  await until("a new network avoids the machine", async () => (await nextSubnet()) !== free);
+  assert.doesNotMatch((await one.weft("doctor")).stdout, /leads to service|lost its network/);
 }
 
 async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEngine): Promise<void> {

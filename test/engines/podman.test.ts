@@ -95,7 +95,7 @@ engineTest("a container of Podman gets its labels and name servers from Podman's
   const attach = (Name: string, netns: string, Dns: string[] = []) => {
     engine.containers.set(Name, {
       Config: { Labels: { tier: "front" } },
-      HostConfig: { Dns: ["192.0.2.9"] },
+      HostConfig: { Dns: ["192.0.2.9"], ExtraHosts: ["db:192.0.2.5"] },
     });
     return engines.attachContainer(
       Attach.parse({
@@ -112,6 +112,7 @@ engineTest("a container of Podman gets its labels and name servers from Podman's
   await attach("db", "netns-3", ["192.0.2.7"]);
   const tierOf = (name: string) => fixture.containers.registry.find(name).config.Labels.tier;
   await fixture.until(() => tierOf("web") === "front" && tierOf("db") === "front");
+  assert.deepEqual(controller.sandbox("web").info().machines, ["192.0.2.9", "192.0.2.5"]);
   assert.deepEqual(
     ["web", "db"].map((name) => controller.sandbox(name).info().dns),
     [["192.0.2.9"], ["192.0.2.7"]],

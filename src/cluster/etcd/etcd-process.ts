@@ -128,7 +128,8 @@ export class EtcdProcess {
     });
     createInterface(child.stderr).on("line", (line) => {
       const words = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
-      if (words.length > 0) this.#lastWords = withAdvice(words.join(": "));
+      // etcd warns of its tokens at each start, although weft uses none. Users took that for the cause of a lost quorum.
+      if (words.length > 0 && !line.includes("simple token")) this.#lastWords = withAdvice(words.join(": "));
     });
     const kill = () => child.kill("SIGKILL");
     signal.addEventListener("abort", kill);

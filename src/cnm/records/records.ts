@@ -197,6 +197,8 @@ export const SandboxRecord = recordOf({
   sysctls: mapOf(z.string()),
   extraHosts: arrayOf(HostEntry),
   dns: arrayOf(AddressText),
+  /** The addresses in the container's `--dns` and `--add-host` that its engine serves. weft only keeps new subnets off them. */
+  machines: arrayOf(AddressText).optional(),
   dnsSearch: arrayOf(z.string()),
   dnsOptions: arrayOf(z.string()),
   /** The content of the host's resolv.conf when it was last read. */

@@ -1,4 +1,4 @@
-import { type Id, isWeftError, parseAddress } from "../../core/index.ts";
+import { deepEqual, type Id, type IpAddress, isWeftError, parseAddress } from "../../core/index.ts";
 import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { followBackends } from "../balancing/follow-backends.ts";
@@ -94,6 +94,11 @@ export class Sandbox {
   /** Replaces the name servers of the sandbox. Throws INVALID_ADDRESS. */
   async setDns(servers: readonly string[]): Promise<void> {
     await this.#change({ dns: servers.map(parseAddress) });
+  }
+
+  /** Notes the addresses that the container's engine has given it by `--dns` and `--add-host`. Automatic subnets avoid them. */
+  async setMachines(machines: readonly IpAddress[]): Promise<void> {
+    if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
   }
 
   /** Gives ports to a sandbox none of whose networks publishes any. They are published with the next network. Throws INVALID_PORT. */

@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { isName } from "../../cnm/index.ts";
+import { machinesIn } from "../../containers/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { EngineApi } from "../engine-api.ts";
 import { containerOf } from "./docker-endpoints.ts";
@@ -8,6 +9,7 @@ const Names = z.array(z.string()).nullish();
 const Inspected = z.object({
   Name: z.string(),
   Config: z.object({ Labels: z.record(z.string(), z.string()).nullish() }),
+  HostConfig: z.object({ Dns: Names, ExtraHosts: Names }).optional(),
   NetworkSettings: z.object({
     SandboxKey: z.string(),
     // Since Docker 25, only `DNSNames` has the host name and the short id.
@@ -16,8 +18,8 @@ const Inspected = z.object({
 });
 
 /**
- * Gives the sandbox of a running container the name, the labels and the aliases that the container has in Docker. Docker tells
- * plugins none of them. Does nothing if the container has ended. Throws ENGINE.
+ * Gives the sandbox of a running container the name, the labels, the aliases and the machines that the container has in Docker. Docker
+ * tells plugins none of them. Does nothing if the container has ended. Throws ENGINE.
  */
 export async function describeContainer(api: EngineApi, attachments: Attachments, id: string): Promise<void> {
   const inspected = await api.find(`/containers/${id}/json`, Inspected);
@@ -32,6 +34,7 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
   await attachments.describe(containerOf(SandboxKey), {
     ...(isName(name) && { name }),
     labels: inspected.Config.Labels ?? {},
+    machines: machinesIn(inspected.HostConfig ?? {}),
     aliases: Object.fromEntries(aliases),
   });
 }

@@ -146,6 +146,11 @@ export class DockerEndpoints {
     return this.#sandboxes().flatMap((sandbox) => sandbox.endpoints().map(({ id }) => id));
   }
 
+  /** As {@link ids}, with the endpoints that Docker has created and not yet joined. */
+  known(): readonly Id[] {
+    return [...this.ids(), ...this.#created.keys()];
+  }
+
   /** Goes on with the containers that were starting when weft ended. */
   resume(): void {
     for (const sandbox of this.#sandboxes())

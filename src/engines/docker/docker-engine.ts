@@ -90,6 +90,19 @@ export class DockerEngine {
     return [...this.#missing.values()];
   }
 
+  /** Names the containers that have an endpoint in Docker and none in weft, as after a restore of weft's store. Throws ENGINE. */
+  async lostContainers(): Promise<readonly string[]> {
+    // Containers come and go while Docker answers, so an endpoint counts if weft has it before or after.
+    const before = this.#endpoints.known();
+    const members = await listMembers(this.api);
+    const known = new Set<string>([...before, ...this.#endpoints.known()]);
+    const names = new Set(members.filter(({ endpoint }) => !known.has(endpoint)).map(({ name }) => name));
+    return [...names].map(
+      (name) =>
+        `container ${name} has lost its network, because weft has no record of it: run docker restart ${name}`,
+    );
+  }
+
   /** Makes the Engine's networks match weft's. Throws ENGINE if the Engine does not answer, or refuses one of the networks `needed`. */
   async sync(needed: readonly string[] = []): Promise<void> {
     await this.#lock.run("networks", async () => {

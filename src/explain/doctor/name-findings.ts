@@ -11,7 +11,8 @@ export function hiddenNameFindings(
   const services = controller.services();
   return controller.sandboxes().flatMap((sandbox) =>
     sandbox.endpoints().flatMap((endpoint) => {
-      const { network, aliases } = endpoint.record();
+      const { network, aliases, join } = endpoint.record();
+      if (join?.backend !== undefined) return []; // clients of a task mean its service, also if an engine calls the task's host name an alias
       const near = services.filter((service) => service.network === network);
       return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
         const holder = near.find(

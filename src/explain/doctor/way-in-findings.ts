@@ -37,22 +37,28 @@ export function wayInFindings(
 /** With this value of `arp_ignore`, Linux answers no ARP request (https://docs.kernel.org/networking/ip-sysctl.html). */
 const answersNoArp = 8;
 
+/** The bridge by which Docker's containers with published ports leave weft's networks. */
+const dockerBridge = "docker_gwbridge";
+
 /** Reports the networks whose sandboxes cannot find the host's MAC address. The larger of the values of `all` and the link counts. */
 export function arpFindings(
   facts: Pick<HostFacts, "sysctl">,
   subnets: readonly RoutedSubnet[],
 ): readonly Finding[] {
-  return subnets.flatMap(({ network, subnet }) => {
-    const bridge = network.status().interfaceName;
-    if (bridge === undefined || familyOf(subnet) !== 4 || network.endpoints().length === 0) return [];
-    const keys = ["all", bridge].map((link) => `net/ipv4/conf/${link}/arp_ignore`);
-    const levelOf = (key: string) => Number(facts.sysctl(key) ?? 0);
-    if (Math.max(...keys.map(levelOf)) !== answersNoArp) return [];
-    const settings = keys.filter((key) => levelOf(key) === answersNoArp).map((key) => `${key}=0`);
+  const keyOf = (link: string) => `net/ipv4/conf/${link}/arp_ignore`;
+  const levelOf = (link: string) => Number(facts.sysctl(keyOf(link)) ?? 0);
+  const own = subnets
+    .filter(({ network, subnet }) => familyOf(subnet) === 4 && network.endpoints().length > 0)
+    .map(({ network }) => ({ name: network.name, bridge: network.status().interfaceName }));
+  return [...own, { name: dockerBridge, bridge: dockerBridge }].flatMap(({ name, bridge }) => {
+    if (bridge === undefined || facts.sysctl(keyOf(bridge)) === undefined) return [];
+    const links = ["all", bridge];
+    if (Math.max(...links.map(levelOf)) !== answersNoArp) return [];
+    const settings = links.filter((link) => levelOf(link) === answersNoArp).map((link) => `${keyOf(link)}=0`);
     return {
-      Check: `way out of ${network.name}`,
+      Check: `way out of ${name}`,
       Level: "problem",
-      Found: `the host answers no ARP request on ${bridge}, so the sandboxes lose their gateway and their published ports`,
+      Found: `the host answers no ARP request on ${bridge}, so the containers there lose their gateway and their published ports`,
       Advice: `sysctl -w ${settings.join(" ")}, and set arp_ignore only on the links that need it`,
     };
   });

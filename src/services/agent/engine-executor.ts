@@ -2,7 +2,7 @@ import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
 import type { HealthCheck } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import { isId, isWeftError, messageOf, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption } from "../../engines/index.ts";
 import { type TaskRecord, taskLabel } from "../records.ts";
@@ -61,16 +61,19 @@ export class EngineExecutor implements Executor {
       ...containerConfig(task, task.image),
       ...(docker && { NetworkingConfig: { EndpointsConfig } }),
     };
-    const { Id } = Created.parse(
-      JSON.parse(await api.post(`/containers/create?name=${task.name}`, config, patience)),
-    );
+    const created = await api
+      .post(`/containers/create?name=${task.name}`, config, patience)
+      .catch((error: unknown) => {
+        throw docker === undefined ? withAdviceForPodman(error) : error;
+      });
+    const { Id } = Created.parse(JSON.parse(created));
     try {
       for (const network of networks.slice(1))
         await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, patience);
       await api.post(`/containers/${Id}/start`, undefined, patience);
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
-      throw error;
+      throw docker === undefined ? withAdviceForPodman(error) : error;
     }
   }
 
@@ -131,6 +134,14 @@ export class EngineExecutor implements Executor {
         ?.endpoints() ?? []
     );
   }
+}
+
+/** Podman's socket answers also if nobody has added Podman to weft. Then Podman knows none of weft's networks. */
+function withAdviceForPodman(error: unknown): unknown {
+  if (!messageOf(error).includes("network not found")) return error;
+  return new WeftError("ENGINE", `${messageOf(error)}: run weft engine add podman on the node`, {
+    cause: error,
+  });
 }
 
 /** Podman 4 tells of an image's health check only in its own API. */

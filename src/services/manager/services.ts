@@ -1,4 +1,3 @@
-import { isIP } from "node:net";
 import { type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
 import {
   addOverlay,
@@ -8,14 +7,12 @@ import {
   statusTables,
   withFreeAddresses,
 } from "../../cluster/index.ts";
-import { parseExtraHosts } from "../../containers/index.ts";
+import { machinesIn } from "../../containers/index.ts";
 import {
   deepEqual,
   findByPrefix,
   type Id,
-  type IpAddress,
   newId,
-  parseAddress,
   refuseShortId,
   WeftError,
   waitUntil,
@@ -197,7 +194,7 @@ export class Services {
 
   /** Returns parts whose new networks do not hide the machines that these services name. The nodes tell of them only when tasks run. */
   #partsFor(specs: readonly ServiceSpec[]): ServiceParts {
-    const machines = specs.flatMap(machinesOf);
+    const machines = specs.flatMap(({ Sandbox }) => machinesIn(Sandbox));
     return {
       ...this.#parts,
       createOverlay: (transaction, request) =>
@@ -217,13 +214,6 @@ export class Services {
       leadsSince: this.#leadsSince,
     });
   }
-}
-
-/** Returns the addresses that `--dns` and `--host` give a service's tasks. Throws INVALID_OPTION. */
-function machinesOf({ Sandbox: { Dns, ExtraHosts } }: ServiceSpec): readonly IpAddress[] {
-  return [...Dns, ...Object.values(parseExtraHosts(ExtraHosts)).flat()]
-    .filter((text) => isIP(text) !== 0 && !text.includes("%")) // not host-gateway, and no address of one link
-    .map(parseAddress);
 }
 
 /** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */

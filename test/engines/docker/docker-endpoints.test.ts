@@ -256,3 +256,46 @@ dockerTest("a task has its name before its program starts", async (docker, host)
   await docker.connect({ network: "app", driverOptions: { "weft.name": "shop_api.1.0123456789ab" } });
   assert.equal(onlySandbox(host).containerId, "shop_api.1.0123456789ab");
 });
+
+dockerTest("a new network hides no machine that a container of Docker names", async (docker, host) => {
+  await docker.connect();
+  const HostConfig = {
+    Dns: ["172.17.0.53", "172.18.0.53"],
+    ExtraHosts: ["db:172.19.0.5", "host:host-gateway"],
+  };
+  host.engine.containers.set("c1", { ...inspected("web"), HostConfig });
+  host.engine.emit("container", "start", "c1");
+  await host.until(() => [...host.containers.registry.all()][0]?.name === "web");
+  await host.createNetwork("next");
+  assert.equal(host.controller.network("next").info().pools[0]?.pool, "172.20.0.0/16");
+});
+
+dockerTest(
+  "a task's port is open in both families before Docker shows its namespace",
+  async (docker, host) => {
+    await docker.connect({ published, driverOptions: { "weft.publish": "true" } });
+    const { bindings } = onlySandbox(host).info();
+    assert.deepEqual(
+      bindings.map(({ hostAddress }) => hostAddress),
+      ["0.0.0.0", "::"],
+    );
+  },
+);
+
+dockerTest("a container is named if Docker has an endpoint of it that weft lacks", async (docker, host) => {
+  const problems = async () => (await host.engines.engines())[0]?.Problems;
+  const { ids } = await docker.connect();
+  host.engine.members.set("web", ids.EndpointID);
+  const starting = {
+    ...ids,
+    EndpointID: "a".repeat(64),
+    Interface: { Address: "", AddressIPv6: "", MacAddress: "" },
+  };
+  await host.engine.plugin("NetworkDriver.CreateEndpoint", starting);
+  host.engine.members.set("starting", starting.EndpointID);
+  assert.deepEqual(await problems(), []);
+  host.engine.members.set("lost", "f".repeat(64));
+  assert.deepEqual(await problems(), [
+    "container lost has lost its network, because weft has no record of it: run docker restart lost",
+  ]);
+});

@@ -16,6 +16,13 @@ test("a container is named if a service of its network has its name or its alias
   await scene.serve("db");
   const Networks = [{ Network: "front", Aliases: ["www"] }];
   await scene.serve("web", { Sandbox: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
+  // An engine calls a task's host name an alias.
+  const task =
+    controller
+      .sandboxes()
+      .flatMap((one) => one.endpoints())
+      .find((one) => one.record().join?.backend) ?? assert.fail();
+  await scene.cluster.during(task.setAliases(["db"]));
   assert.deepEqual(
     hiddenNameFindings(controller).map(({ Check, Found }) => `${Check}: ${Found}`),
     [

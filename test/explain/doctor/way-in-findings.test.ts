@@ -33,13 +33,19 @@ test("a network is named if the host answers no ARP request on its bridge", () =
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true });
     const bridge = network.status().interfaceName;
-    const advice = (all: number, own: number) => {
-      const facts = { sysctl: (key: string) => String(key.includes("/all/") ? all : own) };
+    const advice = (all: number, own: number, docker?: number) => {
+      const levels = new Map([
+        ["all", all],
+        [bridge, own],
+        ["docker_gwbridge", docker],
+      ]);
+      const facts = { sysctl: (key: string) => levels.get(key.split("/")[3])?.toString() };
       return arpFindings(facts, routedSubnets([network])).map(({ Advice }) => Advice.split(",")[0]);
     };
     assert.deepEqual(advice(8, 8), [], "the network has no sandbox");
     await controller.createSandbox("box", { endpoints: [{ network }] });
     for (const harmless of [0, 1, 2, 3]) assert.deepEqual(advice(harmless, harmless), []);
     assert.deepEqual(advice(8, 1), ["sysctl -w net/ipv4/conf/all/arp_ignore=0"]);
+    assert.deepEqual(advice(0, 0, 8), ["sysctl -w net/ipv4/conf/docker_gwbridge/arp_ignore=0"]);
     assert.deepEqual(advice(0, 8), [`sysctl -w net/ipv4/conf/${bridge}/arp_ignore=0`]);
   }));

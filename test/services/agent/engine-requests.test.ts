@@ -23,13 +23,15 @@ const inspected = (State: object) => ({
   State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, ...State },
 });
 
-/** Returns an executor whose Podman gives these answers, by method and path. A number is a status of failure. Other requests get `{}`. */
+/** Returns an executor whose Podman gives these answers, by method and path. A number or an error is a failure. Other requests get `{}`. */
 async function podmanWith(t: TestContext, answers: Readonly<Record<string, unknown>>) {
   const requests: string[] = [];
   const server = createServer(({ method, url = "" }, response) => {
     requests.push(`${method} ${decodeURIComponent(url)}`);
     const answer = answers[`${method} ${url.split("?")[0]}`] ?? {};
     if (typeof answer === "number") response.writeHead(answer).end('{"message":"no"}');
+    else if (answer instanceof Error)
+      response.writeHead(500).end(JSON.stringify({ message: answer.message }));
     else response.end(typeof answer === "string" ? answer : JSON.stringify(answer));
   });
   const podmanSocket = join(temporaryFolder(t), "podman.sock");
@@ -84,6 +86,16 @@ test("a container that does not start is removed", async (t) => {
   await assert.rejects(executor.start(task, signal), /Podman refused POST \/containers\/c1\/start: no/);
   assert.deepEqual([requests.length, requests.at(-1)], [4, "DELETE /containers/c1?force=1&v=1"]);
 });
+
+for (const request of ["POST /containers/create", "POST /containers/c1/start"])
+  test(`a Podman that lacks a network at ${request} has to be added to weft`, async (t) => {
+    const answers = {
+      "POST /containers/create": { Id: "c1" },
+      [request]: new Error("app: network not found"),
+    };
+    const { executor } = await podmanWith(t, answers);
+    await assert.rejects(executor.start(task, signal), /network not found: run weft engine add podman/);
+  });
 
 test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
   const { executor, requests } = await podmanWith(t, {
