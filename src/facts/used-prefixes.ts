@@ -30,7 +30,7 @@ export function usedPrefixes(
   const specific = routes.filter(isSpecific);
   const machines = [
     ...others,
-    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => unmapped(address)),
+    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address),
     ...routes.flatMap(({ gateways }) => gateways),
   ];
   const taken = new Set([
@@ -42,8 +42,9 @@ export function usedPrefixes(
   return { taken: [...taken].filter(canBeHidden), routed: [...routed].filter(canBeHidden) };
 }
 
-/** Returns the prefix that has only this address. */
-export function addressPrefix(address: IpAddress): Prefix {
+/** Returns the prefix that has only the address by which a host reaches this machine. */
+export function addressPrefix(machine: IpAddress): Prefix {
+  const address = unmapped(machine);
   return prefixOf(address, bitsOf(familyOf(address)));
 }
 

@@ -115,11 +115,26 @@ export class EngineExecutor implements Executor {
 
   /** A container also gets the labels of its image, which may be a copy of a task. But only a task's name ends with the task's id. */
   async #labelled(label: string): Promise<z.infer<typeof Listed>> {
+    if (this.#api === undefined && this.#hasBackends())
+      throw new WeftError(
+        "ENGINE",
+        `Podman runs tasks, but its socket ${this.#engines.podmanSocket} is gone: run systemctl enable --now podman.socket`,
+      );
     const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
     const listed = (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
     return listed.filter(({ Names, Labels: { [taskLabel]: task = "" } }) =>
       Names.some((name) => isId(task) && name.endsWith(`.${shortId(task)}`)),
     );
+  }
+
+  /** Whether containers of an engine serve as tasks. They go on without the engine's API, so its absence does not mean that they are gone. */
+  #hasBackends(): boolean {
+    return this.#controller
+      .sandboxes()
+      .filter((sandbox) => sandbox.info().externalNetns !== undefined)
+      .some((sandbox) =>
+        sandbox.endpoints().some((endpoint) => endpoint.record().join?.backend !== undefined),
+      );
   }
 
   /** Finds the sandbox by its network namespace, because each engine names its sandboxes in another way. */

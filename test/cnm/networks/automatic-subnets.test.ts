@@ -33,6 +33,7 @@ test("a new network avoids the host's routes, and takes a part of the broadest o
 for (const [options, subnet] of [
   [{ dns: ["172.17.0.53"] }, "172.18.0.0/16"],
   [{ dns: ["172.18.0.53"], extraHosts: { db: "172.17.9.9" } }, "172.19.0.0/16"],
+  [{ extraHosts: { db: "::ffff:172.17.9.9" } }, "172.18.0.0/16"],
   [{ dns: ["127.0.0.1", "192.0.2.53"] }, "172.17.0.0/16"],
 ] as const)
   test(`a new network hides no machine of a sandbox with ${JSON.stringify(options)}`, () =>

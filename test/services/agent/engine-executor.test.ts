@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { Attach, SandboxCreate } from "../../../src/api/index.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
 import { type TaskRecord, taskLabel } from "../../../src/services/records.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
+import { engineTest } from "../../engines/engine-fixture.ts";
 
 const { signal } = new AbortController();
 
@@ -62,4 +65,24 @@ dockerTest("a user's container is no task, whatever labels it has", async (_dock
     container("web.1.aaaaaaaaaaaa", own),
   ];
   assert.deepEqual(await new EngineExecutor(host.engines, host.controller).tasks(), [own]);
+});
+
+engineTest("the tasks of Podman do not count as gone while its socket is", async (host) => {
+  await host.createNetwork("app");
+  const podmanSocket = "/not/there";
+  const executor = new EngineExecutor({ podmanSocket } as HostEngines, host.controller); // it reads nothing else of the engines
+  const serve = (name: string) =>
+    host.controller
+      .sandbox(name)
+      .endpoints()[0]
+      ?.setBackend({ service: newId(systemRandom), weight: 1 });
+  await host.controller.createSandbox("own", { endpoints: [{ network: host.controller.network("app") }] });
+  await serve("own");
+  await host.engines.attachContainer(
+    Attach.parse({ Container: "c1", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "app" } }),
+  );
+  assert.deepEqual(await executor.tasks(), [], "neither container is a task of Podman");
+  await serve("web");
+  await assert.rejects(executor.tasks(), /its socket \/not\/there is gone/);
+  await assert.rejects(executor.find("t1"), { code: "ENGINE" });
 });

@@ -41,7 +41,8 @@ async function podmanWith(t: TestContext, answers: Readonly<Record<string, unkno
 }
 
 function executorAt(podmanSocket: string): EngineExecutor {
-  return new EngineExecutor({ podmanSocket } as HostEngines, {} as Controller); // no container has a namespace here
+  const controller: Pick<Controller, "sandboxes"> = { sandboxes: () => [] };
+  return new EngineExecutor({ podmanSocket } as HostEngines, controller as Controller); // the executor uses nothing else
 }
 
 test("a host without an engine has no tasks, and says how to get an engine", async () => {
