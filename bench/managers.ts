@@ -72,7 +72,8 @@ async function afterLosses(
         "nft",
         "add table inet cut; add chain inet cut in { type filter hook input priority 0; policy drop; }; add chain inet cut out { type filter hook output priority 0; policy drop; }",
       );
-    const run = () => worker.ok("run", "-d", "--network", "app", "--ip", nextAddress(), "-w", "/", "true");
+    const run = () =>
+      worker.ok("run", "-d", "--network", "app", "--ip", nextAddress(), "-w", "/", "--rootfs", "/", "true");
     seconds.push((await timed(1, run, 0)).medianMs / 1000);
     await byLeadership(others);
     await (loss === "killed" ? lab.ok("start", leader.name) : leader.exec("nft", "delete table inet cut"));

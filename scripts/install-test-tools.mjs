@@ -14,6 +14,7 @@ const sets = JSON.parse(readFileSync(new URL("../test/debian-packages.json", imp
 const services = {
   dockerd: ["docker.service", "docker.socket"],
   containerd: ["containerd.service"],
+  "docker-registry": ["docker-registry.service"],
   etcd: ["etcd.service"],
   serf: ["serf.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],

@@ -259,7 +259,7 @@ function addControl(root, architecture) {
     Maintainer: "The maintainers of weft",
     "Installed-Size": Number.parseInt(stdout, 10),
     Depends: ["libc6 (>= 2.28)", "runc | crun", "conmon", ...(needsNode ? [node] : [])].join(", "),
-    Recommends: "tini",
+    Recommends: "skopeo, tini",
     Suggests: "etcd-server",
     Section: "net",
     Priority: "optional",

@@ -33,6 +33,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/daemon/attacks-runtime.full.test.ts",
     "test/e2e/daemon/commands.full.test.ts",
     "test/e2e/daemon/doctor.full.test.ts",
+    "test/e2e/daemon/images.full.test.ts",
     "test/e2e/daemon/refusals.full.test.ts",
     "test/e2e/etcd-guard.full.test.ts",
     "test/e2e/forwarding.full.test.ts",

@@ -29,7 +29,7 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
       withDockerd(host.path, {}, async (dockerd) => {
         const docker = [newestDockerClient(), "-H", `unix://${dockerd.socketPath}`] as const;
         await dockerd.importBusybox();
-        await daemon.ok("run", "-d", "--name", "leadership", ...idleCommand);
+        await daemon.ok("run", "-d", "--name", "leadership", "--rootfs", "/", ...idleCommand);
         const leadership = ["run", "-d", "--name", "leadership", dockerImage, "sleep", "1000000"];
         await runProgram(ownNetns, docker[0], [...docker.slice(1), ...leadership]);
         figures.push(
@@ -55,13 +55,13 @@ function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
     { what: "weft ps", argv: [...weft, "ps"], env, aim: 120 },
     {
       what: "weft run -d",
-      argv: [...weft, "run", "-d", "--name", "timed", ...idleCommand],
+      argv: [...weft, "run", "-d", "--name", "timed", "--rootfs", "/", ...idleCommand],
       env,
       after: remove,
     },
     {
       what: "weft run, of a command that ends at once",
-      argv: [...weft, "run", "--name", "timed", "busybox", "true"],
+      argv: [...weft, "run", "--name", "timed", "--rootfs", "/", "busybox", "true"],
       env,
       after: remove,
     },

@@ -71,7 +71,17 @@ async function converse(daemon: TestDaemon): Promise<readonly Conversation[]> {
   for (let i = 0; i < connections; i++) {
     const port = firstEchoPort + i;
     const command = ["busybox", "nc", "-w", "2", "127.0.0.1", String(port)];
-    await daemon.ok("run", "-d", "--name", `echo${i}`, "-p", `${port}:${port}`, ...echoServer(port));
+    await daemon.ok(
+      "run",
+      "-d",
+      "--name",
+      `echo${i}`,
+      "-p",
+      `${port}:${port}`,
+      "--rootfs",
+      "/",
+      ...echoServer(port),
+    );
     await until("it listens", async () => (await daemon.weft("exec", `echo${i}`, ...command)).status === 0);
     open.push(new Conversation(daemon.outside, hostAddresses.ipv4, port));
   }

@@ -29,7 +29,17 @@ export async function withWeftHosts(
 }
 
 async function runContainers(one: TestDaemon, two: TestDaemon): Promise<OverlayHosts> {
-  const run = (name: string) => ["run", "-d", "--network", network, "--name", name, ...idleCommand];
+  const run = (name: string) => [
+    "run",
+    "-d",
+    "--network",
+    network,
+    "--name",
+    name,
+    "--rootfs",
+    "/",
+    ...idleCommand,
+  ];
   await one.ok(...run(server));
   await two.ok(...run(client));
   const [serving, asking] = [await one.client.sandbox(server), await two.client.sandbox(client)];

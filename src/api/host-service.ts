@@ -18,8 +18,14 @@ import type {
   ExecCreate,
   Filters,
   Finding,
+  Image,
+  ImageImport,
+  ImageLoad,
+  ImagePull,
+  ImageRemoval,
   Info,
   JoinToken,
+  Login,
   Network,
   NetworkConnect,
   NetworkCreate,
@@ -30,6 +36,7 @@ import type {
   Plan,
   PlanRequest,
   PruneReport,
+  PullProgress,
   RepairReport,
   Sandbox,
   SandboxConsole,
@@ -37,13 +44,18 @@ import type {
   SandboxEndpoint,
   SandboxProcess,
   SandboxSummary,
+  Secret,
+  SecretCreate,
   Service,
-  ServiceSpec,
+  ServiceRequest,
   StackChange,
   StackSpec,
   Task,
   TaskOutput,
   Version,
+  Volume,
+  VolumeCreate,
+  VolumeRemoval,
   WaitResult,
 } from "./schema/index.ts";
 
@@ -81,7 +93,11 @@ export interface HostService {
   readonly networks: NetworkOperations;
   readonly containers: ContainerOperations;
   readonly host: HostOperations;
+  readonly images: ImageOperations;
+  readonly volumes: VolumeOperations;
   readonly cluster: ClusterOperations;
+  readonly secrets: SecretOperations;
+  readonly configs: SecretOperations;
   readonly services: ServiceOperations;
   readonly engines: EngineOperations;
 }
@@ -112,6 +128,44 @@ export interface ContainerOperations {
   stopSandbox(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
   killSandbox(reference: string, options: { readonly signal: string }): Promise<void>;
   restartSandbox(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
+}
+
+/** The operations on the host's images. */
+export interface ImageOperations {
+  /** Returns the images, newest first. The filters are `reference`, `label` and `dangling`. */
+  images(filters: Filters): readonly Image[];
+  image(reference: string): Image;
+  /** Yields the steps of a pull. The last item has the image or the error. `signal` ends the pull, which leaves nothing then. */
+  pullImage(request: ImagePull, signal: AbortSignal): AsyncIterable<PullProgress>;
+  importImage(request: ImageImport, signal: AbortSignal): Promise<Image>;
+  loadImages(request: ImageLoad, signal: AbortSignal): Promise<readonly Image[]>;
+  tagImage(reference: string, name: string): Promise<void>;
+  /** With `force`, removes also an image with several names, and the name of an image that a sandbox has. */
+  removeImage(reference: string, options: { readonly force: boolean }): Promise<ImageRemoval>;
+  /** Removes the images that no sandbox has: with `all` all of them, and otherwise those without a tag. */
+  pruneImages(options: { readonly all: boolean }): Promise<ImageRemoval>;
+  /** Asks the registry whether it accepts a login. The daemon does not keep the login. */
+  checkLogin(login: Login, signal: AbortSignal): Promise<void>;
+}
+
+/** The operations on the host's volumes. */
+export interface VolumeOperations {
+  createVolume(request: VolumeCreate): Promise<Volume>;
+  /** Returns the volumes by their names. The filters are `name`, `label` and `dangling`. */
+  volumes(filters: Filters): readonly Volume[];
+  volume(name: string): Volume;
+  removeVolume(name: string): Promise<void>;
+  /** Removes the volumes that no sandbox has and that pass the filters. */
+  pruneVolumes(filters: Filters): Promise<VolumeRemoval>;
+}
+
+/** The operations on the cluster's secrets, or on its configs. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
+export interface SecretOperations {
+  create(request: SecretCreate): Promise<Created>;
+  /** Returns the latest version of each, by their names. The filters are `id`, `name` and `label`. */
+  list(filters: Filters): readonly Secret[];
+  inspect(reference: string): Secret;
+  remove(reference: string): Promise<void>;
 }
 
 /** The operations on the cluster and its nodes. All but `init` and `join` throw NOT_IN_CLUSTER on a host without one. */
@@ -148,7 +202,7 @@ export interface ClusterOperations {
 
 /** The operations on the cluster's services. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
 export interface ServiceOperations {
-  createService(spec: ServiceSpec): Promise<Created>;
+  createService(request: ServiceRequest): Promise<Created>;
   /** Returns the services by their names. The filters are `id`, `name`, `label` and `mode`. */
   services(filters: Filters): Promise<readonly Service[]>;
   service(reference: string): Promise<Service>;
@@ -156,8 +210,8 @@ export interface ServiceOperations {
   tasks(service: string): Promise<readonly Task[]>;
   /** Returns the tasks of all services. The filters are `id`, `name`, `service`, `node`, `label`, `state` and `desired-state`. */
   clusterTasks(filters: Filters): Promise<readonly Task[]>;
-  /** `version` is the service's version that `spec` is based on. */
-  updateService(reference: string, spec: ServiceSpec, version: number): Promise<Created>;
+  /** `version` is the service's version that the request is based on. */
+  updateService(reference: string, request: ServiceRequest, version: number): Promise<Created>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollBackService(reference: string): Promise<void>;

@@ -14,10 +14,14 @@ export type {
   EventQuery,
   HostOperations,
   HostService,
+  ImageOperations,
   LogQuery,
   NetworkOperations,
+  SecretOperations,
   ServiceOperations,
+  VolumeOperations,
 } from "./host-service.ts";
+export { statusOf } from "./http/answers.ts";
 export { Application } from "./http/app.ts";
 export type {
   HttpLog,

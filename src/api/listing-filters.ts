@@ -43,7 +43,9 @@ export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) =
  * The filters `id` and `name` of lists. As with Docker, a value of `name` is a regular expression, which may assume a
  * slash before the name: `^/web$`. A value of `id` describes the beginning of an id.
  */
-export const identityKeys: FilterKeys<{ readonly id: string; readonly name: string }> = {
+export const identityKeys: Readonly<
+  Record<"id" | "name", FilterKey<{ readonly id: string; readonly name: string }>>
+> = {
   id: {
     read: (value) => {
       const pattern = parsePattern("id", value);

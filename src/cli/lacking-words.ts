@@ -1,21 +1,18 @@
-// Commands and options of Docker that weft lacks. A guess such as "Did you mean kill?" for `pull` would mislead.
+// Commands and options of Docker that weft lacks. A guess such as "Did you mean kill?" for `push` would mislead.
 
 /** Words with spaces between them, and what their user should know. */
 type Advice = Readonly<Record<string, string>>;
 
 const lacksCommand = "weft lacks this command of Docker";
 const lacksOption = "weft lacks this option of Docker";
-const noSecrets = "weft has no secrets and configs: mount a file of the nodes with --mount";
-const noLogin = "weft sends no logins to the nodes: pull private images on each node yourself";
+const noBuilds = "weft only runs images: build and push them with Docker, Podman or Buildah";
+const noTemplates = "weft keeps the data itself, as it is";
 const noLock = "weft does not lock a manager's records: encrypt its disk";
 const ownCa = "weft's cluster always makes its own certificate authority";
 const oneLogFormat = "weft has one format for logs: --log-opt limits their size";
 
 const topLevel: Advice = {
-  "build builder commit export history image images import load login logout manifest pull push rmi save search tag trust":
-    "weft keeps no images: use Docker or Podman, whose containers get weft's networks by weft engine add",
-  "secret config": noSecrets,
-  volume: "weft manages no volumes: mount a directory with -v",
+  "build builder commit export history manifest push save search trust": noBuilds,
   plugin: "weft installs no plugins, but uses the network plugins that run on this host",
   system: "use weft info, weft events or weft network prune",
   compose: "use weft stack deploy, or docker compose with weft's networks after weft engine add docker",
@@ -32,29 +29,27 @@ const topLevel: Advice = {
 };
 
 const run: Advice = {
-  "--entrypoint --platform --pull --quiet -q --disable-content-trust":
-    "weft run starts a program, not an image: run images by Docker or Podman, or by weft service create --image",
-  "--health-cmd --health-interval --health-retries --health-start-interval --health-start-period --health-timeout --no-healthcheck":
-    "only services have health checks: use weft service create",
+  "--platform": "weft pulls the image for this host's architecture",
+  "--disable-content-trust": "weft follows the host's /etc/containers/policy.json",
+  "--health-start-interval": "weft checks a starting command twice a second",
   "--log-driver": oneLogFormat,
-  "--shm-size": "use --tmpfs /dev/shm:size=SIZE",
   "--label-file": "use --label for each label",
-  "--volume-driver --volumes-from": "weft manages no volumes: mount a directory with -v",
+  "--volume-driver --volumes-from":
+    "weft has only the volume driver local, and a volume is shared by its name: use -v",
   "--cpu-count --cpu-percent --cpu-period --cpu-quota --cpu-rt-period --cpu-rt-runtime --cpu-shares -c --cpuset-cpus --cpuset-mems":
     "weft limits processors only by --cpus",
   "--kernel-memory --memory-reservation --memory-swap --memory-swappiness --oom-kill-disable --oom-score-adj":
     "weft limits memory only by --memory",
   "--blkio-weight --blkio-weight-device --device-read-bps --device-read-iops --device-write-bps --device-write-iops --io-maxbandwidth --io-maxiops --storage-opt":
     "weft does not limit the use of disks",
-  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device --device-cgroup-rule --gpus --group-add --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
+  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --group-add --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
     lacksOption,
 };
 
 const service: Advice = {
-  "--secret --secret-add --secret-rm --config --config-add --config-rm": noSecrets,
-  "--reserve-cpu --reserve-memory --generic-resource --generic-resource-add --generic-resource-rm":
-    "weft reserves no resources, and spreads tasks by their number: choose nodes with --constraint",
-  "--placement-pref --placement-pref-add --placement-pref-rm --replicas-max-per-node":
+  "--generic-resource --generic-resource-add --generic-resource-rm":
+    "weft reserves only memory and CPUs: choose nodes with --constraint",
+  "--placement-pref --placement-pref-add --placement-pref-rm":
     "weft spreads tasks evenly over all nodes that fit: choose nodes with --constraint, or use --mode global",
   "--rollback-delay --rollback-failure-action --rollback-max-failure-ratio --rollback-monitor --rollback-order --rollback-parallelism":
     "a rollback follows the options of updates, such as --update-delay",
@@ -64,7 +59,6 @@ const service: Advice = {
   "--max-concurrent": "weft has no jobs: use --restart-condition none for tasks that run once",
   "--group --group-add --group-rm": "a task has one group: use --user USER:GROUP",
   "--log-driver": oneLogFormat,
-  "--with-registry-auth": noLogin,
   "--credential-spec --isolation": "only Docker on Windows has this option",
   "--oom-score-adj": lacksOption,
 };
@@ -97,7 +91,10 @@ const lacking: Readonly<Record<string, Advice>> = {
   },
   "weft stop": stop,
   "weft restart": stop,
-  "weft rm": { "--volumes -v": "weft rm always removes a sandbox's own files", "--link -l": lacksOption },
+  "weft rm": {
+    "--volumes -v": "weft rm always removes a sandbox's own files, with its volumes that have no name",
+    "--link -l": lacksOption,
+  },
   "weft network create": {
     "--ingress": "create an overlay network with the name ingress",
     "--scope": "overlay networks belong to the cluster, and all others to one host",
@@ -119,7 +116,7 @@ const lacking: Readonly<Record<string, Advice>> = {
   },
   "weft node inspect": inspect,
   "weft node ps": taskList,
-  "weft service create": service,
+  "weft service create": { ...service, "--image": "the image is the first word after the options" },
   "weft service update": service,
   "weft service inspect": inspect,
   "weft service ps": taskList,
@@ -127,11 +124,19 @@ const lacking: Readonly<Record<string, Advice>> = {
     "--no-resolve --no-task-ids --no-trunc --details":
       "each line begins with the names of its task and its node, or with nothing for --raw",
   },
-  "weft stack": { config: "weft prints no Compose files: use docker stack config" },
-  "weft stack deploy": {
-    "--with-registry-auth": noLogin,
-    "--resolve-image": "weft never asks a registry for an image's digest: leave this option out",
+  "weft stack config": { "--skip-interpolation": lacksOption },
+  "weft image": { "build history push save": noBuilds },
+  "weft image pull": {
+    "--platform": "weft pulls the image for this host's architecture",
+    "--all-tags -a": lacksOption,
   },
+  "weft image import": {
+    "--change -c --message -m --platform": "give the command and its settings to weft run",
+  },
+  "weft secret create": { "--driver -d --template-driver": noTemplates },
+  "weft config create": { "--template-driver": noTemplates },
+  "weft secret inspect": inspect,
+  "weft config inspect": inspect,
   "weft stack ps": taskList,
 };
 

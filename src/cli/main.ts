@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // The `weft` command: its options, its requests to the daemon, and its output.
 // Start with program.ts, which lists the commands.
-// May import: lab, daemon, engines, api, runtime, kernel, core.
+// May import: lab, daemon, engines, images, api, runtime, kernel, core.
 
 import { refuseDebugger } from "../core/index.ts";
 import { signalStatus } from "./failures.ts";

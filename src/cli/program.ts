@@ -11,6 +11,7 @@ import { driftCommand } from "./commands/drift.ts";
 import { engineCommand } from "./commands/engine.ts";
 import { eventsCommand } from "./commands/events.ts";
 import { execCommand } from "./commands/exec.ts";
+import { imageCommand } from "./commands/image.ts";
 import { infoCommand, metricsCommand, versionCommand } from "./commands/info.ts";
 import { inspectCommand } from "./commands/inspect.ts";
 import { labCommand } from "./commands/lab.ts";
@@ -22,6 +23,7 @@ import {
   stopCommand,
   waitCommand,
 } from "./commands/life.ts";
+import { loginCommand, logoutCommand } from "./commands/login.ts";
 import { logsCommand } from "./commands/logs.ts";
 import { networkCommand } from "./commands/network.ts";
 import { nodeCommand } from "./commands/node.ts";
@@ -30,11 +32,13 @@ import { portCommand } from "./commands/port.ts";
 import { psCommand } from "./commands/ps.ts";
 import { runCommand } from "./commands/run.ts";
 import { sandboxCommand } from "./commands/sandbox.ts";
+import { secretCommand } from "./commands/secret.ts";
 import { serviceCommand } from "./commands/service.ts";
 import { stackCommand } from "./commands/stack.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
 import { upCommand } from "./commands/up.ts";
+import { volumeCommand } from "./commands/volume.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
 import { ExitError, UsageError } from "./failures.ts";
 import { WeftCommand } from "./weft-command.ts";
@@ -54,7 +58,7 @@ const otherHeading = "Other:";
 const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   "Networks:": [{ name: "network", summary: "Manage networks", configure: networkCommand }],
   "Sandboxes:": [
-    { name: "run", summary: "Run a command in a new sandbox", configure: runCommand },
+    { name: "run", summary: "Run an image or a command in a new sandbox", configure: runCommand },
     { name: "exec", summary: "Run a command in an existing sandbox", configure: execCommand },
     { name: "ps", summary: "List sandboxes", configure: psCommand },
     { name: "logs", summary: "Print the output of a sandbox's command", configure: logsCommand },
@@ -74,6 +78,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "rm", summary: "Remove sandboxes", configure: rmCommand },
     { name: "sandbox", summary: "Manage sandboxes", configure: sandboxCommand },
   ],
+  "Images and volumes:": [
+    { name: "image", summary: "Manage images", configure: imageCommand },
+    { name: "login", summary: "Log in to a registry", configure: loginCommand },
+    { name: "logout", summary: "Forget the login at a registry", configure: logoutCommand },
+    { name: "volume", summary: "Manage volumes", configure: volumeCommand },
+  ],
   "Cluster:": [
     {
       name: "cluster",
@@ -84,6 +94,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "node", summary: "Manage the nodes of the cluster", configure: nodeCommand },
     { name: "service", summary: "Run containers on the cluster's nodes", configure: serviceCommand },
     { name: "stack", summary: "Run the services of a Compose file", configure: stackCommand },
+    { name: "secret", summary: "Manage the secrets of services", configure: secretCommand("secret") },
+    {
+      name: "config",
+      summary: "Manage the configuration files of services",
+      configure: secretCommand("config"),
+    },
   ],
   "Host:": [
     {
@@ -134,7 +150,7 @@ export async function runCli(
     if (!(error instanceof Error) || error.message !== "") await context.printError(error);
     if (error instanceof ExitError) return error.status;
     // The other exit statuses of `run` and `exec` belong to the command that they run, as with Docker.
-    const [name, subcommand] = commandsIn(withShortCommand(words));
+    const [name, subcommand] = commandsIn(withUsualCommand(words));
     if (["run", "exec"].includes((name === "lab" ? subcommand : name) ?? ""))
       return startFailureNumber(error);
     return error instanceof UsageError ? 2 : 1;
@@ -147,7 +163,7 @@ async function perform(
   context: CliContext,
   check: (command: Command) => void = () => {},
 ): Promise<void> {
-  const argv = withShortCommand(words);
+  const argv = withUsualCommand(words);
   const [name] = commandsIn(argv);
   const program = weftProgram(context, name === "help" ? undefined : name).hook(
     "preAction",
@@ -209,17 +225,27 @@ const topExamples = `
 Examples:
   weft up                                            start the daemon
   weft network create web                            create a network
-  weft run -d --name hello --network web -p 8080:80 busybox httpd -f
-  weft run --network web busybox wget -qO- http://hello
+  weft run -d --name hello --network web -p 8080:80 nginx
+  weft run --rm --network web busybox wget -qO- http://hello
   weft ps                                            list running sandboxes
   weft rm -f hello && weft network rm web            remove everything
 
 Run \`weft COMMAND --help\` for more about a command.`;
 
-/** Turns Docker's long form of a command into the short one: `container ls` into `ps`, and `system info` into `info`. */
-function withShortCommand(argv: readonly string[]): readonly string[] {
+/** Docker's short forms of the subcommands of `image`. */
+const imageShortcuts: ReadonlyMap<string, string> = new Map([
+  ["images", "ls"],
+  ["rmi", "rm"],
+  ...["pull", "import", "load", "tag"].map((name) => [name, name] as const),
+]);
+
+/** Turns Docker's other form of a command into weft's: `container ls` into `ps`, and `images` into `image ls`. */
+function withUsualCommand(argv: readonly string[]): readonly string[] {
   const commandWords = commandsIn(argv);
-  const [first, second = "--help", ...rest] = commandWords;
+  const [first = "", second = "--help", ...rest] = commandWords;
+  const ofImage = imageShortcuts.get(first);
+  if (ofImage !== undefined)
+    return [...argv.slice(0, -commandWords.length), "image", ofImage, ...commandWords.slice(1)];
   const isLong = first === "container" || (first === "system" && ["info", "events"].includes(second));
   if (!isLong) return argv;
   const shortNames: Readonly<Record<string, string>> = { ls: "ps", list: "ps", remove: "rm" };

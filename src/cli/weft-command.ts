@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from "commander";
 import type { Filters } from "../api/index.ts";
-import { parseByteSize } from "../core/index.ts";
+import { parseByteSize, parseDuration } from "../core/index.ts";
 import type { CliEnvironment } from "./context.ts";
 import { UsageError } from "./failures.ts";
 import { adviceFor } from "./lacking-words.ts";
@@ -291,4 +291,16 @@ export function byteSize(text: string): number {
   const bytes = parseByteSize(text);
   if (bytes !== undefined) return bytes;
   throw new InvalidArgumentError("It should be a size, such as 512m or 2g.");
+}
+
+/** An option with a duration as its value. The field has seconds. */
+export function time(flags: string, help: string): FieldOption<number> {
+  return { flags, help, parse: seconds };
+}
+
+/** Reads a duration such as `10s`. Returns seconds. */
+export function seconds(value: string): number {
+  const ms = parseDuration(value);
+  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 10s.");
+  return ms / 1000;
 }

@@ -76,6 +76,10 @@ export const NodeFacts = z.object({
   Mtu: z.int().min(leastMtu.ipv6).max(65_535),
   /** Whether the node can be one of several managers. */
   HasEtcd: z.boolean().default(false),
+  /** What the node offers to tasks. `memory` is in bytes, and `architecture` has the name that images use. */
+  Machine: z
+    .object({ architecture: z.string().regex(/^\w{1,16}$/), memory: z.int().min(0), cpus: z.int().min(0) })
+    .optional(),
 });
 export type NodeFacts = z.infer<typeof NodeFacts>;
 

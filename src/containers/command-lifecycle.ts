@@ -8,8 +8,10 @@ import {
   startFailureNumber,
   WeftError,
 } from "../core/index.ts";
+import type { Images } from "../images/index.ts";
 import type { Container, EndOptions, Launcher, ProcessIdentity } from "../runtime/index.ts";
-import { type ContainerRecord, type Ending, isOpen } from "./container-record.ts";
+import type { Volumes } from "../volumes/index.ts";
+import { type ContainerRecord, type Ending, isOpen, stopSignalOf, volumesOf } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { containerInit } from "./container-request.ts";
 import { ContainerTimers } from "./container-timers.ts";
@@ -25,6 +27,10 @@ export interface CommandLifecycleInit {
   readonly registry: ContainerRegistry;
   readonly openSandboxes: OpenSandboxes;
   readonly runner: CommandRunner;
+  readonly images: Pick<Images, "layersOf">;
+  readonly volumes: Pick<Volumes, "open" | "release">;
+  /** Called for each command that runs, also if an earlier daemon has started it. */
+  readonly onRun: (record: ContainerRecord, run: Container) => void;
   readonly clock: Clock;
   readonly jobs: Jobs;
   /** Held for every operation on a container, by the container's id. */
@@ -141,7 +147,7 @@ export class CommandLifecycle {
       throw error;
     }
     await container.start();
-    this.follow(record.id, container);
+    this.follow(record, container);
   }
 
   async #createContainer(
@@ -150,9 +156,14 @@ export class CommandLifecycle {
   ): Promise<Container> {
     const { Command } = record.config;
     if (Command === undefined) throw new TypeError("a sandbox without a command cannot be started");
-    const sandbox = await this.#init.openSandboxes.open(record);
-    return await this.#init.runner.create({
-      ...containerInit(record, Command, sandbox, options),
+    const { openSandboxes, images, volumes, runner } = this.#init;
+    const volumeFolders = new Map<string, string>();
+    for (const { Type, Source: Name, Volume = { Labels: {}, Options: {} } } of Command.Mounts)
+      if (Type === "volume" && Name !== "") volumeFolders.set(Name, await volumes.open({ Name, ...Volume }));
+    const sandbox = await openSandboxes.open(record);
+    return await runner.create({
+      ...containerInit(record, Command, sandbox, { ...options, volumeFolders }),
+      ...(record.image !== undefined && { rootfs: images.layersOf(record.image) }),
       id: record.id,
     });
   }
@@ -182,8 +193,10 @@ export class CommandLifecycle {
   }
 
   /** Waits for the end of a running command. */
-  follow(id: Id, run: Container): void {
+  follow(record: ContainerRecord, run: Container): void {
+    const { id } = record;
     this.#runs.set(id, run);
+    this.#init.onRun(record, run);
     run.exited
       .then((code) => this.#onExit(id, run, code))
       .catch((error: unknown) => this.#init.onError("follow a command", error));
@@ -255,7 +268,7 @@ export class CommandLifecycle {
     const run = this.#runs.get(id);
     const how = {
       graceMs: (timeout ?? config.StopTimeout) * 1000,
-      signal: signal ?? config.StopSignal,
+      signal: signal ?? stopSignalOf(record),
       abort: this.#givenUp.signal,
     };
     if (record.process !== undefined) how.abort.throwIfAborted();
@@ -315,11 +328,17 @@ export class CommandLifecycle {
     this.#timers.cancel(record.id);
     this.#ready.delete(record.id);
     await this.#retries.run(record.id);
-    await this.#init.runner.remove(record.id).catch((error: unknown) => {
+    await this.removeFiles(record).catch((error: unknown) => {
       this.#init.onError(`remove the files of sandbox ${record.name}`, error);
     });
     this.#ended.emit(record.id, record);
     this.#init.emit("destroy", record);
+  }
+
+  /** Removes the files of a container that has no record any more. Its named volumes stay. */
+  async removeFiles(record: ContainerRecord): Promise<void> {
+    await this.#init.runner.remove(record.id);
+    for (const name of volumesOf(record)) await this.#init.volumes.release(name);
   }
 
   /** Records a change that has already happened. Readers see it at once. It is written now, or as soon as possible. */
@@ -372,9 +391,11 @@ export class CommandLifecycle {
 
 /**
  * Whether a start failed for a reason that will pass, and is not the command's fault: the disk is full, or the plugin of a
- * network has not started yet, as during a boot. Node's errors have the code ENOSPC.
+ * network or the server of a volume has not started yet, as during a boot. Node's errors have the code ENOSPC.
  */
 function isTemporary(error: unknown): boolean {
   if (!isWeftError(error)) return error instanceof Error && "code" in error && error.code === "ENOSPC";
-  return ["DISK_FULL", "STORE", "PLUGIN_UNREACHABLE", "DRIVER_NOT_FOUND"].includes(error.code);
+  return ["DISK_FULL", "STORE", "PLUGIN_UNREACHABLE", "DRIVER_NOT_FOUND", "VOLUME_UNAVAILABLE"].includes(
+    error.code,
+  );
 }

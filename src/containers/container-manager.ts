@@ -12,10 +12,11 @@ import {
   throwAll,
   WeftError,
 } from "../core/index.ts";
+import type { Images } from "../images/index.ts";
 import { parseSignal } from "../runtime/index.ts";
-import { CommandLifecycle, type CommandRunner } from "./command-lifecycle.ts";
+import { CommandLifecycle, type CommandLifecycleInit, type CommandRunner } from "./command-lifecycle.ts";
 import { ContainerNetworks, type Description } from "./container-networks.ts";
-import { type ContainerRecord, refuseEnded, requireCommand } from "./container-record.ts";
+import { type ContainerRecord, refuseEnded, requireCommand, stopSignalOf } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import type { ContainerDefaults } from "./container-request.ts";
 import {
@@ -25,6 +26,7 @@ import {
   warningsFor,
   withDefaults,
 } from "./container-request.ts";
+import { imageWarnings, withImage } from "./image-defaults.ts";
 import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
 
 /** The parts of a daemon that {@link ContainerManager} uses. */
@@ -32,6 +34,9 @@ export interface ContainerManagerInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
   readonly runner: CommandRunner;
+  readonly images: Pick<Images, "find" | "layersOf">;
+  readonly volumes: CommandLifecycleInit["volumes"];
+  readonly onRun?: CommandLifecycleInit["onRun"];
   readonly clock: Clock;
   readonly jobs: Jobs;
   readonly random: Random;
@@ -48,9 +53,11 @@ export class ContainerManager implements ContainerOperations {
   readonly #networks: ContainerNetworks;
   readonly #lock = new KeyedLock();
   readonly #commands: CommandLifecycle;
+  /** The containers that are being created. They may have no record yet. */
+  readonly #drafts = new Map<Id, ContainerRecord>();
 
   constructor(init: ContainerManagerInit) {
-    const { controller, registry, runner, clock, jobs, onError } = init;
+    const { controller, registry, runner, images, volumes, onRun = () => {}, clock, jobs, onError } = init;
     this.#init = init;
     this.#openSandboxes = new OpenSandboxes(controller, registry);
     this.#networks = new ContainerNetworks(controller, registry, this.#openSandboxes);
@@ -58,6 +65,9 @@ export class ContainerManager implements ContainerOperations {
       registry,
       openSandboxes: this.#openSandboxes,
       runner,
+      images,
+      volumes,
+      onRun,
       clock,
       jobs,
       lock: this.#lock,
@@ -71,6 +81,12 @@ export class ContainerManager implements ContainerOperations {
     return this.#openSandboxes;
   }
 
+  /** Returns the names of the containers that pass a test, also of stopped ones and of those that are being created. */
+  namesOf(passes: (record: ContainerRecord) => boolean): readonly string[] {
+    const all = [...this.#init.registry.all(), ...this.#drafts.values()];
+    return [...new Set(all.filter(passes).map(({ name }) => name))].sort();
+  }
+
   /**
    * Creates a container. With `start`, its command runs when this resolves. After an error, the container does not
    * exist.
@@ -79,17 +95,20 @@ export class ContainerManager implements ContainerOperations {
     request: SandboxCreate,
     { start, handover }: { readonly start: boolean; readonly handover?: HandoverOptions | undefined },
   ): Promise<Created> {
-    const { registry, random, clock, controller } = this.#init;
+    const { registry, random, clock, controller, images } = this.#init;
     if (request.Name !== "") checkName("sandbox", request.Name);
     const name = request.Name === "" ? registry.freeName(random) : request.Name;
     const id = newId(random);
-    checkRequest({ id, config: request }); // the defaults below must not conflict with the request
-    const config = withDefaults(request, this.#init.config);
+    const image = request.Command?.Image === undefined ? undefined : images.find(request.Command.Image);
+    const whole = image === undefined ? request : withImage(request, image);
+    checkRequest({ id, config: whole }); // the defaults below must not conflict with the request
+    const config = withDefaults(whole, this.#init.config);
     const draft: ContainerRecord = {
       id,
       name,
       created: clock.now(),
       config: { ...config, NetworkMode: this.#openSandboxes.recordedMode(config.NetworkMode) },
+      ...(image && { image: image.id }),
       // Their names, because a network may be removed and created again while the sandbox is stopped.
       networks: initialNetworks(config).map((endpoint) => ({
         ...endpoint,
@@ -101,14 +120,18 @@ export class ContainerManager implements ContainerOperations {
     const networks = draft.networks.map(({ Network }) => controller.network(Network));
     const Warnings = [
       ...warningsFor(config, networks),
+      ...(image === undefined ? [] : imageWarnings(image)),
       ...checkCapabilities(config, this.#openSandboxes.ownerOf(draft).config),
     ];
     registry.claim(name, id);
+    this.#drafts.set(id, draft);
     try {
       await this.#lock.run(id, () => this.#createNow(draft, start, handover));
     } catch (error) {
       registry.unclaim(name, id);
       throw error;
+    } finally {
+      this.#drafts.delete(id);
     }
     this.#emit("create", draft);
     if (start && config.Command !== undefined) this.#emit("start", draft);
@@ -336,7 +359,8 @@ export class ContainerManager implements ContainerOperations {
     } catch (error) {
       if (registry.get(draft.id) !== undefined) registry.noteGone(draft);
       await this.#commands.save(draft.id);
-      await this.#init.runner.remove(draft.id);
+      this.#drafts.delete(draft.id);
+      await this.#commands.removeFiles(draft);
       throw error;
     }
   }
@@ -346,7 +370,7 @@ export class ContainerManager implements ContainerOperations {
     await this.#attempt(`disconnect sandbox ${name}`, () => this.#networks.removeUnrecorded(record));
     if (record.process !== undefined) {
       const found = await this.#init.runner.find(record.id, record.process.identity);
-      if (found.state === "running") return this.#commands.follow(record.id, found.container);
+      if (found.state === "running") return this.#commands.follow(record, found.container);
       if (found.state === "ended") return this.#commands.ended(record, found.status);
       return this.#commands.start(record);
     }
@@ -396,6 +420,6 @@ function isActive(record: ContainerRecord): boolean {
  * Throws INVALID_SIGNAL.
  */
 function preventsRestart({ config }: ContainerRecord, signal: string): boolean {
-  const stopping = ["SIGKILL", config.StopSignal].map(parseSignal);
+  const stopping = ["SIGKILL", stopSignalOf({ config })].map(parseSignal);
   return stopping.includes(parseSignal(signal)) && config.RestartPolicy.Name !== "no";
 }

@@ -42,6 +42,8 @@ export const ContainerRecord = recordOf({
   created: z.number(),
   /** The daemon's configuration can give it values that a request cannot have, such as a very small size of logs. */
   config: withoutLimits(SandboxCreate),
+  /** The id of its image. `config` has the image's defaults already. */
+  image: IdText.optional(),
   /** The networks of the container when it is open. Connecting and disconnecting change them. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),
@@ -62,6 +64,18 @@ export type ContainerRecord = z.infer<typeof ContainerRecord>;
 /** Returns true if the container needs its sandbox in the controller. */
 export function isOpen(record: ContainerRecord): boolean {
   return record.process !== undefined || record.restarting === true || record.config.Command === undefined;
+}
+
+/** Returns the signal that stops a container's command. */
+export function stopSignalOf({ config }: Pick<ContainerRecord, "config">): string {
+  return config.StopSignal ?? "SIGTERM";
+}
+
+/** Returns the names of a container's named volumes. */
+export function volumesOf({ config }: ContainerRecord): readonly string[] {
+  return (config.Command?.Mounts ?? []).flatMap(({ Type, Source }) =>
+    Type === "volume" && Source !== "" ? Source : [],
+  );
 }
 
 /** Throws NO_COMMAND if the container has no command. */

@@ -1,7 +1,8 @@
+import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
-import type { CommandConfig, EndpointConfig, SandboxCreate } from "../api/index.ts";
+import type { CommandConfig, EndpointConfig, Mount, SandboxCreate } from "../api/index.ts";
 import type { Network } from "../cnm/index.ts";
-import { parseByteSize, WeftError } from "../core/index.ts";
+import { compact, parseByteSize, WeftError } from "../core/index.ts";
 import {
   type ContainerInit,
   checkContainer,
@@ -13,7 +14,8 @@ import {
   parseSignal,
   type SandboxNamespaces,
 } from "../runtime/index.ts";
-import type { ContainerRecord } from "./container-record.ts";
+import { checkVolume } from "../volumes/index.ts";
+import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 
 const defaultLogBytes = 10 * 1024 * 1024;
 const defaultLogFiles = 3;
@@ -37,6 +39,7 @@ export function withDefaults(request: SandboxCreate, config: ContainerDefaults):
     DnsSearch: or(request.DnsSearch, config["dns-search"]),
     DnsOptions: or(request.DnsOptions, config["dns-opts"]),
     LogConfig: {
+      ...request.LogConfig,
       MaxSize: request.LogConfig.MaxSize ?? parseByteSize(options["max-size"] ?? "") ?? defaultLogBytes,
       MaxFile: request.LogConfig.MaxFile ?? numberOf(options["max-file"]) ?? defaultLogFiles,
     },
@@ -81,9 +84,10 @@ export function initialNetworks({ NetworkMode, Networks }: SandboxCreate): reado
  */
 export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): void {
   checkCombination(record.config);
-  const { Command, StopSignal } = record.config;
-  parseSignal(StopSignal);
+  const { Command } = record.config;
+  parseSignal(stopSignalOf(record));
   if (Command === undefined) return;
+  checkMounts(Command);
   for (const [what, path] of [
     ["working directory", Command.WorkingDir],
     ["rootfs", Command.Rootfs],
@@ -107,10 +111,44 @@ export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): vo
   checkContainer((sandbox) => containerInit(record, Command, sandbox, { attached: false }));
 }
 
+/** Whether later mounts below a bind reach the other side (mount_namespaces(7)). */
+const propagations = ["private", "rprivate", "slave", "rslave", "shared", "rshared"];
+/** An engine gives the files a label of SELinux for these options. weft's own containers have no such label. */
+const relabelling = ["z", "Z"];
+
+/** Throws INVALID_OPTION and INVALID_NAME. */
+function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
+  const refuse = (why: string) => {
+    throw new WeftError("INVALID_OPTION", why);
+  };
+  const targets = Mounts.map(({ Target }) => resolve("/", Target));
+  const twice = targets.find((target, at) => targets.indexOf(target) !== at);
+  if (twice !== undefined) refuse(`duplicate mount point: ${twice}`); // Docker's words
+  for (const { Type, Source, Target, Options, Volume } of Mounts) {
+    if (Type === "volume" && Source !== "") checkVolume({ Name: Source, Options: Volume?.Options ?? {} });
+    else if (Volume !== undefined)
+      refuse(`the mount at ${Target} has options of a volume, but names no volume`);
+    const known = [...relabelling, ...(Type === "bind" ? propagations : ["nocopy"])];
+    const unknown = Type === "tmpfs" ? undefined : Options.find((option) => !known.includes(option));
+    if (unknown !== undefined)
+      refuse(
+        `invalid option ${JSON.stringify(unknown)} of the mount at ${Target}: use ro, ${known.join(", ")}`,
+      );
+  }
+  const relative = Devices.flatMap(({ Source, Target }) => [Source, Target]).find(
+    (path) => !isAbsolute(path),
+  );
+  if (relative !== undefined)
+    refuse(`invalid device ${JSON.stringify(relative)}: it should be an absolute path`);
+}
+
 /** Throws INVALID_OPTION if options contradict each other. */
 function checkCombination(config: SandboxCreate): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
   const words = [
+    Command?.Image !== undefined &&
+      Command.Rootfs !== "" &&
+      "a sandbox cannot have both an image and a rootfs",
     NetworkMode !== "" &&
       Networks.length > 0 &&
       `network mode ${NetworkMode} cannot be combined with other networks`,
@@ -226,9 +264,15 @@ export function containerInit(
   { id, config }: Pick<ContainerRecord, "id" | "config">,
   command: CommandConfig,
   sandbox: ContainerInit["sandbox"],
-  { attached }: { readonly attached: boolean },
+  {
+    attached,
+    volumeFolders,
+  }: { readonly attached: boolean; readonly volumeFolders?: ReadonlyMap<string, string> },
 ): ContainerInit {
   const {
+    Image: _, // the record has the image's id
+    Entrypoint = [],
+    Devices = [],
     SecurityOpt,
     Args,
     Env,
@@ -255,13 +299,18 @@ export function containerInit(
   return {
     id,
     sandbox,
-    command: Args,
+    command: [...Entrypoint, ...Args],
     environment: environmentOf(Env),
     cwd: WorkingDir === "" ? "/" : WorkingDir,
     user: User,
-    ...(Rootfs !== "" && { rootfs: Rootfs }),
+    ...(!isCopyOfHost(Rootfs) && { rootfs: Rootfs }),
     readOnly: ReadonlyRootfs,
-    mounts: Mounts.map(mountInit),
+    mounts: Mounts.map((mount) => mountInit(mount, volumeFolders?.get(mount.Source))),
+    devices: Devices.map(({ Source, Target, Permissions }) => ({
+      source: Source,
+      target: Target,
+      access: Permissions,
+    })),
     limits: {
       ...(Memory > 0 && { memoryBytes: Memory }),
       ...(NanoCpus > 0 && { cpus: NanoCpus / 1e9 }),
@@ -279,11 +328,30 @@ export function containerInit(
   };
 }
 
-function mountInit(mount: CommandConfig["Mounts"][number]): MountInit {
-  const { Type, Source, Target, ReadOnly, CreateSource, Options } = mount;
-  return Type === "bind"
-    ? { type: "bind", source: Source, target: Target, readOnly: ReadOnly, createSource: CreateSource }
-    : { type: "tmpfs", target: Target, options: Options };
+/** Any path that leads to `/` gets the copy in which the secrets of weft and of the engines are hidden. */
+function isCopyOfHost(rootfs: string): boolean {
+  return rootfs === "" || (existsSync(rootfs) && realpathSync(rootfs) === "/");
+}
+
+function mountInit(mount: Mount, volumeFolder: string | undefined): MountInit {
+  const { Type, Source, Target: target, ReadOnly: readOnly, CreateSource, Options } = mount;
+  switch (Type) {
+    case "bind": {
+      const propagation = Options.findLast((option) => propagations.includes(option));
+      return {
+        type: Type,
+        source: Source,
+        target,
+        readOnly,
+        createSource: CreateSource,
+        ...compact({ propagation }),
+      };
+    }
+    case "volume":
+      return { type: Type, source: volumeFolder, target, readOnly, noCopy: Options.includes("nocopy") };
+    case "tmpfs":
+      return { type: Type, target, options: [...Options, ...(readOnly ? ["ro"] : [])] };
+  }
 }
 
 function seccompIn(option: string): string | undefined {

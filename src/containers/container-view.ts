@@ -18,6 +18,7 @@ export interface ContainerDetails {
   readonly model: ModelSandbox | undefined;
   /** False if the container uses the namespace of another one that was removed. */
   readonly hasNamespace: boolean;
+  readonly health?: SandboxState["Health"];
   readonly networkName: (id: string) => string;
 }
 
@@ -29,14 +30,18 @@ export function statusOf({ process, restarting, ending }: ContainerRecord): Sand
 }
 
 /** Returns the description of a container. */
-export function sandboxView({ record, model, networkName }: ContainerDetails, logPath: string): Sandbox {
+export function sandboxView(
+  { record, model, health, networkName }: ContainerDetails,
+  logPath: string,
+): Sandbox {
   const endpoints = model?.endpoints() ?? [];
   return {
     Id: record.id,
     Name: record.name,
     Created: timeText(record.created),
     Labels: record.config.Labels,
-    State: stateView(record),
+    ...(record.image !== undefined && { Image: record.image }),
+    State: { ...stateView(record), ...(health && { Health: health }) },
     Config: { ...record.config, Name: record.name, Networks: [...record.networks] },
     SandboxKey: model?.key ?? "",
     LogPath: record.config.Command === undefined ? "" : logPath,
@@ -107,10 +112,12 @@ function portsView(bindings: readonly PortBinding[]): Sandbox["Ports"] {
 export function summaryView(details: ContainerDetails, now: number): SandboxSummary {
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
+  const { Image, Entrypoint = [], Args = [] } = record.config.Command ?? {};
   return {
     Id: record.id,
     Name: record.name,
-    Command: record.config.Command?.Args.join(" ") ?? "",
+    ...(Image !== undefined && { Image }),
+    Command: [...Entrypoint, ...Args].join(" "),
     Created: timeText(record.created),
     State: statusOf(record),
     Status: statusText(details, now),
@@ -125,10 +132,12 @@ export function summaryView(details: ContainerDetails, now: number): SandboxSumm
 }
 
 /** Formats the state as `docker ps` does: `Up 3 minutes`, `Exited (0) 2 hours ago`, `Created`. */
-function statusText({ record, hasNamespace }: ContainerDetails, now: number): string {
+function statusText({ record, hasNamespace, health }: ContainerDetails, now: number): string {
   const { process, ending } = record;
+  const check =
+    health === undefined ? "" : ` (${health.Status === "starting" ? "health: " : ""}${health.Status})`;
   if (process !== undefined)
-    return `Up ${durationText(now - process.startedAt)}${hasNamespace ? "" : " (network removed)"}`;
+    return `Up ${durationText(now - process.startedAt)}${check}${hasNamespace ? "" : " (network removed)"}`;
   if (ending === undefined) return record.config.Command === undefined ? "Open" : "Created";
   const code = ending.code === null ? "unknown" : String(ending.code);
   const ago = `${durationText(now - ending.at)} ago`;

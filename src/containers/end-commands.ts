@@ -1,6 +1,6 @@
 import { throwAll } from "../core/index.ts";
 import type { CommandRunner } from "./command-lifecycle.ts";
-import type { ContainerRecord } from "./container-record.ts";
+import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 
 /** The longest time between a command's stop signal and SIGKILL, in seconds. systemd/weft.service gives the daemon 90 for all its work. */
 const longestGrace = 60;
@@ -19,7 +19,7 @@ export async function endCommands(
       const found = process && (await runner.find(id, process.identity));
       if (found?.state !== "running") return;
       const graceMs = Math.min(config.StopTimeout, longestGrace) * 1000;
-      await found.container.end({ signal: config.StopSignal, graceMs });
+      await found.container.end({ signal: stopSignalOf({ config }), graceMs });
     }),
   );
   throwAll(

@@ -1,11 +1,11 @@
 // Containers: a sandbox with a name, often with a command, its restart policy and its logs.
 // Start with container-manager.ts.
-// May import: api, runtime, cnm, ports, store, core.
+// May import: images, volumes, api, runtime, cnm, ports, store, core.
 
 export type { CommandRunner } from "./command-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { Description } from "./container-networks.ts";
-export { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
+export { type ContainerRecord, requireCommand, requireProcess, volumesOf } from "./container-record.ts";
 export { ContainerRegistry } from "./container-registry.ts";
 export { checkCapabilities, checkRequest, environmentOf, namespacesOf } from "./container-request.ts";
 export {
@@ -18,5 +18,7 @@ export {
   summaryView,
 } from "./container-view.ts";
 export { endCommands } from "./end-commands.ts";
+export { Health, wholeCheck } from "./health.ts";
+export { HealthWatch } from "./health-watch.ts";
 export { machinesIn } from "./machines-in.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";

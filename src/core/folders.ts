@@ -18,3 +18,13 @@ export const defaultLabFolder = "/var/lib/weft-lab";
 export function socketPath(run: string): string {
   return join(run, "weft.sock");
 }
+
+/** Returns the path of the read-only socket by which Traefik and Prometheus find services. */
+export function discoverySocketPath(run: string): string {
+  return join(run, "discovery/docker.sock");
+}
+
+/** Whether a path of a host is the usual one of Docker's socket. */
+export function isDockerSocket(path: string): boolean {
+  return /^(\/var)?\/run\/docker\.sock\/?$/.test(path);
+}

@@ -47,18 +47,22 @@ export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined 
 /** The least number of an id's digits that select something to delete. */
 const digitsToDelete = 4;
 
+const notFound = {
+  network: "NETWORK_NOT_FOUND",
+  sandbox: "SANDBOX_NOT_FOUND",
+  service: "SERVICE_NOT_FOUND",
+  secret: "SECRET_NOT_FOUND",
+  config: "SECRET_NOT_FOUND",
+} as const;
+
 /**
- * Throws NETWORK_NOT_FOUND or SANDBOX_NOT_FOUND if a user wants to delete an object by fewer than four digits of its id.
+ * Throws that an object was not found if a user wants to delete it by fewer than four digits of its id.
  * They are probably a mistyped name.
  */
-export function refuseShortId(
-  what: "network" | "sandbox" | "service",
-  reference: string,
-  name: string,
-): void {
+export function refuseShortId(what: keyof typeof notFound, reference: string, name: string): void {
   if (reference === name || reference.length >= digitsToDelete) return;
   throw new WeftError(
-    what === "network" ? "NETWORK_NOT_FOUND" : "SANDBOX_NOT_FOUND",
+    notFound[what],
     `${what} ${reference} not found: to remove ${what} ${name} by its id, give at least ${digitsToDelete} digits`,
   );
 }

@@ -42,11 +42,16 @@ export function parseDuration(text: string): number | undefined {
   return parts.reduce((sum, [, number, unit = ""]) => sum + Number(number) * (msPerUnit[unit] ?? 0), 0);
 }
 
-const bytesPerUnit: Readonly<Record<string, number>> = { b: 1, k: 1024, m: 1024 ** 2, g: 1024 ** 3 };
-
-/** Reads a size such as `4096`, `64k`, `10m` or `1GB`. Returns bytes, or undefined if `text` is not a size. */
+/** Reads a size such as `4096`, `64k`, `1.5G` or `10MiB`. Each unit is 1024 times the one before. Returns bytes, or undefined. */
 export function parseByteSize(text: string): number | undefined {
-  const [, number, unit = "b"] = /^(\d+)([bkmg])?b?$/i.exec(text) ?? [];
-  const bytes = Number(number) * (bytesPerUnit[unit.toLowerCase()] ?? 1);
+  const [, number, unit = "b"] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
+  const bytes = Math.floor(Number(number) * 1024 ** "bkmgt".indexOf(unit.toLowerCase()));
   return Number.isSafeInteger(bytes) ? bytes : undefined;
+}
+
+/** Returns a size as Docker's tables have it, in powers of 1000: `12.5MB`. */
+export function byteSizeText(bytes: number): string {
+  const rounded = Number(bytes.toPrecision(3));
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, rounded)) / 3));
+  return `${Number((rounded / 1000 ** power).toPrecision(3))}${["B", "kB", "MB", "GB", "TB"][power]}`;
 }

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import { z } from "zod";
 import type { ControllerOptions, EngineFolders, PredefinedNetworks } from "../cnm/index.ts";
-import { messageOf, parseAddress, parseInterfaceAddress, WeftError } from "../core/index.ts";
+import { messageOf, parseAddress, parseInterfaceAddress, parsePrefix, WeftError } from "../core/index.ts";
 
 const address = z.string().refine(isAcceptedBy(parseAddress), "it should be an IPv4 or IPv6 address");
 const subnet = z
@@ -93,6 +93,22 @@ export const DaemonConfig = z.strictObject({
     })
     .default({})
     .describe("How much output of each sandbox's command to keep."),
+  "registry-mirrors": z
+    .array(z.string().regex(/^https?:\/\/[^/\s@]+\/?$/, "it should be like https://mirror.example.org"))
+    .default([])
+    .describe("Registries that weft asks for the images of Docker Hub, before it asks Docker Hub."),
+  "insecure-registries": z
+    .array(
+      z
+        .string()
+        .refine(
+          (text) =>
+            /\/\d+$/.test(text) ? isAcceptedBy(parsePrefix)(text) : /^(https?:\/\/)?[^/\s@]+\/?$/.test(text),
+          "it should be HOST:PORT, or a subnet such as 10.0.0.0/8",
+        ),
+    )
+    .default([])
+    .describe("Registries that may speak plain HTTP or have any certificate, as `HOST:PORT` or as a subnet."),
   group: z.string().default("weft").describe("The group whose members may use the daemon's socket."),
   "metrics-addr": z
     .string()

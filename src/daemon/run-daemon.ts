@@ -3,7 +3,13 @@ import { isAbsolute, join } from "node:path";
 import { type HostService, serveHttp } from "../api/index.ts";
 import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
-import { ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
+import {
+  ContainerManager,
+  ContainerRegistry,
+  endCommands,
+  HealthWatch,
+  volumesOf,
+} from "../containers/index.ts";
 import {
   type DaemonLog,
   type Folders,
@@ -17,7 +23,8 @@ import {
   WeftError,
   weftVersion,
 } from "../core/index.ts";
-import { Attachments, HostEngines } from "../engines/index.ts";
+import { DiscoverySocket } from "../discovery/index.ts";
+import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
 import {
   DaemonMetrics,
   EventLog,
@@ -27,16 +34,20 @@ import {
   reportControllerEvent,
 } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
+import { Images } from "../images/index.ts";
 import { HostNetworks } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
+import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
 import {
   EngineExecutor,
   HostServices,
   RuntimeExecutor,
   serviceFeature,
+  servicesWith,
   TaskAgent,
   whereTasksRun,
 } from "../services/index.ts";
+import { Volumes } from "../volumes/index.ts";
 import {
   controllerOptions,
   type DaemonConfig,
@@ -45,6 +56,7 @@ import {
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
+import { imageDigests } from "./image-digests.ts";
 import { captureConsole, openLog } from "./log.ts";
 import { Host } from "./operations/host.ts";
 import { HostCluster } from "./operations/host-cluster.ts";
@@ -91,7 +103,7 @@ interface OpenHost {
 type Undo = (() => unknown)[];
 
 /** What the cluster does besides nodes and overlay networks. */
-const features: readonly ClusterFeature[] = [serviceFeature];
+const features: readonly ClusterFeature[] = [serviceFeature, secretFeature];
 
 /** How long a stopping daemon waits for running requests, in ms. */
 const shutdownTimeoutMs = 10_000;
@@ -145,7 +157,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
 }
 
 /**
- * Removes all sandboxes and networks, restores every host setting that weft changed, and removes both folders. Throws
+ * Removes all sandboxes, images, volumes and networks, restores every host setting that weft changed, and removes both folders. Throws
  * CONTROLLER_RUNNING while a daemon runs, FOLDER_NOT_OWN if a folder contains other files, and an error for everything
  * that could not be removed. Tells `warn` what is left outside of weft.
  */
@@ -171,6 +183,8 @@ export async function purgeHost(folders: Folders, warn: (warning: string) => voi
       .removeAll()
       .catch((error: unknown) => warn(`a container engine still has tasks of services: ${messageOf(error)}`));
     await manager.removeAll();
+    await service.volumes.pruneVolumes({});
+    await service.images.pruneImages({ all: true });
     for (const { Name } of await service.engines.engines())
       await service.engines
         .removeEngine(Name)
@@ -277,8 +291,31 @@ async function open(
   }
   const facts = new LinuxFacts(hostNetns);
   undo.push(() => facts.close());
-  const launcher = new Launcher({ root: realpathSync(root) }); // the OCI runtime refuses symbolic links
+  const realRoot = realpathSync(root); // the OCI runtime refuses symbolic links
+  const launcher = new Launcher({ root: realRoot });
   undo.push(() => launcher.close());
+  const health = new HealthWatch(launcher, clock);
+  undo.push(() => health.close());
+  const images: Images = new Images({
+    root: realRoot,
+    records: controller.own("images"),
+    config,
+    docker: new DockerImages(() => engines.dockerSocket),
+    usersOf: (id) => manager.namesOf(({ image }) => image === id),
+    clock,
+    jobs,
+  });
+  undo.push(() => images.close());
+  const volumes: Volumes = new Volumes({
+    root: realRoot,
+    records: controller.own("volumes"),
+    usersOf: (name) => manager.namesOf((record) => volumesOf(record).includes(name)),
+    clock,
+  });
+
+  const discovery = new DiscoverySocket({ run, node, clock, jobs });
+  undo.push(() => discovery.close());
+  if (options.purges !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
 
   const onError = (what: string, error: unknown) =>
     log.error({ component: "sandboxes", what, err: error }, "failed");
@@ -286,6 +323,12 @@ async function open(
     controller,
     registry,
     runner: launcher,
+    images,
+    volumes,
+    onRun: (record, command) => {
+      health.watch(record, command);
+      discovery.renewIn(record.name, command.process.pid, record.config.Command?.Mounts ?? []);
+    },
     clock,
     jobs,
     random,
@@ -294,7 +337,9 @@ async function open(
     onError,
   });
   undo.push(() => manager.close());
+  await images.restore();
   await manager.restore();
+  await jobs.add("files of removed volumes").attempt(() => volumes.restore());
 
   const networks = new HostNetworks({
     controller,
@@ -317,6 +362,7 @@ async function open(
     clock,
     version: weftVersion,
     launcher,
+    health,
     metrics: () => metrics.text(),
     engines: () => engines.engines(),
   };
@@ -324,7 +370,7 @@ async function open(
     ...parts,
     manager,
     events,
-    plan: (request) => planRequest({ ...parts, random }, request),
+    plan: (request) => planRequest({ ...parts, random, images }, request),
   });
   const engines: HostEngines = new HostEngines({
     controller,
@@ -339,10 +385,17 @@ async function open(
   });
   undo.push(() => engines.close());
   const executors = {
-    runtime: new RuntimeExecutor({ manager, registry, launcher, host }),
+    runtime: new RuntimeExecutor({ manager, registry, launcher, host, images, records: node.records }),
     engine: new EngineExecutor(engines, controller),
   };
-  const agent = new TaskAgent({ node, executors, clock, jobs });
+  const agent = new TaskAgent({
+    node,
+    executors,
+    secretFiles: new SecretFiles(realRoot),
+    onRun: ({ name, sandbox }, pid) => discovery.renewIn(name, pid, sandbox.Command.Mounts),
+    clock,
+    jobs,
+  });
   undo.push(() => agent.close());
   if (options.purges !== true) {
     await engines.restore();
@@ -360,8 +413,12 @@ async function open(
       host,
       networks,
       containers: manager,
+      images,
+      volumes,
       cluster: new HostCluster(node),
-      services: new HostServices(node, clock),
+      secrets: new HostSecrets("secret", node, servicesWith),
+      configs: new HostSecrets("config", node, servicesWith),
+      services: new HostServices(node, clock, imageDigests(images, engines)),
       engines,
     },
     controller,

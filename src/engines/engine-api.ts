@@ -22,11 +22,18 @@ export class EngineApi {
   /** The path of the Engine's socket. */
   readonly socketPath: string;
   readonly name: "Docker" | "Podman";
+  readonly #headers: Readonly<Record<string, string>>;
 
   /** Refusals name the engine by `name`. Podman serves this API too. */
-  constructor(socketPath: string, name: EngineApi["name"] = "Docker") {
+  constructor(socketPath: string, name: EngineApi["name"] = "Docker", headers = {}) {
     this.name = name;
     this.socketPath = socketPath;
+    this.#headers = headers;
+  }
+
+  /** Returns the same API, whose requests have further headers. */
+  withHeaders(headers: Readonly<Record<string, string>>): EngineApi {
+    return new EngineApi(this.socketPath, this.name, headers);
   }
 
   async get<T>(path: string, schema: z.ZodType<T>): Promise<T> {
@@ -34,8 +41,8 @@ export class EngineApi {
   }
 
   /** Like {@link get}, but returns undefined if the object does not exist. */
-  async find<T>(path: string, schema: z.ZodType<T>): Promise<T | undefined> {
-    const response = await this.open(path);
+  async find<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T | undefined> {
+    const response = await this.open(path, signal);
     return response && schema.parse(JSON.parse(await text(response)));
   }
 
@@ -91,7 +98,7 @@ export class EngineApi {
   }
 
   #request(method: string, path: string, signal: AbortSignal): ClientRequest {
-    const headers = { host: "docker", "content-type": "application/json" };
+    const headers = { host: "docker", "content-type": "application/json", ...this.#headers };
     return request({ socketPath: this.socketPath, method, path, headers, signal });
   }
 

@@ -65,6 +65,16 @@ export class HostEngines implements EngineOperations {
     return this.#docker;
   }
 
+  /** Whether the user has added an engine. It then runs the tasks with images. */
+  get hasEngine(): boolean {
+    return this.#records().length > 0;
+  }
+
+  /** The path at which Docker answers, if the host has one. */
+  get dockerSocket(): string {
+    return this.#record("docker")?.socket ?? dockerSocket;
+  }
+
   /** The path at which Podman's API answers, if it is turned on. */
   get podmanSocket(): string {
     return this.#record("podman")?.socket ?? podmanSocket;

@@ -1,9 +1,11 @@
 // Adapters for container engines: Docker's plugin, and the CNI and netavark plugins for Podman and others.
 // Start with attachments.ts, where the containers of all engines join a network.
-// May import: networks, containers, api, runtime, cnm, ipam, store, core.
+// May import: networks, containers, images, api, runtime, cnm, ipam, store, core.
 
 export { Attachments } from "./attachments.ts";
+export { DockerImages } from "./docker/docker-images.ts";
 export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
+export { digestByDocker, pullIfMissing } from "./engine-images.ts";
 export { HostEngines } from "./host-engines.ts";
 export { engineFindings } from "./tested-versions.ts";

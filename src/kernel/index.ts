@@ -2,6 +2,7 @@
 // Start with objects.ts.
 // May import: core.
 
+export { renewBindMount } from "./bind-mount.ts";
 export * from "./compare.ts";
 export * from "./datagram-batch.ts";
 export * from "./descriptors.ts";

@@ -45,6 +45,7 @@ const raw = {
     "int mount(const char *source, const char *target, const char *type, unsigned long flags, const char *data)",
   ),
   umount2: libc.func("int umount2(const char *target, int flags)"),
+  syncfs: libc.func("int syncfs(int fd)"),
   fcntl: libc.func("int fcntl(int fd, int command, ...)"),
   /** Like `fcntl`, with exactly one number: koffi cannot run variadic functions on another thread. */
   fcntlNumber: libc.func("int fcntl(int fd, int command, int value)"),
@@ -138,13 +139,22 @@ export const O_CLOEXEC = 0o2000000;
 export const O_PATH = 0o10000000;
 export const CLONE_NEWNET = 0x40000000;
 export const CLONE_NEWUSER = 0x10000000;
+export const CLONE_NEWNS = 0x20000;
+export const CLONE_FS = 0x200;
 const CLONE_FILES = 0x400;
+export const MS_RDONLY = 1;
 export const MS_NOSUID = 2;
 export const MS_NODEV = 4;
 export const MS_NOEXEC = 8;
+export const MS_SYNCHRONOUS = 16;
+export const MS_REMOUNT = 32;
+export const MS_NOATIME = 1024;
+export const MS_NODIRATIME = 2048;
 export const MS_BIND = 4096;
+export const MS_REC = 16_384;
 export const MS_PRIVATE = 1 << 18;
 export const MNT_DETACH = 2;
+export const UMOUNT_NOFOLLOW = 8;
 /** Operations of flock(2). */
 export const LOCK_EX = 2;
 export const LOCK_NB = 4;
@@ -164,8 +174,14 @@ const FD_CLOEXEC = 1;
 const SIOCGIWNAME = 0x8b01;
 /** ioctl(2) request for the user namespace that owns a namespace (include/uapi/linux/nsfs.h). */
 const NS_GET_USERNS = 0xb701;
-/** Number of the system call, the same on all architectures that Node supports. */
+/** Numbers of system calls, the same on all architectures that Node supports. */
+const SYS_open_tree = 428;
+const SYS_move_mount = 429;
 const SYS_openat2 = 437;
+/** Constants of open_tree(2) and move_mount(2). */
+const AT_FDCWD = -100;
+const OPEN_TREE_CLONE = 1;
+const MOVE_MOUNT_F_EMPTY_PATH = 4;
 /** Flags of openat2(2). */
 const RESOLVE_NO_MAGICLINKS = 0x2n;
 const RESOLVE_IN_ROOT = 0x10n;
@@ -256,8 +272,17 @@ export function send(fd: number, buffer: Uint8Array, call: string, object: strin
 
 /** Like {@link send}, but on another thread. For requests during which the kernel sleeps. Rejects with KernelError. */
 export function sendAsync(fd: number, buffer: Uint8Array, call: string, object: string): Promise<number> {
+  return onOtherThread(raw.send, [fd, buffer, buffer.length, 0], call, object);
+}
+
+function onOtherThread(
+  func: typeof raw.send,
+  args: readonly unknown[],
+  call: string,
+  object: string,
+): Promise<number> {
   return new Promise((resolve, reject) => {
-    raw.send.async(fd, buffer, buffer.length, 0, (error: unknown, result: number) => {
+    func.async(...args, (error: unknown, result: number) => {
       if (error) reject(error);
       // koffi copies errno from its own thread to the thread of the callback.
       else if (result < 0) reject(new KernelError({ errno: koffi.errno(), call, object }));
@@ -553,6 +578,40 @@ export function mount(
   data: string | null,
 ): void {
   check(raw.mount(source, target, type, flags, data), "mount", target);
+}
+
+/** Like {@link mount}, but on another thread, because a network file system waits for its server. Rejects with KernelError. */
+export async function mountSlowly(...args: Parameters<typeof mount>): Promise<void> {
+  await onOtherThread(raw.mount, args, "mount", args[1]);
+}
+
+/** Writes all changes of the file system that holds `path` to its disk (syncfs(2)). Rejects with KernelError. */
+export async function syncFileSystem(path: string): Promise<void> {
+  const fd = open(path, O_RDONLY);
+  await onOtherThread(raw.syncfs, [fd], "syncfs", path).finally(() => close(fd));
+}
+
+/** Opens a new bind mount of `path` that is attached nowhere, close-on-exec (open_tree(2)). Throws KernelError. */
+export function cloneMount(path: string): number {
+  const args = ["int", AT_FDCWD, "const char *", path, "int", OPEN_TREE_CLONE | O_CLOEXEC];
+  return check(Number(raw.syscall(SYS_open_tree, ...args)), "open_tree", path);
+}
+
+/** Attaches a mount of {@link cloneMount} at `target` (move_mount(2)). Throws KernelError. */
+export function attachMount(fd: number, target: string): void {
+  const args = [
+    "int",
+    fd,
+    "const char *",
+    "",
+    "int",
+    AT_FDCWD,
+    "const char *",
+    target,
+    "int",
+    MOVE_MOUNT_F_EMPTY_PATH,
+  ];
+  check(Number(raw.syscall(SYS_move_mount, ...args)), "move_mount", target);
 }
 
 /** Calls umount2(2). Throws KernelError. */

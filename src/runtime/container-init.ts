@@ -1,7 +1,7 @@
 import type { Sandbox, SandboxRecord } from "../cnm/index.ts";
 import type { Id } from "../core/index.ts";
 
-/** A mount in the command's file system: a file or folder of the host, or a new tmpfs. */
+/** A mount in the command's file system: a file or folder of the host, a volume, or a new tmpfs. */
 export type MountInit =
   | {
       readonly type: "bind";
@@ -11,6 +11,17 @@ export type MountInit =
       readonly readOnly?: boolean;
       /** Create a folder on the host when `source` does not exist. */
       readonly createSource?: boolean;
+      /** Whether later mounts below it reach the other side (mount_namespaces(7)), such as `rslave`; `rprivate` when not given. */
+      readonly propagation?: string | undefined;
+    }
+  | {
+      readonly type: "volume";
+      /** A folder of the host that is alone in its parent. When not given, the volume is a new folder that ends with the container. */
+      readonly source?: string | undefined;
+      readonly target: string;
+      readonly readOnly?: boolean;
+      /** Do not fill an empty volume with the files at `target`. */
+      readonly noCopy?: boolean;
     }
   | {
       readonly type: "tmpfs";
@@ -18,6 +29,14 @@ export type MountInit =
       /** Mount options as in mount(8): `size=64m`, `mode=1777`, `noexec`. */
       readonly options?: readonly string[];
     };
+
+/** A device of the host that a command may use, or a folder with devices. */
+export interface DeviceInit {
+  readonly source: string;
+  readonly target: string;
+  /** Some of the letters r for read, w for write and m for mknod. */
+  readonly access: string;
+}
 
 /** Resource limits for a command and all processes that it starts. A missing field means no limit. */
 export interface LimitsInit {
@@ -65,10 +84,11 @@ export interface ContainerInit {
    * holds even within /tmp and /run, where the command otherwise has its own files.
    */
   readonly cwd?: string;
-  /** The command's `/` is a private copy of this folder; of the host's `/` when not given. */
-  readonly rootfs?: string;
+  /** The command's `/` is a private copy of this folder, or of an image's layers, the top one first. Default: the host's `/`. */
+  readonly rootfs?: string | readonly string[];
   readonly readOnly?: boolean;
   readonly mounts?: readonly MountInit[];
+  readonly devices?: readonly DeviceInit[];
   readonly limits?: LimitsInit;
   readonly ulimits?: readonly UlimitInit[];
   readonly capabilities?: CapabilityInit;

@@ -20,7 +20,9 @@ export { type LogOptions, readLog } from "./log-reader.ts";
 export { checkContainer } from "./oci-config.ts";
 export type { ProcessIdentity } from "./process-identity.ts";
 export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
+export { removeTree } from "./remove-tree.ts";
 export { parseSignal } from "./signals.ts";
+export { loggedMessage } from "./start-error.ts";
 export {
   entersUserNamespace,
   idleCapabilities,

@@ -1,4 +1,5 @@
 import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
@@ -9,6 +10,7 @@ import {
   defaultLabFolder,
   type Id,
   isId,
+  KeyedLock,
   messageOf,
   newId,
   systemClock,
@@ -20,8 +22,10 @@ import { CommandStreams, endInput } from "./command-streams.ts";
 import { type Container, OciContainer } from "./container.ts";
 import type { ContainerInit, MountInit } from "./container-init.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
+import { findDevices } from "./devices.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
+import { fillVolume } from "./fill-volume.ts";
 import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
 import { createTimeoutMs, endMonitor, hasMonitor, startMonitor } from "./monitor.ts";
 import { type ContainerFacts, ociConfig } from "./oci-config.ts";
@@ -50,6 +54,7 @@ export type FoundContainer =
   | { readonly state: "never started" };
 
 type BindInit = Extract<MountInit, { readonly type: "bind" }>;
+type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
 
 /** Folders of the host with the data and secrets of other engines' containers. Commands see them empty. */
 const otherEngines = [
@@ -71,7 +76,7 @@ const maxRuntimeCalls = 2 * availableParallelism();
  * Neither depends on this process: commands and their logs continue when it ends, and {@link find} reconnects to them.
  *
  * Folders below the controller's root folder:
- * - `containers/ID`: the container's configuration, its log, and all files that the command has written.
+ * - `containers/ID`: the container's configuration, its log, and all files that the command has written, also to volumes without a name.
  * - `run/`: exit statuses, the OCI runtime's own state, and a mark for each container that the runtime may know. This
  *   folder is a tmpfs, so a reboot empties it.
  */
@@ -84,6 +89,8 @@ export class Launcher {
   /** Running {@link clear} calls. */
   readonly #clearing = new Map<Id, Promise<void>>();
   readonly #runtimeCalls = new ConcurrencyLimit(maxRuntimeCalls);
+  /** Held while a volume is filled, by its folder. */
+  readonly #volumes = new KeyedLock();
   #programs: Programs | undefined;
 
   constructor({ root, clock = systemClock }: LauncherOptions) {
@@ -225,7 +232,10 @@ export class Launcher {
     writeFileSync(this.#mark(id), "");
     const rootPath = join(folder, "root");
     const initProgram = init.init === true ? findInit() : undefined;
-    if (init.rootfs !== undefined && statSync(init.rootfs, { throwIfNoEntry: false })?.isDirectory() !== true)
+    if (
+      typeof init.rootfs === "string" &&
+      statSync(init.rootfs, { throwIfNoEntry: false })?.isDirectory() !== true
+    )
       throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
     for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
     const layers = prepareLayers(folder, {
@@ -236,13 +246,41 @@ export class Launcher {
     mountRoot(layers, rootPath);
     try {
       const user = findUser(init.user ?? "", readUserFiles(rootPath));
-      const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram };
+      const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
+      const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices };
+      const mounts: MountInit[] = [];
+      for (const mount of init.mounts ?? [])
+        mounts.push(mount.type === "volume" ? await this.#prepareVolume(folder, rootPath, mount) : mount);
       return await (entersUserNamespace(init, init.sandbox.info())
-        ? this.#launchInUserNamespace(id, init, facts, programs)
-        : this.#launch(id, init, facts, programs));
+        ? this.#launchInUserNamespace(id, { ...init, mounts }, facts, programs)
+        : this.#launch(id, { ...init, mounts }, facts, programs));
     } finally {
       unmountRoot(rootPath);
     }
+  }
+
+  /** Returns a volume's mount with its folder. An empty volume has got the files that the container has at its place. */
+  async #prepareVolume(folder: string, rootPath: string, mount: VolumeInit): Promise<VolumeInit> {
+    const { target, noCopy = false } = mount;
+    const own = join(
+      folder,
+      "volumes",
+      createHash("sha256").update(target).digest("hex").slice(0, 16),
+      "_data",
+    );
+    const source = mount.source ?? own;
+    if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
+    try {
+      if (!noCopy) await this.#volumes.run(source, () => fillVolume(rootPath, target, source));
+    } catch (cause) {
+      const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // Node's paths are those of descriptors
+      throw new WeftError(
+        "LAUNCH",
+        `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy leaves it empty`,
+        { cause },
+      );
+    }
+    return { ...mount, source };
   }
 
   /** Has the OCI runtime create a container. Returns the pid of its first process. */

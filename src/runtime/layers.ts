@@ -21,14 +21,16 @@ export interface Layer {
   readonly point: string;
   /** The folder of the host that is copied. */
   readonly lower: string;
+  /** The further layers of an image, the base last. They show what `lower` does not cover. */
+  readonly below?: readonly string[];
   readonly upper: string;
   readonly work: string;
 }
 
 /** The input of {@link prepareLayers}. */
 export interface LayersInit {
-  /** The command's `/` is a copy of this folder; of the host's `/` when not given. */
-  readonly rootfs?: string | undefined;
+  /** The command's `/` is a copy of this folder, or of these layers; of the host's `/` when not given. */
+  readonly rootfs?: string | readonly string[] | undefined;
   /** The working directory. Without `rootfs`, it contains the host's files. */
   readonly cwd: string;
   /** Folders of the host that are empty for the command. */
@@ -70,7 +72,8 @@ export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersIni
     return { point, lower, upper: join(own, "upper"), work: join(own, "work") };
   };
   if (rootfs !== undefined) {
-    const root = layerAt("/", rootfs);
+    const [top, ...below] = [rootfs].flat();
+    const root = { ...layerAt("/", top), ...(below.length > 0 && { below }) };
     makeLayer(root, () => makeMountPoints(root));
     return [root];
   }
@@ -136,8 +139,12 @@ export function mergedPath({ upper }: Layer): string {
 
 function mountLayer(layer: Layer, path: string, flags: number): void {
   mkdirSync(path, { recursive: true });
+  // The options have to fit into a page. With the short paths of descriptors, that is enough for every image.
+  const descriptors: number[] = [];
   try {
-    sys.mount("overlay", path, "overlay", flags, layerOptions(layer).join(","));
+    for (const folder of layer.below ?? []) descriptors.push(sys.open(folder, sys.O_PATH));
+    const below = descriptors.map((fd) => `/proc/self/fd/${fd}`);
+    sys.mount("overlay", path, "overlay", flags, layerOptions({ ...layer, below }).join(","));
   } catch (error) {
     if (!isKernelError(error, "EINVAL")) throw error;
     throw new WeftError(
@@ -145,6 +152,8 @@ function mountLayer(layer: Layer, path: string, flags: number): void {
       `cannot copy the files of ${layer.lower} for a command: ${layer.upper} has to be on a disk or a tmpfs, not on an overlay`,
       { cause: error },
     );
+  } finally {
+    for (const fd of descriptors) sys.close(fd);
   }
 }
 
@@ -167,9 +176,13 @@ export function unmountRoot(path: string): void {
 }
 
 /** Returns the overlayfs mount options of a layer (Documentation/filesystems/overlayfs.rst). */
-export function layerOptions({ lower, upper, work }: Layer): readonly string[] {
+export function layerOptions({ lower, below = [], upper, work }: Layer): readonly string[] {
   const escaped = (path: string) => path.replaceAll(/[\\,:]/g, "\\$&");
-  return [`lowerdir=${escaped(lower)}`, `upperdir=${escaped(upper)}`, `workdir=${escaped(work)}`];
+  return [
+    `lowerdir=${[lower, ...below].map(escaped).join(":")}`,
+    `upperdir=${escaped(upper)}`,
+    `workdir=${escaped(work)}`,
+  ];
 }
 
 /** Creates the folders of a layer and calls `fill` to add contents. Does nothing if an earlier start finished this. */
@@ -199,16 +212,19 @@ function makeMountPoints(root: Layer): void {
 }
 
 /** Creates a folder and its parents in a layer's upper folder, with owner and mode of the folders that they cover. */
-function makeCoveringFolder({ point, lower, upper }: Layer, path: string): string {
+function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: string): string {
   const relative = path.startsWith("/") ? path.slice(point === "/" ? 1 : point.length + 1) : path;
-  let [made, covered] = [upper, lower];
+  let part = "";
   for (const name of relative.split("/")) {
-    [made, covered] = [join(made, name), join(covered, name)];
-    if (existsSync(made)) continue;
-    mkdirSync(made);
-    copyOwnerAndMode(made, covered);
+    part = join(part, name);
+    if (existsSync(join(upper, part))) continue;
+    mkdirSync(join(upper, part));
+    const covered = [lower, ...below].find((folder) =>
+      lstatSync(join(folder, part), { throwIfNoEntry: false }),
+    );
+    if (covered !== undefined) copyOwnerAndMode(join(upper, part), join(covered, part));
   }
-  return made;
+  return join(upper, part);
 }
 
 /** Hides the files of a host's folder from the command by covering it with an opaque folder. */

@@ -6,6 +6,7 @@ import { mappedIds } from "../kernel/index.ts";
 import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
 import type { FoundUser } from "./container-user.ts";
+import type { FoundDevice } from "./devices.ts";
 import { type Layer, layerOptions, mergedPath } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
 import { defaultSeccomp, parseSeccomp } from "./seccomp.ts";
@@ -20,6 +21,7 @@ export interface ContainerFacts {
   readonly cgroup: string;
   /** Path of the init program on the host; undefined when the container runs without one. */
   readonly initProgram: string | undefined;
+  readonly devices?: readonly FoundDevice[];
   /** Path of the user namespace that the container enters; absent when it stays in the host's. */
   readonly userNamespace?: string | undefined;
 }
@@ -99,7 +101,10 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
   const { hostname: ownName, domainName } = init.sandbox.info();
   const hostname = ownName === "" ? os.hostname() : ownName;
   const privileged = init.privileged === true;
-  const { userNamespace } = facts;
+  const { userNamespace, devices = [] } = facts;
+  const isShared = init.mounts?.some(
+    (mount) => mount.type === "bind" && mount.propagation?.endsWith("shared"),
+  );
   const capabilities = privileged ? ownCapabilities() : capabilitiesOf(init.capabilities ?? {});
   return {
     ociVersion: "1.0.2",
@@ -123,7 +128,9 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
       // Older runtimes do not support the field `domainname`.
       ...(domainName !== "" && { sysctl: { "kernel.domainname": domainName } }),
       cgroupsPath: facts.cgroup,
-      resources: { ...resourcesOf(init.limits ?? {}), devices: deviceRules(privileged) },
+      resources: { ...resourcesOf(init.limits ?? {}), devices: deviceRules(privileged, devices) },
+      ...(devices.length > 0 && { devices: devices.map(({ access: _, ...file }) => file) }),
+      ...(isShared === true && { rootfsPropagation: "rshared" }), // otherwise the runtime makes all mounts slaves first
       maskedPaths: privileged ? [] : [...maskedPaths, ...thermalPaths()],
       readonlyPaths: privileged
         ? []
@@ -257,12 +264,19 @@ function ociMount(mount: MountInit): OciMount {
     );
   if (normalize(mount.target) === "/")
     throw new WeftError("INVALID_OPTION", "invalid mount path: the destination can't be '/'");
-  if (mount.type === "bind") return bind(mount.source, mount.target, mount.readOnly === true ? ["ro"] : []);
-  return tmpfs(mount.target, ["nosuid", "nodev", ...(mount.options ?? [])]);
+  if (mount.type === "tmpfs") return tmpfs(mount.target, ["nosuid", "nodev", ...(mount.options ?? [])]);
+  const propagation = mount.type === "bind" ? mount.propagation : undefined;
+  // The launcher gives each volume a source. Only a check sees one without.
+  return bind(mount.source ?? "", mount.target, mount.readOnly === true ? ["ro"] : [], propagation);
 }
 
-function bind(source: string, destination: string, options: readonly string[]): OciMount {
-  return { destination, type: "bind", source, options: ["rbind", "rprivate", ...options] };
+function bind(
+  source: string,
+  destination: string,
+  options: readonly string[],
+  propagation = "rprivate",
+): OciMount {
+  return { destination, type: "bind", source, options: ["rbind", propagation, ...options] };
 }
 
 function tmpfs(destination: string, options: readonly string[]): OciMount {
@@ -280,7 +294,7 @@ function resourcesOf({ memoryBytes, cpus, processes }: LimitsInit) {
   };
 }
 
-function deviceRules(privileged: boolean) {
+function deviceRules(privileged: boolean, devices: readonly FoundDevice[]) {
   if (privileged) return [{ allow: true, access: "rwm" }];
   return [
     { allow: false, access: "rwm" },
@@ -294,6 +308,7 @@ function deviceRules(privileged: boolean) {
       ...(minor !== undefined && { minor }),
       access: "rwm",
     })),
+    ...devices.map(({ type, major, minor, access }) => ({ allow: true, type, major, minor, access })),
   ];
 }
 

@@ -13,7 +13,10 @@ const reasons: readonly (readonly [RegExp, ErrorCode])[] = [
 
 /** Converts the output of an OCI runtime that did not start `program` to an error. */
 export function startError(printed: string, program?: string): WeftError {
-  const message = messageIn(printed);
+  const message = loggedMessage(printed).replace(
+    /^(?:(?:runc|container|OCI runtime)[a-z ]*(?:failed|error)?: )+/i,
+    "",
+  );
   const code = reasons.find(([pattern]) => pattern.test(message))?.[1] ?? "LAUNCH";
   if (code === "COMMAND_NOT_FOUND" && program !== undefined)
     return new WeftError(code, `exec ${JSON.stringify(program)}: executable file not found in $PATH`);
@@ -21,12 +24,11 @@ export function startError(printed: string, program?: string): WeftError {
   return new WeftError(code, `${message}${advice}`);
 }
 
-/** Returns the last line without the log fields that runc adds: `time="…" level=error msg="…"`. */
-function messageIn(printed: string): string {
+/** Returns a program's last line without the log fields that runc and skopeo add: `time="…" level=error msg="…"`. */
+export function loggedMessage(printed: string): string {
   const line = printed.trim().split("\n").at(-1) ?? "";
   const quoted = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
-  const message = quoted === undefined ? line : unquoted(quoted);
-  return message.replace(/^(?:(?:runc|container|OCI runtime)[a-z ]*(?:failed|error)?: )+/i, "").trim();
+  return (quoted === undefined ? line : unquoted(quoted)).trim();
 }
 
 const escapes: Readonly<Record<string, string>> = {

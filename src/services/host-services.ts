@@ -4,20 +4,24 @@ import type {
   LogQuery,
   Service,
   ServiceOperations,
+  ServiceRequest,
   ServiceSpec,
   StackChange,
   StackSpec,
   Task,
   TaskOutput,
 } from "../api/index.ts";
-import { filterBy, hasLabel, identityKeys, wordKey } from "../api/index.ts";
+import { filterBy, hasLabel, identityKeys, RegistryAccess, wordKey } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
 import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
+import { parseImageName } from "../images/index.ts";
 import { overlayRequest } from "../networks/index.ts";
-import { sandboxRequest } from "./agent/runtime-executor.ts";
+import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
+import { exampleSandbox } from "./manager/placeholders.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
+import { type DigestOf, pinImage } from "./pin-image.ts";
 import { type ServiceRecord, taskTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
 import { findTasks, taskViews } from "./task-list.ts";
@@ -27,16 +31,20 @@ import { tasksCalled } from "./task-names.ts";
 export class HostServices implements ServiceOperations {
   readonly #node: ClusterNode;
   readonly #clock: Clock;
+  readonly #digestOf: DigestOf;
 
-  constructor(node: ClusterNode, clock: Clock) {
+  constructor(node: ClusterNode, clock: Clock, digestOf: DigestOf) {
     this.#clock = clock;
     this.#node = node;
+    this.#digestOf = digestOf;
   }
 
-  async createService(spec: ServiceSpec): Promise<Created> {
+  async createService({ Registries = usualAccess, ...desired }: ServiceRequest): Promise<Created> {
     const services = this.#services;
-    const warnings = checkSandbox(spec);
-    return this.#withWarnings(await services.create(spec), warnings);
+    const warnings = checkSandbox(desired);
+    const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
+    const service = await services.create(pinned.spec, sharedLogins(Registries));
+    return this.#withWarnings(service, [...warnings, ...pinned.warnings]);
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
@@ -89,11 +97,17 @@ export class HostServices implements ServiceOperations {
     }
   }
 
-  async updateService(reference: string, spec: ServiceSpec, version: number): Promise<Created> {
+  async updateService(reference: string, request: ServiceRequest, version: number): Promise<Created> {
+    const { Registries = usualAccess, ...desired } = request;
     const services = this.#services;
-    const warnings = checkSandbox(spec);
-    await services.update(reference, spec, version);
-    return this.#withWarnings(services.find(reference), warnings);
+    const warnings = checkSandbox(desired);
+    const { spec: previous } = services.find(reference);
+    // A change of something else, such as the number of replicas, must not replace the image.
+    const keepsImage = desired.Sandbox.Command.Image === previous.Sandbox.Command.Image;
+    const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
+    const pinned = await pinImage(desired, previous, access, this.#digestOf);
+    await services.update(reference, pinned.spec, version, sharedLogins(Registries));
+    return this.#withWarnings(services.find(reference), [...warnings, ...pinned.warnings]);
   }
 
   rollBackService(reference: string): Promise<void> {
@@ -104,17 +118,34 @@ export class HostServices implements ServiceOperations {
     return this.#services.remove(reference);
   }
 
-  async deployStack(
-    name: string,
-    { Networks, Services: specs, Prune }: StackSpec,
-  ): Promise<readonly StackChange[]> {
+  async deployStack(name: string, stack: StackSpec): Promise<readonly StackChange[]> {
+    const { Networks, Secrets, Configs, Services: specs, Registries = usualAccess, Prune } = stack;
     const services = this.#services;
-    for (const spec of specs) namingPart("service", spec.Name, () => checkSandbox(spec));
-    return services.deploy({
+    const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkSandbox(spec)));
+    const deployed = new Map(services.all().map(({ spec }) => [spec.Name, spec]));
+    // Services with the same image have to get the same digest, also if somebody pushes just now.
+    const digests = new Map<string, Promise<string>>();
+    const digestOf: DigestOf = (image, login) => {
+      const digest = digests.get(image) ?? this.#digestOf(image, login);
+      digests.set(image, digest);
+      return digest;
+    };
+    const pinned = await Promise.all(
+      specs.map((spec) => pinImage(spec, deployed.get(spec.Name), Registries, digestOf)),
+    );
+    const changes = await services.deploy({
       name,
       networks: Networks.map(overlayRequest),
-      services: specs,
+      secrets: Secrets,
+      configs: Configs,
+      services: pinned.map(({ spec }) => spec),
+      logins: sharedLogins(Registries),
       prune: Prune,
+    });
+    return changes.map((change) => {
+      const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
+      const Warnings = [...(warnings[at] ?? []), ...(pinned[at]?.warnings ?? []), ...(change.Warnings ?? [])];
+      return Warnings.length === 0 ? change : { ...change, Warnings };
     });
   }
 
@@ -159,20 +190,26 @@ export class HostServices implements ServiceOperations {
  * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
  * {@link checkRequest}.
  */
-export function checkSandbox({ Name: name, Sandbox, Image, Ports }: ServiceSpec): string[] {
-  const sandbox = { ...Sandbox, Command: { ...Sandbox.Command, Args: ["program"] } }; // an image may bring its own program
-  const config = sandboxRequest({ name, sandbox, ports: [] });
+export function checkSandbox(spec: ServiceSpec): string[] {
+  const example = exampleSandbox(spec);
+  const { Image } = example.Command;
+  if (Image !== undefined) parseImageName(Image);
+  const sandbox = { ...example, Command: { ...example.Command, Args: ["program"] } }; // an image may bring its own program
+  const config = sandboxRequest({ name: spec.Name, sandbox, ports: [] });
   checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
   if (namespacesOf(config).userNamespace !== true) return [];
+  const needsMesh = spec.Ports.some(({ Mode }) => Mode === "ingress");
   if (Image !== undefined)
     return [
-      "with NET_ADMIN, a task can enter every network on its node, unless the engine there uses user namespaces: see SECURITY.md",
+      `with NET_ADMIN, a task of ${spec.Name} that Docker or Podman runs can enter every network on its node, unless the engine uses user namespaces: see SECURITY.md`,
+      ...(needsMesh ? [`on a node without Docker or Podman, ${noMeshWithNetAdmin}`] : []),
     ];
-  if (Ports.some(({ Mode }) => Mode === "ingress")) {
-    throw new WeftError(
-      "INVALID_OPTION",
-      "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host",
-    );
-  }
+  if (needsMesh) throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
   return checkCapabilities(config, config);
+}
+
+const usualAccess = RegistryAccess.parse({});
+
+function sharedLogins({ Logins, ShareLogins }: RegistryAccess) {
+  return ShareLogins ? Logins : [];
 }

@@ -1,11 +1,20 @@
 // Services and stacks: the manager places their tasks, and the agent runs them on a node.
 // Start with manager/orchestrate.ts, then agent/task-life.ts.
-// May import: engines, networks, containers, cluster, api, runtime, cnm, drivers, balancer, dns, ipam, store, core.
+// May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
-export { taskLabel } from "./records.ts";
+export { servicesWith } from "./manager/service-secrets.ts";
+export type { DigestOf } from "./pin-image.ts";
+export {
+  type ServiceRecord,
+  serviceTable,
+  type TaskRecord,
+  taskLabel,
+  taskTable,
+  virtualTable,
+} from "./records.ts";
 export { serviceFeature } from "./service-feature.ts";
 export { whereTasksRun } from "./task-names.ts";

@@ -1,7 +1,7 @@
 // What nodes tell the managers about their tasks. The rules of src/cluster/protocol.ts hold here too.
 
 import { z } from "zod";
-import { TaskOutput, TaskState } from "../api/index.ts";
+import { Login, TaskOutput, TaskState } from "../api/index.ts";
 import { listOf, Message } from "../cluster/index.ts";
 import { IdText } from "../store/index.ts";
 
@@ -27,6 +27,14 @@ export const TaskReports = z.object({
   ClosedPorts: listOf(ClosedPort, mostReports).optional(),
 });
 export type TaskReports = z.infer<typeof TaskReports>;
+
+/** A node's request for a secret or a config of one of its tasks. The answer is in base64. */
+export const SecretRequest = z.object({ Task: IdText, Secret: IdText });
+export const SecretAnswer = z.object({ Data: z.string() });
+
+/** A node's request for the login with which it pulls the image of one of its tasks. */
+export const LoginRequest = z.object({ Task: IdText });
+export const LoginAnswer = z.object({ Login: Login.optional() });
 
 /** The most lines in one {@link LogBatch}, and the longest line in characters. */
 const mostLines = 1000;

@@ -1,8 +1,9 @@
 import { z } from "zod";
-import { HealthCheck, ServicePort, ServiceSpec, TaskImage, TaskSandbox, TaskState } from "../api/index.ts";
+import { HealthCheck, Reservations, ServicePort, ServiceSpec, TaskSandbox, TaskState } from "../api/index.ts";
 import { VirtualService } from "../balancer/index.ts";
 import { ClusterTable } from "../cluster/index.ts";
 import { type Id, shortId } from "../core/index.ts";
+import { SecretFile } from "../secrets/index.ts";
 import { arrayOf, IdText, recordOf } from "../store/index.ts";
 import { ClosedPort } from "./protocol.ts";
 
@@ -44,14 +45,25 @@ export const serviceTable = new ClusterTable({
 });
 
 /** The part of a service's configuration that a running task cannot follow. */
-type TaskTemplate = Pick<TaskRecord, "sandbox" | "ports" | "image" | "health">;
+type TaskTemplate = Pick<TaskRecord, "sandbox" | "ports" | "secrets" | "health" | "reserved">;
 
 /** Returns what each task of a service runs. Aliases belong to the service, not to its tasks. */
-export function taskTemplate({ Sandbox, Ports, Image, Health }: ServiceSpec): TaskTemplate {
+export function taskTemplate({
+  Sandbox,
+  Ports,
+  Secrets,
+  Configs,
+  Health,
+  Reservations,
+}: ServiceSpec): TaskTemplate {
+  const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
+    SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
+  );
   return {
     sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
     ports: Ports.filter(({ Mode }) => Mode === "host"),
-    ...(Image && { image: Image }),
+    ...(secrets.length > 0 && { secrets }),
+    ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),
     ...(Health && { health: Health }),
   };
 }
@@ -74,7 +86,11 @@ const TaskRecord = recordOf({
   sandbox: TaskSandbox,
   /** The ports of mode `host`. */
   ports: arrayOf(ServicePort),
-  image: TaskImage.optional(),
+  /** Its secrets and configs. The node asks a manager for their data. */
+  secrets: arrayOf(SecretFile).optional(),
+  /** Set if the managers have a login for its image. */
+  hasLogin: z.literal(true).optional(),
+  reserved: Reservations.optional(),
   health: HealthCheck.optional(),
   /** The service's `taskVersion` with which the task was created. */
   version: z.number(),

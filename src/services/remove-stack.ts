@@ -1,7 +1,9 @@
 import type { StackChange } from "../api/index.ts";
 import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
 import { type Clock, isWeftError, stackLabel, WeftError } from "../core/index.ts";
+import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
+import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 
 /** How often the tasks and networks are looked at, in ms. */
@@ -10,8 +12,8 @@ const checkRemovalEveryMs = 100;
 const waitForEndpointsMs = 15_000;
 
 /**
- * Removes a stack's services, waits for the end of their tasks, and removes its networks. After an error, another call does the rest.
- * Throws STACK_NOT_FOUND, and NETWORK_HAS_ENDPOINTS if other containers or services use a network.
+ * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs and networks. After an error, another call does the rest.
+ * Throws STACK_NOT_FOUND, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
  */
 export async function removeStack(
   node: ClusterNode,
@@ -21,8 +23,11 @@ export async function removeStack(
 ): Promise<readonly StackChange[]> {
   const services = Services.of(node.manager);
   const networks = node.manager.overlays().filter(({ labels }) => labels[stackLabel] === name);
+  const secrets = (["secret", "config"] as const)
+    .flatMap((kind) => latestSecrets(node.manager.store, kind))
+    .filter(({ labels }) => labels[stackLabel] === name);
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
-  if (changes.length + networks.length === 0)
+  if (changes.length + secrets.length + networks.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
 
   const hasEndingTasks = () => {
@@ -34,11 +39,19 @@ export async function removeStack(
   };
   while (hasEndingTasks()) await clock.sleep(checkRemovalEveryMs, signal);
 
-  const removals = networks.map((network) => removeNetwork(node, clock, network, signal));
-  await Promise.allSettled(removals); // a network that is in use does not keep the others
+  const removals = [
+    ...secrets.map((secret) =>
+      node.manager.store.transact((transaction) =>
+        deleteSecret(transaction, secret, servicesWith(transaction, secret)),
+      ),
+    ),
+    ...networks.map((network) => removeNetwork(node, clock, network, signal)),
+  ];
+  await Promise.allSettled(removals); // a part that is in use does not keep the others
   await Promise.all(removals);
   return [
     ...changes,
+    ...secrets.map(({ kind: Kind, name: Name }): StackChange => ({ Kind, Name, Action: "removed" })),
     ...networks.map(({ name: Name }): StackChange => ({ Kind: "network", Name, Action: "removed" })),
   ];
 }

@@ -1,6 +1,15 @@
 import { nodeRoute } from "../cluster/index.ts";
+import { loginOfTask, secretOfTask } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
-import { LogBatch, LogReceipt, TaskReports } from "./protocol.ts";
+import {
+  LogBatch,
+  LoginAnswer,
+  LoginRequest,
+  LogReceipt,
+  SecretAnswer,
+  SecretRequest,
+  TaskReports,
+} from "./protocol.ts";
 
 /** Records how a node's tasks are. */
 export const reportTasks = nodeRoute({
@@ -21,4 +30,24 @@ export const sendLogs = nodeRoute({
   body: LogBatch,
   answer: LogReceipt,
   run: ({ manager, node }, batch) => Services.of(manager).logs.take(node, batch),
+});
+
+/** Gives a node a secret or a config of one of its tasks. A transaction also sees a drain that another manager has just recorded. */
+export const fetchSecret = nodeRoute({
+  method: "POST",
+  path: "/v1/task-secrets",
+  body: SecretRequest,
+  answer: SecretAnswer,
+  run: ({ manager, node }, { Task, Secret }) =>
+    manager.store.transact((transaction) => ({ Data: secretOfTask(transaction, node, Task, Secret) })),
+});
+
+/** Gives a node the login for the image of one of its tasks. */
+export const fetchLogin = nodeRoute({
+  method: "POST",
+  path: "/v1/task-logins",
+  body: LoginRequest,
+  answer: LoginAnswer,
+  run: ({ manager, node }, { Task }) =>
+    manager.store.transact((transaction) => ({ Login: loginOfTask(transaction, node, Task) })),
 });

@@ -12,12 +12,12 @@ import {
   taskTable,
   virtualTable,
 } from "./records.ts";
-import { reportTasks, sendLogs } from "./routes.ts";
+import { fetchLogin, fetchSecret, reportTasks, sendLogs } from "./routes.ts";
 
 /** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
 export const serviceFeature: ClusterFeature = {
   tables: [serviceTable, taskTable, virtualTable, backendTable, closedPortTable, logRequestTable],
-  routes: [reportTasks, sendLogs],
+  routes: [reportTasks, sendLogs, fetchSecret, fetchLogin],
   leaderJobs: (manager) => [Services.of(manager).orchestratorJob()],
   nodeJobs: (node) => [balancingJob(node)],
   refuseNetworkRemoval: refuseUsedByServices,

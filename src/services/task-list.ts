@@ -8,7 +8,7 @@ import {
   wordKey,
 } from "../api/index.ts";
 import { type ClusterNode, findNode } from "../cluster/index.ts";
-import { shortId, timeText } from "../core/index.ts";
+import { compact, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { hasEnded, serviceNameOf, type TaskRecord } from "./records.ts";
 
@@ -64,7 +64,7 @@ export function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]
       task.sandbox.NetworkMode === ""
         ? task.sandbox.Networks.map(({ Network }) => Network)
         : [task.sandbox.NetworkMode],
-    ...(task.image && { Image: task.image.Name }),
+    ...compact({ Image: task.sandbox.Command.Image }),
     ...(task.ports.length > 0 && { Ports: [...task.ports] }),
     DesiredState: task.desiredState,
     State: task.state,

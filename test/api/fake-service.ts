@@ -7,6 +7,8 @@ import {
   type ExecCall,
   type HostOperations,
   type HostService,
+  type Image,
+  type ImageOperations,
   type Network,
   type NetworkOperations,
   type Node,
@@ -15,17 +17,30 @@ import {
   SandboxCreate,
   type SandboxEndpoint,
   type SandboxSummary,
+  type Secret,
+  type SecretOperations,
   type Service,
   type ServiceOperations,
   ServiceSpec,
   type Task,
+  type Volume,
+  type VolumeOperations,
 } from "../../src/api/index.ts";
+
+/** Secrets and configs have the same operations. Here each has the name of its route. */
+type SecretAndConfigOperations = Record<"createSecret" | "createConfig", SecretOperations["create"]> &
+  Record<"secrets" | "configs", SecretOperations["list"]> &
+  Record<"secret" | "config", SecretOperations["inspect"]> &
+  Record<"removeSecret" | "removeConfig", SecretOperations["remove"]>;
 
 /** The operations of all parts of a {@link HostService}. */
 export type AllOperations = HostOperations &
   NetworkOperations &
   ContainerOperations &
+  ImageOperations &
+  VolumeOperations &
   ClusterOperations &
+  SecretAndConfigOperations &
   ServiceOperations &
   EngineOperations;
 
@@ -119,6 +134,48 @@ const sampleProcess = {
   MemoryBytes: 4096,
   Command: "sleep 1",
 };
+
+export const sampleImage: Image = {
+  Id: id,
+  RepoTags: ["nginx:1.27"],
+  RepoDigests: [`nginx@sha256:${"4c".repeat(32)}`],
+  Created: time,
+  Size: 192_000_000,
+  Architecture: "amd64",
+  Config: {
+    User: "",
+    Env: ["PATH=/usr/sbin:/usr/bin"],
+    Entrypoint: [],
+    Cmd: ["nginx"],
+    WorkingDir: "",
+    StopSignal: "SIGQUIT",
+    Volumes: [],
+    ExposedPorts: ["80/tcp"],
+    Labels: {},
+  },
+  Layers: ["5b".repeat(32)],
+};
+
+const sampleVolume: Volume = {
+  Name: "data",
+  Labels: {},
+  Options: {},
+  Driver: "local",
+  CreatedAt: time,
+  Mountpoint: "/var/lib/weft/volumes/data/_data",
+  UsedBy: ["db"],
+};
+
+const sampleSecret: Secret = {
+  Id: id,
+  Name: "password",
+  Version: 1,
+  Created: time,
+  Labels: {},
+  UsedBy: ["web"],
+};
+
+const sampleConfig: Secret = { ...sampleSecret, Name: "site" };
 
 const sampleCluster: Cluster = {
   Id: "c1".repeat(32),
@@ -237,6 +294,20 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     attachSandbox: async () => sampleConsole,
     execSandbox: async () => sampleExecCall,
     sandboxProcesses: async () => [sampleProcess],
+    images: () => [sampleImage],
+    image: () => sampleImage,
+    pullImage: () => inTurn([{ Step: "done", Bytes: 0, Id: id }]),
+    importImage: async () => sampleImage,
+    loadImages: async () => [sampleImage],
+    tagImage: async () => {},
+    removeImage: async () => ({ Untagged: ["nginx:1.27"], Deleted: [id] }),
+    pruneImages: async () => ({ Untagged: [], Deleted: [id] }),
+    checkLogin: async () => {},
+    createVolume: async () => sampleVolume,
+    volumes: () => [sampleVolume],
+    volume: () => sampleVolume,
+    removeVolume: async () => {},
+    pruneVolumes: async () => ({ VolumesDeleted: ["data"] }),
     drift: async () => [
       { Drift: "missing", Object: "link weft0", UsedBy: ["network bridge"], Wanted: { up: true } },
     ],
@@ -267,6 +338,14 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     restoreCluster: async () => ({ ClusterId: id, NodeId: id }),
     updateNode: async () => {},
     removeNode: async () => {},
+    createSecret: async () => ({ Id: id, Warnings: [] }),
+    secrets: () => [sampleSecret],
+    secret: () => sampleSecret,
+    removeSecret: async () => {},
+    createConfig: async () => ({ Id: id, Warnings: [] }),
+    configs: () => [sampleConfig],
+    config: () => ({ ...sampleConfig, Data: "aGVsbG8=" }),
+    removeConfig: async () => {},
     createService: async () => ({ Id: id, Warnings: [] }),
     services: async () => [sampleWebService],
     service: async () => sampleWebService,
@@ -293,7 +372,11 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     host: all,
     networks: all,
     containers: all,
+    images: all,
+    volumes: all,
     cluster: all,
+    secrets: { create: all.createSecret, list: all.secrets, inspect: all.secret, remove: all.removeSecret },
+    configs: { create: all.createConfig, list: all.configs, inspect: all.config, remove: all.removeConfig },
     services: all,
     engines: all,
   };

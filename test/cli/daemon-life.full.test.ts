@@ -50,7 +50,21 @@ test("down --purge leaves nothing on the host, with and without a running daemon
     for (const downFirst of [false, true]) {
       assert.deepEqual(await weft("up", ...folders, "--netns", host.path), nothing);
       assert.equal(
-        (await weft("run", "-d", "--name", "hello", "-p", "8080:80", "busybox", "sleep", "600")).status,
+        (
+          await weft(
+            "run",
+            "-d",
+            "--name",
+            "hello",
+            "-p",
+            "8080:80",
+            "--rootfs",
+            "/",
+            "busybox",
+            "sleep",
+            "600",
+          )
+        ).status,
         0,
       );
       if (downFirst) assert.deepEqual(await weft("down", ...folders), nothing);

@@ -5,12 +5,14 @@ import { CliContext, processEnvironment } from "../../src/cli/context.ts";
 import { adviceFor } from "../../src/cli/lacking-words.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { commandPath } from "../../src/cli/weft-command.ts";
-import { WeftError } from "../../src/core/index.ts";
 import { readFixture } from "../fixture-file.ts";
 import { weft } from "./cli-fixture.ts";
 
 const subcommand = (command: Command, word: string) =>
   command.commands.find((one) => one.name() === word || one.aliases().includes(word));
+
+/** The first words that weft turns into other commands. The tests below try each. */
+const otherForms = ["container", "images", "import", "load", "pull", "rmi", "tag"];
 
 // Each line of the fixture has a command of Docker 28's client, and the subcommands and options that its help lists.
 test("each word of Docker is either known to weft or has advice", () => {
@@ -19,7 +21,7 @@ test("each word of Docker is either known to weft or has advice", () => {
   for (const line of readFixture("docker-words.txt").trimEnd().split("\n")) {
     const [path = [], words = []] = line.split(": ").map((part) => part.split(" "));
     const command = path.slice(1).reduce((one, word) => subcommand(one, word) ?? assert.fail(line), program);
-    for (const word of words.filter((one) => one !== "container")) {
+    for (const word of words.filter((one) => path.length > 1 || !otherForms.includes(one))) {
       const isKnown =
         subcommand(command, word) !== undefined ||
         command.options.some(({ long, short }) => word === long || word === short);
@@ -31,14 +33,17 @@ test("each word of Docker is either known to weft or has advice", () => {
 });
 
 for (const [line, message] of [
-  ["pull nginx", /^weft: unknown command 'pull': weft keeps no images: .*weft engine add\n$/],
+  ["push nginx", /^weft: unknown command 'push': weft only runs images: .*or Buildah\n$/],
   ["container pause web", /^weft: unknown command 'pause': use weft kill/],
   ["compose up", /^weft: unknown command 'compose': use weft stack deploy/],
   ["swarm unlock", /^weft: unknown command 'unlock': weft does not lock/],
   ["swarm init --autolock=true", /^weft: unknown option '--autolock': weft does not lock/],
   ["swarm ca --rotate --ca-cert x", /^weft: unknown option '--ca-cert': /],
-  ["service create --name a --secret s nginx", /^weft: unknown option '--secret': weft has no secrets/],
-  ["service update web --reserve-cpu 1", /^weft: unknown option '--reserve-cpu': weft reserves no/],
+  ["service create --name a --image nginx", /^weft: unknown option '--image': the image is the first word/],
+  [
+    "service update web --generic-resource-add gpu=1",
+    /^weft: unknown option '--generic-resource-add': weft reserves only/,
+  ],
   ["service update --rollback --env-add A=1 web", /--rollback cannot be combined/],
   ["service update -d web", /nothing to change/],
   ["stack rm -d shop", /always waits/],
@@ -64,6 +69,12 @@ for (const [docker, own] of [
   ["service update web -d --env-add A=1 -- httpd -d", "service update -d --env A=1 web httpd -d"],
   ["stack rm --detach=false shop", "stack rm shop"],
   ["container ls -a", "ps -a"],
+  ["images", "image ls"],
+  ["import box.tar box", "image import box.tar box"],
+  ["load -i box.tar", "image load -i box.tar"],
+  ["pull nginx", "image pull nginx"],
+  ["rmi nginx", "image rm nginx"],
+  ["tag nginx web", "image tag nginx web"],
   ["system info", "info"],
   ["plan container rm -f web", "plan rm -f web"],
   ["stack ls -f name=shop", "stack ls --filter name=shop"],
@@ -73,18 +84,4 @@ for (const [docker, own] of [
     const outcome = await weft(docker.split(" "));
     assert.equal(outcome.status, 0, outcome.stderr);
     assert.deepEqual(outcome, await weft(own.split(" ")));
-  });
-
-for (const [program, isAdvised] of [
-  ["nginx:1.27", true],
-  ["ghcr.io/org/app", true],
-  ["alpine", true],
-  ["./server", false],
-] as const)
-  test(`weft run ${program} ${isAdvised ? "says" : "does not say"} how to run images`, async () => {
-    const createSandbox = async () => {
-      throw new WeftError("COMMAND_NOT_FOUND", "not found");
-    };
-    const { status, stderr } = await weft(["run", "-d", program], { service: { createSandbox } });
-    assert.deepEqual([status, stderr.includes("run an image by Docker")], [127, isAdvised]);
   });

@@ -33,7 +33,9 @@ test("an error message with line breaks is printed on one line", async () => {
 });
 
 test("run ends with 125 after an error of the daemon", async () => {
-  const { status } = await weft(["run", "-d", "true"], { service: { createSandbox: refuse } });
+  const { status } = await weft(["run", "-d", "--rootfs", "/", "true"], {
+    service: { createSandbox: refuse },
+  });
   assert.equal(status, 125);
 });
 
@@ -46,7 +48,9 @@ for (const [code, expected] of [
     const createSandbox = async () => {
       throw new WeftError(code, "it does not start");
     };
-    const { status, stderr } = await weft(["run", "-d", "/bin/true"], { service: { createSandbox } });
+    const { status, stderr } = await weft(["run", "-d", "--rootfs", "/", "/bin/true"], {
+      service: { createSandbox },
+    });
     assert.deepEqual([status, stderr], [expected, "weft: it does not start\n"]);
   });
 }
@@ -54,7 +58,7 @@ for (const [code, expected] of [
 test("without a daemon, the error says how to start it", async () => {
   const words = "weft: cannot reach the daemon at /not/there: is it running? start it with `weft up`\n";
   assert.deepEqual(await weftAt("/not/there", ["network", "ls"]), { status: 1, stdout: "", stderr: words });
-  assert.deepEqual(await weftAt("/not/there", ["run", "-d", "true"]), {
+  assert.deepEqual(await weftAt("/not/there", ["run", "-d", "--rootfs", "/", "true"]), {
     status: 125,
     stdout: "",
     stderr: words,
@@ -263,7 +267,7 @@ test("a failed backup leaves no file", () =>
   }));
 
 test("run, exec and attach need root, and check that before they send a request", async () => {
-  const run = await weft(["run", "true"], { isRoot: false });
+  const run = await weft(["run", "--rootfs", "/", "true"], { isRoot: false });
   assert.deepEqual(
     [run.status, run.stderr, run.calls],
     [125, "weft: weft run needs root to connect to the command: use sudo, or add --detach\n", []],
@@ -278,7 +282,7 @@ test("run, exec and attach need root, and check that before they send a request"
     [attach.status, attach.stderr, attach.calls],
     [1, "weft: weft attach needs root: to see the output without root, use weft logs -f\n", []],
   );
-  const detached = await weft(["run", "-d", "true"], { isRoot: false });
+  const detached = await weft(["run", "-d", "--rootfs", "/", "true"], { isRoot: false });
   assert.equal(detached.status, 0);
 });
 

@@ -12,7 +12,7 @@ const sandbox = (request: object, start = true): Call => [
 ];
 /** The request for a sandbox that runs `true` in the current directory. */
 const command = (request: object, own: object = {}): Call =>
-  sandbox({ ...request, Command: { Args: ["true"], WorkingDir: "/home/me/here", ...own } });
+  sandbox({ ...request, Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...own } });
 
 const plan = async () => ({
   Status: 200,
@@ -104,21 +104,29 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ["network disconnect web db", ["disconnect", "web", { Sandbox: "db", Force: false }]],
   ["network disconnect -f web db", ["disconnect", "web", { Sandbox: "db", Force: true }]],
 
-  ["run -d true", command({})],
-  ["run -d -- true", command({})],
+  ["run -d --rootfs / true", command({})],
+  ["run -d --rootfs / -- true", command({})],
   [
-    "run -d true --rm -d -- x",
-    sandbox({ Command: { Args: ["true", "--rm", "-d", "--", "x"], WorkingDir: "/home/me/here" } }),
+    "run -d --rootfs / true --rm -d -- x",
+    sandbox({
+      Command: { Args: ["true", "--rm", "-d", "--", "x"], Rootfs: "/", WorkingDir: "/home/me/here" },
+    }),
   ],
-  ["run --detach=true --rm=false true", command({})],
-  ["run -d --network web true", command({ Networks: [{ Network: "web" }] })],
-  ["run -d --net=web --network db true", command({ Networks: [{ Network: "web" }, { Network: "db" }] })],
-  ["run -d --network host true", command({ NetworkMode: "host" })],
-  ["run -d --net none true", command({ NetworkMode: "none" })],
-  ["run -d --network container:db true", command({ NetworkMode: "container:db" })],
-  ["run -d --ip 10.1.0.9 true", command({ Networks: [{ Network: "bridge", IPv4Address: "10.1.0.9" }] })],
+  ["run --detach=true --rm=false --rootfs / true", command({})],
+  ["run -d --network web --rootfs / true", command({ Networks: [{ Network: "web" }] })],
   [
-    "run -d --network web --network db --ip 10.1.0.9 --ip6 fd00::9 --mac-address 02:00:00:00:00:01 --network-alias a --net-alias b --link x:y --link-local-ip 169.254.1.1 true",
+    "run -d --net=web --network db --rootfs / true",
+    command({ Networks: [{ Network: "web" }, { Network: "db" }] }),
+  ],
+  ["run -d --network host --rootfs / true", command({ NetworkMode: "host" })],
+  ["run -d --net none --rootfs / true", command({ NetworkMode: "none" })],
+  ["run -d --network container:db --rootfs / true", command({ NetworkMode: "container:db" })],
+  [
+    "run -d --ip 10.1.0.9 --rootfs / true",
+    command({ Networks: [{ Network: "bridge", IPv4Address: "10.1.0.9" }] }),
+  ],
+  [
+    "run -d --network web --network db --ip 10.1.0.9 --ip6 fd00::9 --mac-address 02:00:00:00:00:01 --network-alias a --net-alias b --link x:y --link-local-ip 169.254.1.1 --rootfs / true",
     command({
       Networks: [
         {
@@ -135,7 +143,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     }),
   ],
   [
-    "run -d --network name=web,alias=a,alias=b,ip=10.1.0.9,ip6=fd00::9,mac-address=02:00:00:00:00:01,gw-priority=-7,link-local-ip=169.254.1.1,driver-opt=k=v=w true",
+    "run -d --network name=web,alias=a,alias=b,ip=10.1.0.9,ip6=fd00::9,mac-address=02:00:00:00:00:01,gw-priority=-7,link-local-ip=169.254.1.1,driver-opt=k=v=w --rootfs / true",
     command({
       Networks: [
         {
@@ -152,22 +160,23 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     }),
   ],
   [
-    'run -d --network name=web,"driver-opt=k=a,b","alias=x""y" --mount type=bind,"source=/a,b",target=/c true',
+    'run -d --network name=web,"driver-opt=k=a,b","alias=x""y" --mount type=bind,"source=/a,b",target=/c --rootfs / true',
     sandbox({
       Networks: [{ Network: "web", DriverOpts: { k: "a,b" }, Aliases: ['x"y'] }],
       Command: {
         Args: ["true"],
+        Rootfs: "/",
         WorkingDir: "/home/me/here",
         Mounts: [{ Type: "bind", Source: "/a,b", Target: "/c", ReadOnly: false }],
       },
     }),
   ],
   [
-    "run -d --network Name=web,IP=10.1.0.9 true",
+    "run -d --network Name=web,IP=10.1.0.9 --rootfs / true",
     command({ Networks: [{ Network: "web", IPv4Address: "10.1.0.9" }] }),
   ],
   [
-    "run -d --name n -h box --domainname d --dns 9.9.9.9 --dns-search a.b --dns-option ndots:2 --dns-opt rotate --add-host x:1.2.3.4 --sysctl net.a=1 -l k=v true",
+    "run -d --name n -h box --domainname d --dns 9.9.9.9 --dns-search a.b --dns-option ndots:2 --dns-opt rotate --add-host x:1.2.3.4 --sysctl net.a=1 -l k=v --rootfs / true",
     command({
       Name: "n",
       Labels: { k: "v" },
@@ -181,17 +190,17 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     }),
   ],
   [
-    "run -dP -p 8080:80 -p127.0.0.1::53/udp --expose 99 true",
+    "run -dP -p 8080:80 -p127.0.0.1::53/udp --expose 99 --rootfs / true",
     command({ Ports: ["8080:80", "127.0.0.1::53/udp"], PublishAllPorts: true, ExposedPorts: ["99"] }),
   ],
-  ["run -dit --rm true", command({ AutoRemove: true }, { Tty: true, OpenStdin: true })],
+  ["run -dit --rm --rootfs / true", command({ AutoRemove: true }, { Tty: true, OpenStdin: true })],
   [
-    "run -d -e A=1 -eB=2 --env C= -e HOME -e NOT_THERE true",
+    "run -d -e A=1 -eB=2 --env C= -e HOME -e NOT_THERE --rootfs / true",
     command({}, { Env: ["A=1", "B=2", "C=", "HOME=/me"] }),
   ],
-  ["run -d -e =x true", command({}, { Env: ["=x"] })],
+  ["run -d -e =x --rootfs / true", command({}, { Env: ["=x"] })],
   [
-    "run -d -v ./a:/a:ro -v /b:/b --mount type=bind,src=/c,dst=/c,readonly --mount type=tmpfs,target=/d,tmpfs-size=1m --tmpfs /e:mode=700 true",
+    "run -d -v ./a:/a:ro -v /b:/b --mount type=bind,src=/c,dst=/c,readonly --mount type=tmpfs,target=/d,tmpfs-size=1m --tmpfs /e:mode=700 --rootfs / true",
     command(
       {},
       {
@@ -206,7 +215,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     ),
   ],
   [
-    "run -d -m 64m --cpus 1.5 --pids-limit 9 --ulimit nofile=5:-1 --ulimit core=0 --init --security-opt seccomp:unconfined true",
+    "run -d -m 64m --cpus 1.5 --pids-limit 9 --ulimit nofile=5:-1 --ulimit core=0 --init --security-opt seccomp:unconfined --rootfs / true",
     command(
       {},
       {
@@ -228,11 +237,11 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     sandbox({ Command: { Args: ["true"], Rootfs: "/img", WorkingDir: "/srv", ReadonlyRootfs: true } }),
   ],
   [
-    "run -d -u 1:2 --cap-add NET_ADMIN --cap-drop ALL --privileged true",
+    "run -d -u 1:2 --cap-add NET_ADMIN --cap-drop ALL --privileged --rootfs / true",
     command({}, { User: "1:2", CapAdd: ["NET_ADMIN"], CapDrop: ["ALL"], Privileged: true }),
   ],
   [
-    "run -d --restart on-failure:3 --stop-signal INT --stop-timeout 4 true",
+    "run -d --restart on-failure:3 --stop-signal INT --stop-timeout 4 --rootfs / true",
     command({
       RestartPolicy: { Name: "on-failure", MaximumRetryCount: 3 },
       StopSignal: "INT",
@@ -240,7 +249,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     }),
   ],
   [
-    "run -d --restart unless-stopped --log-opt max-size=64k --log-opt max-file=5 true",
+    "run -d --restart unless-stopped --log-opt max-size=64k --log-opt max-file=5 --rootfs / true",
     command({ RestartPolicy: { Name: "unless-stopped" }, LogConfig: { MaxSize: 65536, MaxFile: 5 } }),
   ],
 
@@ -331,7 +340,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ["plan network rm web", ["plan", { Method: "DELETE", Path: "/v1/networks/web" }]],
   ["plan network create web", ["plan", { Method: "POST", Path: "/v1/networks", Body: { Name: "web" } }]],
   [
-    "plan run -it --network web true -d",
+    "plan run -it --network web --rootfs / true -d",
     [
       "plan",
       {
@@ -339,7 +348,13 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
         Path: "/v1/sandboxes?start=true",
         Body: {
           Networks: [{ Network: "web" }],
-          Command: { Args: ["true", "-d"], WorkingDir: "/home/me/here", Tty: true, OpenStdin: true },
+          Command: {
+            Args: ["true", "-d"],
+            Rootfs: "/",
+            WorkingDir: "/home/me/here",
+            Tty: true,
+            OpenStdin: true,
+          },
         },
       },
     ],

@@ -75,18 +75,33 @@ test("service ls shows networks, and shortens a command unless --no-trunc is giv
   assert.match((await weft(["service", "ls", "--no-trunc"], { service })).stdout, / x{40} +app /);
 });
 
-const fails = (code: ErrorCode) => async () => {
+const fails = (code: ErrorCode) => (): never => {
   throw new WeftError(code, "use node1");
 };
-const noSandbox = { sandbox: fails("SANDBOX_NOT_FOUND"), network: fails("NETWORK_NOT_FOUND") };
-const onlyTasks = { ...noSandbox, service: fails("SERVICE_NOT_FOUND"), node: fails("NODE_NOT_FOUND") };
+const noSandbox = {
+  sandbox: fails("SANDBOX_NOT_FOUND"),
+  network: fails("NETWORK_NOT_FOUND"),
+  image: fails("IMAGE_NOT_FOUND"),
+  volume: fails("VOLUME_NOT_FOUND"),
+};
+const onlyTasks = {
+  ...noSandbox,
+  service: fails("SERVICE_NOT_FOUND"),
+  node: fails("NODE_NOT_FOUND"),
+  secret: fails("SECRET_NOT_FOUND"),
+  config: fails("SECRET_NOT_FOUND"),
+};
 
 for (const [line, service, printed] of [
   ["-f {{.Spec.Name}} web", noSandbox, /^web\n$/],
   ["-f {{.Spec.Name}} --type service web", {}, /^web\n$/],
   ["-f {{.Node}} web.1", onlyTasks, /^east\n$/],
-  ["-f {{.Node}} web.2", onlyTasks, /no such sandbox, network, service, node or task: web.2\n$/],
-  ["web", { ...noSandbox, service: fails("NOT_IN_CLUSTER") }, /no such sandbox or network: web\n$/],
+  ["-f {{.Node}} web.2", onlyTasks, /no such object: web.2\n$/],
+  [
+    "web",
+    { ...noSandbox, service: fails("NOT_IN_CLUSTER") },
+    /no such sandbox, network, image or volume: web\n$/,
+  ],
   ["web", { ...noSandbox, service: fails("NOT_A_MANAGER") }, /only managers know services, .*use node1\n$/],
 ] as const)
   test(`weft inspect ${line} prints ${printed}`, async () => {

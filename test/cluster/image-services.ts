@@ -1,9 +1,11 @@
 // The tests of services with images. Docker and Podman both have to pass them.
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
+import { busyboxLayer, imageOf } from "../images/hand-made-image.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { type DockerRelease, versionOf } from "../peers/docker-releases.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
+import { withExample } from "./example-stacks.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
 
 /** A container engine in a lab. */
@@ -59,6 +61,8 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task gets the options of its service": options,
     "a task keeps its own port over IPv6, its service's name, and the machines that it names":
       ownNamesAndPorts,
+    "a task gets a private image by its digest, a secret and a volume": privateImage,
+    "weft runs an image that only the engine has": imageOfEngine,
     "a task says why it could not start": failedStarts,
   };
   for (const [name, work] of Object.entries(tests))
@@ -80,10 +84,8 @@ export function imageServiceTests(engine: TestEngine): void {
 async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }: TestEngine): Promise<void> {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "mynet");
-  const frontend = "--replicas 3 --name frontend --network mynet --publish 8080:80/tcp --image box".split(
-    " ",
-  );
-  await one.ok(...create, ...frontend, "--hostname", "{{.Node.Hostname}}", "sh", "-c", server);
+  const frontend = "--replicas 3 --name frontend --network mynet --publish 8080:80/tcp".split(" ");
+  await one.ok(...create, ...frontend, "--hostname", "{{.Node.Hostname}}", "box", "sh", "-c", server);
   const reachesAll = async (client: string, get: () => Promise<string>) => {
     const pages = new Set<string>();
     const hasAll = async () => {
@@ -110,6 +112,42 @@ async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }:
   assert.equal(stderr.match(/ \| warned$/gm)?.length, 3, stderr);
 }
 
+async function privateImage(scene: ClusterScene, { program }: TestEngine): Promise<void> {
+  const [one, two] = scene.nodes;
+  await withExample("shop", scene, async ({ registry, weft }) => {
+    const made = imageOf([busyboxLayer(), [{ name: "data/" }, { name: "data/seed" }]]);
+    const image = await registry.push("private:1", made);
+    await one.client.createSecret({ Name: "key", Data: btoa("hush") });
+    const settings = [
+      ...["--name", "private", "--constraint", "node.hostname==node2", "--with-registry-auth"],
+      ...[
+        "--secret",
+        "source=key,uid=7,mode=0400",
+        "--mount",
+        "type=volume,source=kept,target=/data,volume-label=a=b",
+      ],
+    ];
+    const tell = "echo $(stat -c %u:%a /run/secrets/key) $(cat /run/secrets/key) $(ls /data); exec sleep 999";
+    assert.doesNotMatch(await weft([...create, ...settings, image, "sh", "-c", tell]), /warning/);
+    assert.equal((await one.client.service("private")).Spec.Sandbox.Command.Image, `${image}@${made.digest}`);
+    assert.match(await one.ok("service", "logs", "private"), /\| 7:400 hush seed$/);
+    assert.equal(await shell(scene.lab, two, `${program} volume ls -q --filter label=a=b`), "kept");
+  });
+}
+
+/** Podman's images come by a file. */
+async function imageOfEngine({ lab, nodes: [one] }: ClusterScene, { program }: TestEngine): Promise<void> {
+  for (const word of ["first", "second"]) {
+    await shell(
+      lab,
+      one,
+      `tar -C /var/lib/rootfs -c . | ${program} import --change 'ENV WORD=${word}' - localhost/built`,
+    );
+    if (program === "podman") await shell(lab, one, "podman save localhost/built | weft image load");
+    assert.equal(await one.ok("run", "--rm", "localhost/built", "sh", "-c", "echo $WORD"), word);
+  }
+}
+
 async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promise<void> {
   await one.ok("network", "create", "-d", "overlay", "named");
   const nextSubnet = async () => {
@@ -122,7 +160,7 @@ async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promis
   assert.equal(await nextSubnet(), free);
   const machines = ["--host", `far:${free.replace("0/24", "5")}`];
   const db = "--name db --hostname db --network named -p published=8086,target=80,mode=host".split(" ");
-  await one.ok(...create, ...db, ...machines, ...onFirstNode, "--image", "box", "sh", "-c", server);
+  await one.ok(...create, ...db, ...machines, ...onFirstNode, "box", "sh", "-c", server);
   const page = outside.exec(
     "timeout",
     "10",
@@ -146,18 +184,7 @@ async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEng
     image: [],
     own: ["--health-cmd", "test -e /own", ...times],
   })) {
-    await one.ok(
-      ...create,
-      "-d",
-      "--name",
-      name,
-      ...onFirstNode,
-      ...check,
-      "--image",
-      "checked",
-      "sleep",
-      "1d",
-    );
+    await one.ok(...create, "-d", "--name", name, ...onFirstNode, ...check, "checked", "sleep", "1d");
     const task = async () => (await one.client.tasks(name))[0];
     const becomes = (state: string) =>
       until(`${name} is ${state}`, async () => (await task())?.State === state);
@@ -175,8 +202,8 @@ async function options({ lab, nodes: [one], outside }: ClusterScene, { program }
   for (const name of ["front", "back"]) await one.ok("network", "create", "-d", "overlay", name);
   const given = `--name web --network front --network back --env COLOR=red --workdir /tmp --entrypoint sh
     -v data:/data -v /var/lib/rootfs/etc:/host:ro --tmpfs /scratch --add-host far:192.0.2.1
-    -p published=8081,target=80,mode=host -p 8082:80 --image box`;
-  await one.ok(...create, ...onFirstNode, ...given.split(/\s+/), "--", "-c", server);
+    -p published=8081,target=80,mode=host -p 8082:80 box`;
+  await one.ok(...create, ...onFirstNode, ...given.split(/\s+/), "-c", server);
   const [task] = await one.client.tasks("web");
   const look = "echo $COLOR $PWD; cat /proc/mounts /etc/hosts";
   const seen = await shell(lab, one, `${program} exec ${task?.Name} sh -c '${look}'`);
@@ -201,10 +228,10 @@ async function failedStarts({ nodes: [one] }: ClusterScene): Promise<void> {
   const cases = [
     ["image", ["localhost:1/missing"], /cannot pull image localhost:1\/missing: .*refused/],
     ["program", ["box", "missing"], /missing.*not found/],
-    ["status", ["box", "-p", "80", "sh", "-c", "exit 3"], /exited with status 3/],
+    ["status", ["-p", "80", "box", "sh", "-c", "exit 3"], /exited with status 3/],
   ] as const;
   for (const [name, words, reason] of cases)
-    assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, "--image", ...words), reason);
+    assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, ...words), reason);
 }
 
 /** Removes all services, and checks that no container stays. */

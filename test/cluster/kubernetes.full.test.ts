@@ -61,7 +61,7 @@ clusterTest(
     const fetch = ["wget", "-qO-"];
     const fromPod = (url: string) => kube("exec", "web-1", "--", ...fetch, url);
     assert.equal(await fromPod("http://web-2.default/"), "web-2");
-    const run = ["weft", "run", "--rm", "--network", "pods", "busybox"];
+    const run = ["weft", "run", "--rm", "--network", "pods", "--rootfs", "/", "busybox"];
     assert.equal(await lab.ok("exec", three.name, ...run, ...fetch, "http://web-1.default/"), "web-1");
     const { IPAddress } = (await one.client.sandbox("web-1.default")).Networks.pods ?? {};
     const ctr = ["ctr", "run", "--rm", "--cni", "--snapshotter", "native", "localhost/box:1", "t1"];

@@ -116,7 +116,7 @@ clusterTest("a node that was removed is refused when it returns", async ({ lab, 
   const agent = await stays.agent;
   assert.deepEqual((await agent.name("removed")).data, []);
   assert.match(
-    await two.refusal("run", "-d", "--network", "app", "sleep", "9"),
+    await two.refusal("run", "-d", "--network", "app", "--rootfs", "/", "sleep", "9"),
     /was removed from the cluster/,
   );
   assert.notEqual(await agent.unreached(removed.address("ipv4")), undefined);

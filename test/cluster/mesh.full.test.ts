@@ -142,7 +142,7 @@ clusterTest(
       /a port is not fully open on node node2: .*8080/.test(await warning()),
     );
     assert.match(await fetched(outside, `${url}passwd`), /^root/);
-    assert.match(await one.refusal("run", "-p", "8080:80", "true"), /8080/);
+    assert.match(await one.refusal("run", "-p", "8080:80", "--rootfs", "/", "true"), /8080/);
     holder.kill();
     await once(holder, "exit");
     await untilReached(outside, [url], await settled(one, "frontend"));

@@ -35,7 +35,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       await startPodmanApi(lab, node);
       await sh(`podman run -d --name web --label tier=front --network app -p 8080:80 ${serve}`);
       assert.match(
-        await shell(lab, three, "weft run --rm --network app busybox wget -qO- http://web/passwd"),
+        await shell(lab, three, "weft run --rm --network app --rootfs / busybox wget -qO- http://web/passwd"),
         /^root:/,
       );
       assert.match(await three.exec("busybox", "wget", "-qO-", `http://${node.ipv4}:8080/passwd`), /^root:/);

@@ -30,7 +30,10 @@ clusterTest("a service has one address, and its tasks have theirs", async ({ nod
   const [vip, vip6] = (await one.client.service("web")).VirtualIPs.app ?? [];
   for (const name of ["web", "www"]) assert.deepEqual(await addresses(client, name, 1), [vip]);
   await untilReached(client, [`http://${vip}/`, `http://[${vip6}]/`], tasks);
-  assert.match(await one.refusal("run", "--network", "app", "--ip", vip ?? "", "true"), /already in use/);
+  assert.match(
+    await one.refusal("run", "--network", "app", "--ip", vip ?? "", "--rootfs", "/", "true"),
+    /already in use/,
+  );
   assert.match(await one.refusal("network", "rm", "app"), /in use by service web/);
 
   await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
@@ -102,6 +105,8 @@ clusterTest(
       "node.hostname==node2",
       "--hostname",
       "{{.Service.Name}}-{{.Task.Slot}}",
+      "--rootfs",
+      "/",
       "sh",
       "-c",
       "hostname; sleep 1000",
@@ -176,11 +181,17 @@ clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) 
 });
 
 clusterTest("a service that cannot work says why", async ({ nodes: [one, two] }) => {
-  assert.match(await two.refusal(...create, "true"), /run this command on a manager/);
-  assert.match(await one.refusal(...create, "--cap-add", "FLY", "true"), /FLY/);
+  assert.match(await two.refusal(...create, "--rootfs", "/", "true"), /run this command on a manager/);
+  assert.match(await one.refusal(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
   assert.match(await one.refusal("service", "ps", "web"), /service web not found/);
-  assert.match(await one.refusal(...create, "frontend_image"), /service web exists, but .* use --image/);
+  assert.match(
+    await one.refusal(...create, "--rootfs", "/", "no-such-program"),
+    /service web exists, but .* not found/,
+  );
   assert.match(await one.refusal("service", "scale", "web=-1"), /a count of 0 or more/);
   assert.match(await one.refusal("service", "scale", "web=1000000"), /at most 10000, not 1000000/);
-  assert.match(await one.refusal("service", "update", "--image", "nginx", "web"), /weft engine add docker/);
+  assert.match(
+    await one.refusal("service", "update", "--image", "localhost:1/missing", "web"),
+    /cannot pull image localhost:1\/missing/,
+  );
 });

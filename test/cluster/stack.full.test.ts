@@ -66,7 +66,7 @@ clusterTest("a voting app is deployed, used, updated and removed", async ({ lab,
 clusterTest(
   "a stack without images runs the nodes' programs on an external network",
   async ({ lab, nodes: [one] }) => {
-    const service = "{ command: busybox sleep 1d, stop_grace_period: 0s }";
+    const service = "{ x-weft-rootfs: /, command: busybox sleep 1d, stop_grace_period: 0s }";
     const deploy = (services: string) => {
       const file = `{ services: { ${services} }, networks: { default: { external: true, name: shared } } }`;
       return shell(lab, one, `echo '${file}' | weft stack deploy -q --prune -c - app 2>&1; echo status $?`);

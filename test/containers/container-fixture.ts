@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NewEvent } from "../../src/api/index.ts";
 import { SandboxCreate, type SandboxCreateInput } from "../../src/api/index.ts";
@@ -44,6 +45,8 @@ export class ContainerFixture {
       controller,
       registry: this.#registry,
       runner: this.commands,
+      images: { find: noImage, layersOf: noImage },
+      volumes: { open: async ({ Name }) => Name, release: async () => {} },
       clock: this.clock,
       jobs: testJobs(this.clock, this.errors, { bytes: () => Uint8Array.of(0) }),
       random: this.#random,
@@ -74,6 +77,11 @@ export class ContainerFixture {
   record(name: string): ContainerRecord {
     return this.registry.find(name);
   }
+}
+
+/** Stands in for an operation on images, in a test whose commands have none. */
+export function noImage(): never {
+  assert.fail("the test has no images");
 }
 
 function eventText({ Action, Actor }: NewEvent): string {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { durationText, parseByteSize, parseDuration } from "../../src/core/index.ts";
+import { byteSizeText, durationText, parseByteSize, parseDuration } from "../../src/core/index.ts";
 
 const second = 1000;
 const hour = 3600 * second;
@@ -50,11 +50,26 @@ for (const [text, bytes] of [
   ["64k", 65_536],
   ["10M", 10_485_760],
   ["2gb", 2_147_483_648],
+  ["1.5g", 1_610_612_736],
   ["", undefined],
   ["k", undefined],
   ["-1", undefined],
-  ["1.5g", undefined],
+  ["1.g", undefined],
+  ["10MiB", 10 * 1024 * 1024],
+  ["1 kb", 1024],
+  ["1ib", undefined],
   ["99999999999g", undefined],
 ] as const) {
   test(`the size "${text}" is ${bytes} bytes`, () => assert.equal(parseByteSize(text), bytes));
 }
+
+test("a size has three digits and a unit of Docker's tables", () => {
+  assert.deepEqual([0, 999, 1000, 12_549_000, 999_999_999, 5e15].map(byteSizeText), [
+    "0B",
+    "999B",
+    "1kB",
+    "12.5MB",
+    "1GB",
+    "5000TB",
+  ]);
+});

@@ -99,7 +99,7 @@ test("a host without Node installs weft, upgrades it while a container runs, and
     assert.equal(await run("weft ps -q 2> /dev/null || echo no daemon"), "no daemon\n");
 
     await run("weft up && mkdir /srv/site && echo hello > /srv/site/index.html");
-    await run("weft run -d --name web -p 8080:80 -w /srv/site busybox httpd -f -p 80");
+    await run("weft run -d --name web -p 8080:80 -w /srv/site --rootfs / busybox httpd -f -p 80");
     assert.equal(await fetch(), "hello\n");
 
     assert.match(await run("dpkg --install /run/packages/new.deb"), /run: weft down && weft up/);

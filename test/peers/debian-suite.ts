@@ -13,25 +13,66 @@ const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
  */
 export function debianFolder(suite: string, ...packages: readonly string[]): string {
   return keptFolder(path.join(cacheFolder(), [suite, ...packages].join("+")), (empty) => {
-    const work = path.join(empty, "apt");
-    for (const folder of ["lists/partial", "no-parts"])
-      mkdirSync(path.join(work, folder), { recursive: true });
-    writeFileSync(path.join(work, "status"), "");
-    writeFileSync(path.join(work, "sources.list"), `deb [signed-by=${keyring}] ${mirror()} ${suite} main\n`);
-    const options = Object.entries({
-      "Dir::Etc::SourceList": `${work}/sources.list`,
-      "Dir::Etc::SourceParts": `${work}/no-parts`,
-      "Dir::State::Lists": `${work}/lists`,
-      "Dir::State::Status": `${work}/status`,
-      "Dir::Cache": work,
-      "APT::Sandbox::User": "root", // apt's own user may not write to the cache of root
-    }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
-    run(work, "apt-get", ...options, "update", "-q");
+    const { work, options } = aptFor(suite, empty);
     run(work, "apt-get", ...options, "download", "-q", ...packages);
     for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
       run(work, "dpkg-deb", "--extract", file, empty);
     rmSync(work, { recursive: true });
   });
+}
+
+/** Packages that others depend on, but that no test's program uses. They have hundreds of megabytes. */
+const needless = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
+
+/**
+ * Returns a folder with a tar archive for each of some packages of Debian 12 and of those that they depend on, named after the package.
+ * No script of a package runs. They are fetched once, into the cache. Throws if apt cannot get them.
+ */
+export function debianArchives(...packages: readonly string[]): string {
+  return keptFolder(path.join(cacheFolder(), ["archives", ...packages].join("+")), (empty) => {
+    const { work, options } = aptFor("bookworm", empty);
+    const plan = run(
+      work,
+      "apt-get",
+      ...options,
+      "install",
+      "--simulate",
+      "--no-install-recommends",
+      ...packages,
+    );
+    const names = Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
+      (name) => !needless.test(name),
+    );
+    run(work, "apt-get", ...options, "download", "-q", ...names);
+    for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
+      run(
+        work,
+        "sh",
+        "-c",
+        'dpkg-deb --fsys-tarfile "$0" > "$1"',
+        file,
+        path.join(empty, file.replace(/_.*/, "")),
+      );
+    rmSync(work, { recursive: true });
+  });
+}
+
+/** Sets apt up for a release, in a new folder below `parent`, as on a machine without any package. */
+function aptFor(suite: string, parent: string) {
+  const work = path.join(parent, "apt");
+  for (const folder of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, folder), { recursive: true });
+  writeFileSync(path.join(work, "status"), "");
+  writeFileSync(path.join(work, "sources.list"), `deb [signed-by=${keyring}] ${mirror()} ${suite} main\n`);
+  const options = Object.entries({
+    "Dir::Etc::SourceList": `${work}/sources.list`,
+    "Dir::Etc::SourceParts": `${work}/no-parts`,
+    "Dir::State::Lists": `${work}/lists`,
+    "Dir::State::Status": `${work}/status`,
+    "Dir::Cache": work,
+    "APT::Sandbox::User": "root", // apt's own user may not write to the cache of root
+  }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
+  run(work, "apt-get", ...options, "update", "-q");
+  return { work, options };
 }
 
 /** Returns the address of the Debian archive that this machine uses. */

@@ -79,7 +79,7 @@ test("Docker and weft send a plugin the same messages", async () => {
       const drivers = ["-d", plugin.name, "--ipam-driver", plugin.name];
       await daemon.ok("network", "create", ...drivers, "-o", "a=b", "--ipam-opt", "c=d", "net");
       const options = ["--name", "web", "--network", "net", "-p", "8080:80"];
-      await daemon.ok("run", "-d", ...options, "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", ...options, "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");
       await plugin.untilEmpty();

@@ -111,7 +111,7 @@ for (const name of ["docs/reference/api.md", "docs/guides/daemon.md"]) {
 test("docs/guides/daemon.md names every metric of weft's own, and no other", () =>
   withHost(async (sessions) => {
     const shell = sessions[""];
-    for (const command of ["weft up", "weft run -d --name web -p 8080:80 busybox httpd -f"])
+    for (const command of ["weft up", "weft run -d --name web -p 8080:80 --rootfs / busybox httpd -f"])
       assert.equal((await shell?.type(command))?.status, 0);
     await shell?.type("weft exec web busybox nslookup nobody 127.0.0.11");
     const printed = (await shell?.type("weft metrics"))?.printed ?? "";

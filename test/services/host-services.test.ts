@@ -3,14 +3,10 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../src/api/index.ts";
 import { checkSandbox } from "../../src/services/host-services.ts";
 
-function check(
-  CapAdd: readonly string[],
-  Mode: "ingress" | "host",
-  Image?: { Name: string },
-): readonly string[] {
+function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: string): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];
   return checkSandbox(
-    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"], CapAdd } }, Image, Ports }),
+    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image, Args: ["serve"], CapAdd } }, Ports }),
   );
 }
 
@@ -22,9 +18,11 @@ test("a service with NET_ADMIN cannot use the routing mesh, and is warned of idl
 });
 
 test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is warned of their power", () => {
-  assert.deepEqual(check([], "ingress", { Name: "pihole" }), []);
-  assert.match(
-    check(["NET_ADMIN"], "ingress", { Name: "pihole" }).join(),
-    /can enter every network on its node/,
-  );
+  assert.deepEqual(check([], "ingress", "pihole"), []);
+  assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /can enter every network on its node/);
+});
+
+test("a service cannot have both an image and a rootfs", () => {
+  const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image: "box", Rootfs: "/r" } } });
+  assert.throws(() => checkSandbox(spec), /both an image and a rootfs/);
 });

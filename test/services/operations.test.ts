@@ -6,12 +6,14 @@ import { HostServices, whereTasksRun } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
 const { signal } = new AbortController();
+const digest = `sha256:${"5d".repeat(32)}`;
 const specOf = (Name: string, Network = "front", fields: Partial<ServiceSpecInput> = {}) =>
   ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network }] }, ...fields });
 
 async function twoHosts() {
   const scene = await ServiceScene.create(2);
-  const on = (number: number) => new HostServices(scene.host(number).node, scene.manager.clock);
+  const on = (number: number) =>
+    new HostServices(scene.host(number).node, scene.manager.clock, async () => digest);
   return {
     scene,
     services: on(1),
@@ -159,10 +161,11 @@ test("a task is listed with its image and its own ports", async () => {
   const { scene, services } = await twoHosts();
   const own = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
   const Ports = [own, { Published: 82, Target: 80 }];
-  await services.createService(specOf("web", "front", { Image: { Name: "nginx:1" }, Ports }));
+  const Sandbox = { Command: { Image: "nginx:1" }, Networks: [{ Network: "front" }] };
+  await services.createService(specOf("web", "front", { Sandbox, Ports }));
   await scene.pass(1);
   const [task] = await services.tasks("web");
-  assert.deepEqual([task?.Image, task?.Ports], ["nginx:1", [own]]);
+  assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [own]]);
 });
 
 test("tasks are listed by service and slot with the newest first, and a waiting task says what it waits for", async () => {

@@ -158,6 +158,62 @@ export class WeftClient extends BaseClient {
     },
   ): AsyncGenerator<Uint8Array> =>
     this.bytes("GET", "/v1/sandboxes/{sandbox}/logs", { reference: sandbox, query });
+  /** Lists the images, newest first. */
+  readonly images = (query?: { readonly filters?: api.Filters | undefined }): Promise<readonly api.Image[]> =>
+    this.json("GET", "/v1/images", { query });
+  /** Describes an image. */
+  readonly image = (image: string): Promise<api.Image> =>
+    this.json("GET", "/v1/images/{image}", { reference: image });
+  /** Fetches an image from its registry. The pull ends if the client disconnects. */
+  readonly pullImage = (body: z.input<typeof api.ImagePull>): AsyncGenerator<api.PullProgress> =>
+    this.lines("POST", "/v1/images/pull", { body });
+  /** Makes an image of a tar archive with a root directory. */
+  readonly importImage = (body: z.input<typeof api.ImageImport>): Promise<api.Image> =>
+    this.json("POST", "/v1/images/import", { body });
+  /** Reads the images in an archive. */
+  readonly loadImages = (body: z.input<typeof api.ImageLoad>): Promise<readonly api.Image[]> =>
+    this.json("POST", "/v1/images/load", { body });
+  /** Gives an image a further name. Another image loses this name. */
+  readonly tagImage = (
+    image: string,
+    query: {
+      /** The new name. */
+      readonly name: string;
+    },
+  ): Promise<void> => this.json("POST", "/v1/images/{image}/tag", { reference: image, query });
+  /** Removes an image's name, and with its last name the image. */
+  readonly removeImage = (
+    image: string,
+    query?: {
+      /** Remove all names of an image that is given by its id, and also a name that a sandbox uses. */
+      readonly force?: boolean | undefined;
+    },
+  ): Promise<api.ImageRemoval> => this.json("DELETE", "/v1/images/{image}", { reference: image, query });
+  /** Removes the images that have no tag and no sandbox. */
+  readonly pruneImages = (query?: {
+    /** Also remove images with a tag. */
+    readonly all?: boolean | undefined;
+  }): Promise<api.ImageRemoval> => this.json("POST", "/v1/images/prune", { query });
+  /** Asks a registry whether it accepts a login. The daemon does not keep the login. */
+  readonly checkLogin = (body: z.input<typeof api.Login>): Promise<void> =>
+    this.json("POST", "/v1/logins/check", { body });
+  /** Creates a volume, unless the host has it with the same options. */
+  readonly createVolume = (body: z.input<typeof api.VolumeCreate>): Promise<api.Volume> =>
+    this.json("POST", "/v1/volumes", { body });
+  /** Lists the volumes. */
+  readonly volumes = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Volume[]> => this.json("GET", "/v1/volumes", { query });
+  /** Describes a volume. */
+  readonly volume = (volume: string): Promise<api.Volume> =>
+    this.json("GET", "/v1/volumes/{volume}", { reference: volume });
+  /** Removes a volume with its files. The files of a volume with options stay where they are. */
+  readonly removeVolume = (volume: string): Promise<void> =>
+    this.json("DELETE", "/v1/volumes/{volume}", { reference: volume });
+  /** Removes the volumes that no sandbox has. */
+  readonly pruneVolumes = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<api.VolumeRemoval> => this.json("POST", "/v1/volumes/prune", { query });
   /** Creates a cluster with this host as its first manager. */
   readonly initCluster = (body: z.input<typeof api.ClusterInit>): Promise<api.ClusterMembership> =>
     this.json("POST", "/v1/cluster/init", { body });
@@ -208,8 +264,34 @@ export class WeftClient extends BaseClient {
       readonly force?: boolean | undefined;
     },
   ): Promise<void> => this.json("DELETE", "/v1/nodes/{node}", { reference: node, query });
+  /** Creates a secret. */
+  readonly createSecret = (body: z.input<typeof api.SecretCreate>): Promise<api.Created> =>
+    this.json("POST", "/v1/secrets", { body });
+  /** Lists the latest version of each secret. */
+  readonly secrets = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Secret[]> => this.json("GET", "/v1/secrets", { query });
+  /** Describes a secret. */
+  readonly secret = (secret: string): Promise<api.Secret> =>
+    this.json("GET", "/v1/secrets/{secret}", { reference: secret });
+  /** Removes all versions of a secret that no service has. */
+  readonly removeSecret = (secret: string): Promise<void> =>
+    this.json("DELETE", "/v1/secrets/{secret}", { reference: secret });
+  /** Creates a config. */
+  readonly createConfig = (body: z.input<typeof api.SecretCreate>): Promise<api.Created> =>
+    this.json("POST", "/v1/configs", { body });
+  /** Lists the latest version of each config. */
+  readonly configs = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.Secret[]> => this.json("GET", "/v1/configs", { query });
+  /** Describes a config. */
+  readonly config = (config: string): Promise<api.Secret> =>
+    this.json("GET", "/v1/configs/{config}", { reference: config });
+  /** Removes all versions of a config that no service has. */
+  readonly removeConfig = (config: string): Promise<void> =>
+    this.json("DELETE", "/v1/configs/{config}", { reference: config });
   /** Creates a service. Its tasks start soon after. */
-  readonly createService = (body: z.input<typeof api.ServiceSpec>): Promise<api.Created> =>
+  readonly createService = (body: z.input<typeof api.ServiceRequest>): Promise<api.Created> =>
     this.json("POST", "/v1/services", { body });
   /** Lists the services. */
   readonly services = (query?: {
@@ -241,7 +323,7 @@ export class WeftClient extends BaseClient {
   /** Replaces a service's configuration, and then its tasks, some at a time. */
   readonly updateService = (
     service: string,
-    body: z.input<typeof api.ServiceSpec>,
+    body: z.input<typeof api.ServiceRequest>,
     query: {
       /** The version that the change is based on. */
       readonly version: number;
@@ -254,13 +336,13 @@ export class WeftClient extends BaseClient {
   /** Removes a service. Its tasks end soon after. */
   readonly removeService = (service: string): Promise<void> =>
     this.json("DELETE", "/v1/services/{service}", { reference: service });
-  /** Creates or changes networks and services, all or none, and gives them the label weft.stack. */
+  /** Creates or changes networks, secrets, configs and services, all or none, and gives them the label weft.stack. */
   readonly deployStack = (
     stack: string,
     body: z.input<typeof api.StackSpec>,
   ): Promise<readonly api.StackChange[]> =>
     this.json("POST", "/v1/stacks/{stack}", { reference: stack, body });
-  /** Removes a stack's services, waits until their tasks have ended, and removes its networks. */
+  /** Removes a stack's services, waits until their tasks have ended, and removes its other parts. */
   readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
     this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
   /** Lists the container engines whose containers can use weft's networks. */

@@ -187,6 +187,10 @@ export const Node = z
     }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
     DataAddress: z.string().meta({ description: "The address at which the node's tunnels end." }),
+    Machine: z
+      .strictObject({ Architecture: z.string(), MemoryBytes: z.number().int(), Cpus: z.number().int() })
+      .optional()
+      .meta({ description: "What constraints and reservations find on the node." }),
     Joined: Time,
     Self: z.boolean().meta({ description: "True for the node that answers." }),
   })

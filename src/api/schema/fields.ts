@@ -13,3 +13,6 @@ export const Time = z.string();
  */
 export const Filters = z.record(z.string(), z.array(z.string())).meta({ id: "Filters" });
 export type Filters = z.infer<typeof Filters>;
+
+/** A duration of up to a day. */
+export const Seconds = z.number().min(0).max(86_400);

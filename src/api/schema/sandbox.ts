@@ -1,23 +1,66 @@
 import { z } from "zod";
-import { StringMap, Time } from "./fields.ts";
+import { Seconds, StringMap, Time } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
+import { VolumeCreate } from "./volume.ts";
 
-/** A mount in a command's file system: a file or folder of the host, or a new tmpfs. */
-const Mount = z
+/** A mount in a command's file system: a file or folder of the host, a new tmpfs, or a volume. */
+export const Mount = z
   .strictObject({
-    Type: z.enum(["bind", "tmpfs"]),
-    Source: z.string().default("").meta({ description: "A path on the host. Only for bind mounts." }),
+    Type: z.enum(["bind", "tmpfs", "volume"]),
+    Source: z.string().default("").meta({
+      description: "A path on the host, or a volume's name. A volume without a name ends with its sandbox.",
+    }),
     Target: z.string(),
     ReadOnly: z.boolean().default(false),
     CreateSource: z.boolean().default(false).meta({
       description: "Create the source as a directory if it does not exist, as `docker run -v` does.",
     }),
-    Options: z
-      .array(z.string())
-      .default([])
-      .meta({ description: "Only for tmpfs, such as size=64m or mode=1777." }),
+    Options: z.array(z.string()).default([]).meta({
+      description:
+        "For tmpfs those of mount(8), such as size=64m. For bind a propagation, such as rslave. For volume nocopy. Only engines use z and Z.",
+    }),
+    Volume: VolumeCreate.pick({ Labels: true, Options: true })
+      .optional()
+      .meta({ description: "The settings of the named volume, if the host has to create it." }),
   })
   .meta({ id: "Mount" });
+export type Mount = z.infer<typeof Mount>;
+
+/** A device of the host that a command may use. */
+const Device = z
+  .strictObject({
+    Source: z.string().meta({ description: "A device on the host, or a directory with devices." }),
+    Target: z.string(),
+    Permissions: z
+      .string()
+      .regex(/^[rwm]{1,3}$/, "expected some of the letters rwm")
+      .default("rwm"),
+  })
+  .meta({ id: "Device" });
+
+/** How weft finds out whether a command works. A missing field has the image's value, or else its default. */
+export const HealthCheck = z
+  .strictObject({
+    Args: z.array(z.string()).optional().meta({
+      description:
+        "A program in the sandbox that exits with 0 if all is well. Empty turns an image's check off.",
+    }),
+    Interval: Seconds.min(0.01).optional().meta({ description: "Seconds between two checks. Default: 30." }),
+    Timeout: Seconds.min(0.01)
+      .optional()
+      .meta({ description: "Seconds after which a check has failed. Default: 30." }),
+    Retries: z
+      .number()
+      .int()
+      .min(1)
+      .optional()
+      .meta({ description: "After so many failures in a row, the command is unhealthy. Default: 3." }),
+    StartPeriod: Seconds.optional().meta({
+      description: "Seconds after the start in which failures do not count. Default: 0.",
+    }),
+  })
+  .meta({ id: "HealthCheck" });
+export type HealthCheck = z.infer<typeof HealthCheck>;
 
 /** A limit of setrlimit(2). */
 const Ulimit = z
@@ -31,16 +74,26 @@ const Ulimit = z
 /** The command of a sandbox and its restrictions. */
 export const CommandConfig = z
   .strictObject({
-    Args: z.array(z.string()).min(1),
+    Image: z.string().optional().meta({
+      description:
+        "The image with the root file system and the defaults of the command. The host must have it.",
+    }),
+    Entrypoint: z
+      .array(z.string())
+      .optional()
+      .meta({ description: "The words before Args. Default: the image's." }),
+    Args: z.array(z.string()).default([]).meta({ description: "Default: the image's command." }),
     Env: z.array(z.string()).default([]).meta({ description: "NAME=value" }),
     WorkingDir: z.string().default(""),
-    User: z.string().default("").meta({ description: "name, uid, name:group or uid:gid. Default: root." }),
-    Tty: z.boolean().default(false),
-    OpenStdin: z.boolean().default(false),
-    Rootfs: z
+    User: z
       .string()
       .default("")
-      .meta({ description: "The directory whose copy is the root file system. Default: the host's own." }),
+      .meta({ description: "name, uid, name:group or uid:gid. Default: the image's user, or root." }),
+    Tty: z.boolean().default(false),
+    OpenStdin: z.boolean().default(false),
+    Rootfs: z.string().default("").meta({
+      description: "Without an image, the directory whose copy is the root file system. Default: /.",
+    }),
     ReadonlyRootfs: z.boolean().default(false),
     CapAdd: z.array(z.string()).default([]),
     CapDrop: z.array(z.string()).default([]),
@@ -54,6 +107,7 @@ export const CommandConfig = z
       .default(false)
       .meta({ description: "Run a small init as process 1. It forwards signals and reaps zombies." }),
     Mounts: z.array(Mount).default([]),
+    Devices: z.array(Device).optional(),
     Memory: z.number().int().min(0).default(0).meta({ description: "Bytes. 0 means no limit." }),
     NanoCpus: z
       .number()
@@ -99,6 +153,10 @@ const LogConfig = z
       .max(100)
       .optional()
       .meta({ description: "Number of files. Default: 3, or the value in the daemon's configuration." }),
+    Driver: z.string().optional().meta({
+      description: "For tasks that an engine runs: its log driver. weft's own logs have one format.",
+    }),
+    Options: StringMap.optional().meta({ description: "Further options of that driver, such as tag." }),
   })
   .meta({ id: "LogConfig" });
 
@@ -129,7 +187,8 @@ export const SandboxCreate = z
     Command: CommandConfig.optional(),
     RestartPolicy: RestartPolicy.prefault({}),
     AutoRemove: z.boolean().default(false),
-    StopSignal: z.string().default("SIGTERM"),
+    Health: HealthCheck.optional(),
+    StopSignal: z.string().optional().meta({ description: "Default: the image's, or SIGTERM." }),
     StopTimeout: z
       .number()
       .int()
@@ -162,6 +221,10 @@ export const SandboxState = z
         "128 + n if signal n ended the command. null while the command runs, and if the status is unknown.",
     }),
     Error: z.string().meta({ description: "Why the command could not be started. Otherwise empty." }),
+    Health: z
+      .strictObject({ Status: z.enum(["starting", "healthy", "unhealthy"]), Message: z.string() })
+      .optional()
+      .meta({ description: "Only while a command with a health check runs." }),
     RestartCount: z.number().int(),
     StartedAt: Time,
     FinishedAt: Time,
@@ -200,6 +263,7 @@ export const Sandbox = z
     Name: z.string(),
     Created: Time,
     Labels: StringMap,
+    Image: z.string().optional().meta({ description: "The id of its image." }),
     State: SandboxState,
     Config: SandboxCreate,
     SandboxKey: z
@@ -223,6 +287,7 @@ export const SandboxSummary = z
   .strictObject({
     Id: z.string(),
     Name: z.string(),
+    Image: z.string().optional(),
     Command: z.string(),
     Created: Time,
     State: SandboxStatus,

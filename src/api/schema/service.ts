@@ -1,6 +1,8 @@
 import { z } from "zod";
-import { StringMap, Time } from "./fields.ts";
-import { CommandConfig, SandboxCreate } from "./sandbox.ts";
+import { Seconds, StringMap, Time } from "./fields.ts";
+import { RegistryAccess } from "./image.ts";
+import { CommandConfig, HealthCheck, SandboxCreate } from "./sandbox.ts";
+import { SecretReference } from "./secret.ts";
 
 /** What each task of a service runs. The other fields of a sandbox follow from the service. */
 export const TaskSandbox = SandboxCreate.omit({
@@ -11,15 +13,9 @@ export const TaskSandbox = SandboxCreate.omit({
   PublishAllPorts: true,
   RestartPolicy: true,
   AutoRemove: true,
+  Health: true,
 })
-  .extend({
-    Command: CommandConfig.extend({
-      Args: z
-        .array(z.string())
-        .default([])
-        .meta({ description: "With an image, the default is the image's command." }),
-    }).prefault({}),
-  })
+  .extend({ Command: CommandConfig.prefault({}) })
   .meta({ id: "TaskSandbox" });
 export type TaskSandbox = z.infer<typeof TaskSandbox>;
 
@@ -42,45 +38,14 @@ export const ServicePort = z
   .meta({ id: "ServicePort" });
 export type ServicePort = z.infer<typeof ServicePort>;
 
-const Seconds = z.number().min(0).max(86_400);
-
-/** The image that a Docker Engine or Podman runs for each task. */
-export const TaskImage = z
+/** What a task needs of its node. A node gets no more tasks than it has room for. */
+export const Reservations = z
   .strictObject({
-    Name: z.string().regex(/^[a-z0-9][\w./:@-]*$/i, "expected an image, such as nginx:1.27"),
-    Entrypoint: z.array(z.string()).optional().meta({ description: "Default: the image's." }),
-    Volumes: z
-      .array(z.strictObject({ Source: z.string(), Target: z.string(), ReadOnly: z.boolean().default(false) }))
-      .default([])
-      .meta({
-        description:
-          "Volumes of the engine. Each node has its own. A volume with an empty Source ends with its task.",
-      }),
+    Memory: z.number().int().min(0).default(0).meta({ description: "Bytes." }),
+    NanoCpus: z.number().int().min(0).default(0).meta({ description: "Billionths of a CPU." }),
   })
-  .meta({ id: "TaskImage" });
-export type TaskImage = z.infer<typeof TaskImage>;
-
-/** How a node finds out whether a task works. A task gets connections after its first success. */
-export const HealthCheck = z
-  .strictObject({
-    Args: z.array(z.string()).meta({
-      description:
-        "A program in the task that exits with 0 if all is well. Empty turns an image's check off.",
-    }),
-    Interval: Seconds.min(0.01).default(30).meta({ description: "Seconds between two checks." }),
-    Timeout: Seconds.min(0.01).default(30).meta({ description: "Seconds after which a check has failed." }),
-    Retries: z
-      .number()
-      .int()
-      .min(1)
-      .default(3)
-      .meta({ description: "After so many failures in a row, the task is replaced." }),
-    StartPeriod: Seconds.default(0).meta({
-      description: "Seconds after the start in which failures do not count.",
-    }),
-  })
-  .meta({ id: "HealthCheck" });
-export type HealthCheck = z.infer<typeof HealthCheck>;
+  .meta({ id: "Reservations" });
+export type Reservations = z.infer<typeof Reservations>;
 
 /** How a service replaces its tasks when its configuration changes. */
 const UpdateConfig = z
@@ -103,7 +68,7 @@ const UpdateConfig = z
   })
   .meta({ id: "UpdateConfig" });
 
-/** The configuration of a service; the body of POST /v1/services. */
+/** The configuration of a service. */
 export const ServiceSpec = z
   .strictObject({
     Name: z.string(),
@@ -120,7 +85,8 @@ export const ServiceSpec = z
       .default(1)
       .meta({ description: "Only for replicated." }),
     Sandbox: TaskSandbox.prefault({}),
-    Image: TaskImage.optional(),
+    Secrets: z.array(SecretReference).default([]),
+    Configs: z.array(SecretReference).default([]),
     Health: HealthCheck.optional(),
     EndpointMode: z.enum(["vip", "dnsrr"]).default("vip").meta({
       description: "Whether the service's name leads to a virtual IP, or to the tasks' own addresses.",
@@ -136,8 +102,11 @@ export const ServiceSpec = z
       .meta({ description: "Another number replaces all tasks, although nothing else has changed." }),
     Ports: z.array(ServicePort).default([]),
     Constraints: z.array(z.string()).default([]).meta({
-      description: "Such as node.labels.zone==a or node.role!=manager. Also node.id and node.hostname.",
+      description:
+        "Such as node.labels.zone==a or node.role!=manager. Also node.id, node.hostname, node.platform.os and node.platform.arch.",
     }),
+    MaxReplicasPerNode: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
+    Reservations: Reservations.prefault({}),
     Restart: z
       .strictObject({
         Condition: z.enum(["any", "on-failure", "none"]).default("any"),
@@ -154,6 +123,12 @@ export const ServiceSpec = z
   .meta({ id: "ServiceSpec" });
 export type ServiceSpec = z.infer<typeof ServiceSpec>;
 export type ServiceSpecInput = z.input<typeof ServiceSpec>;
+
+/** The body of POST /v1/services, and of an update. */
+export const ServiceRequest = ServiceSpec.extend({ Registries: RegistryAccess.optional() }).meta({
+  id: "ServiceRequest",
+});
+export type ServiceRequest = z.infer<typeof ServiceRequest>;
 
 /** How far the last update of a service is. */
 const UpdateStatus = z

@@ -1,15 +1,23 @@
 import { z } from "zod";
+import { RegistryAccess } from "./image.ts";
 import { NetworkCreate } from "./network.ts";
+import { SecretCreate } from "./secret.ts";
 import { ServiceSpec } from "./service.ts";
 
-/** Networks and services that are deployed together; the body of POST /v1/stacks/NAME. */
+/** Networks, secrets, configs and services that are deployed together; the body of POST /v1/stacks/NAME. */
 export const StackSpec = z
   .strictObject({
     Networks: z
       .array(NetworkCreate.extend({ Driver: z.literal("overlay").default("overlay") }))
       .default([])
       .meta({ description: "The stack's own networks. Its services can use other networks too." }),
+    Secrets: z
+      .array(SecretCreate)
+      .default([])
+      .meta({ description: "The stack's own secrets. One whose data has changed gets a new version." }),
+    Configs: z.array(SecretCreate).default([]),
     Services: z.array(ServiceSpec),
+    Registries: RegistryAccess.optional(),
     Prune: z.boolean().default(false).meta({ description: "Remove the stack's other services." }),
   })
   .meta({ id: "StackSpec" });
@@ -19,7 +27,7 @@ export type StackSpecInput = z.input<typeof StackSpec>;
 /** What a request has done with a part of a stack. */
 export const StackChange = z
   .strictObject({
-    Kind: z.enum(["network", "service"]),
+    Kind: z.enum(["network", "secret", "config", "service"]),
     Name: z.string(),
     Action: z.enum(["created", "updated", "unchanged", "removed"]),
     Warnings: z.array(z.string()).optional(),

@@ -63,6 +63,11 @@ function namesFrom(context: CliContext): NameSource {
     nodes: () =>
       namesOf(async (client) => (await client.nodes()).map(({ Hostname }) => ({ Name: Hostname }))),
     sandboxes: () => namesOf((client) => client.sandboxes({ all: true })),
+    images: () =>
+      namesOf(async (client) =>
+        (await client.images()).flatMap(({ RepoTags }) => RepoTags.map((Name) => ({ Name }))),
+      ),
+    volumes: () => namesOf((client) => client.volumes()),
   };
 }
 
@@ -85,6 +90,8 @@ interface NameSource {
   readonly networks: () => Promise<readonly string[]>;
   readonly nodes: () => Promise<readonly string[]>;
   readonly sandboxes: () => Promise<readonly string[]>;
+  readonly images: () => Promise<readonly string[]>;
+  readonly volumes: () => Promise<readonly string[]>;
 }
 
 /** The state of a command line before the word at the cursor. */
@@ -96,6 +103,8 @@ interface Position {
   readonly option: Option | undefined;
   /** False after `--` and in the arguments of a command that weft runs. */
   readonly optionsAllowed: boolean;
+  /** Whether the first operand is an image, because the command has the option --rootfs and the user has not given it. */
+  readonly takesImage: boolean;
 }
 
 /** Reads the words before the cursor. */
@@ -121,7 +130,9 @@ function positionAfter(program: Command, words: readonly string[]): Position {
       if (operands > 0 && runsCommand) optionsAllowed = false;
     }
   }
-  return { command, operands, option, optionsAllowed };
+  const takesImage =
+    command.usage().includes(" IMAGE ") && !words.some((word) => word.startsWith("--rootfs"));
+  return { command, operands, option, optionsAllowed, takesImage };
 }
 
 /** Returns the candidates at `position` that begin with `current`, the part of the word before the cursor. */
@@ -136,6 +147,7 @@ async function completionAt(position: Position, current: string, names: NameSour
   if (current.startsWith("-") && optionsAllowed) return among(optionsOf(command), current);
   if (command.commands.length > 0) return operands > 0 ? nothing : among(commandsOf(command), current);
 
+  if (position.takesImage && operands === 0) return valuesOf("image", current, "", names);
   const known = command.registeredArguments;
   const argument = known[operands] ?? known.findLast(({ variadic }) => variadic);
   if (argument === undefined) return nothing;
@@ -196,6 +208,8 @@ async function valuesOf(
   if (kind === "network") return among((await names.networks()).map(candidate), current, prefix);
   if (kind === "node") return among((await names.nodes()).map(candidate), current, prefix);
   if (kind === "sandbox") return among((await names.sandboxes()).map(candidate), current, prefix);
+  if (kind === "image") return among((await names.images()).map(candidate), current, prefix);
+  if (kind === "volume") return among((await names.volumes()).map(candidate), current, prefix);
   const known = knownValues[kind];
   if (known !== undefined) return among(known.map(candidate), current, prefix);
   return { candidates: [], shellWords: shellWordsOf[kind] ?? "none" };

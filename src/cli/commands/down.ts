@@ -19,7 +19,7 @@ interface DownOptions extends FolderOptions {
 /** `weft down`. */
 export function downCommand(command: Command, context: CliContext): void {
   addFolderOptions(command)
-    .option("--purge", "Remove all sandboxes, all networks and all data of weft")
+    .option("--purge", "Remove all sandboxes, networks, images, volumes and other data of weft")
     .option("-f, --force", "Do not ask for confirmation of --purge")
     .option("--shutdown", "Prepare the host's shutdown: let its tasks move at once, and end all commands")
     .option("--netns <path>", "Network namespace to purge if no daemon runs")
@@ -70,7 +70,7 @@ async function purge(
     const { refuseOtherFiles } = await import("../../daemon/index.ts");
     refuseOtherFiles(folders); // Before the daemon is stopped.
   }
-  const warning = `This will stop all commands and remove all sandboxes, with their files, and all networks in ${folders.root}.`;
+  const warning = `This will stop all commands and remove all sandboxes and volumes, with their files, and all images and networks in ${folders.root}.`;
   if (options.force !== true && !(await context.confirm(warning)))
     throw new ExitError(1, "nothing was removed; use --force to skip the question");
   // Opened before the daemon stops, because /proc/PID disappears with it.

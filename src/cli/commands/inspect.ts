@@ -10,9 +10,13 @@ import { addFormatOption, parseTemplate, renderTemplate } from "../text/template
 const finders = {
   sandbox: ({ client }, name) => client.sandbox(name),
   network: ({ client }, name) => client.network(name),
+  image: ({ client }, name) => client.image(name),
+  volume: ({ client }, name) => client.volume(name),
   service: ({ client }, name) => client.service(name),
   node: ({ client }, name) => client.node(name),
   task: findTask,
+  secret: ({ client }, name) => client.secret(name),
+  config: ({ client }, name) => client.config(name),
 } satisfies Record<string, (context: CliContext, name: string) => Promise<unknown>>;
 
 interface InspectOptions {
@@ -23,7 +27,7 @@ interface InspectOptions {
 /** `weft inspect`. */
 export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .argument("<name...>", "Names or IDs of sandboxes, networks, services, nodes or tasks")
+    .argument("<name...>", "Names or IDs of sandboxes, networks, images or other objects")
     .addOption(
       new Option("--type <type>", "Look only for this kind").choices([...Object.keys(finders), "container"]),
     )
@@ -39,16 +43,17 @@ async function findAny(context: CliContext, name: string): Promise<unknown> {
       return await find(context, name);
     } catch (error) {
       if (!isWeftError(error)) throw error;
-      if (error.code === "NOT_IN_CLUSTER") throw new ExitError(1, `no such sandbox or network: ${name}`);
+      if (error.code === "NOT_IN_CLUSTER")
+        throw new ExitError(1, `no such sandbox, network, image or volume: ${name}`);
       if (error.code === "NOT_A_MANAGER" || error.code === "NO_QUORUM")
         throw new ExitError(
           1,
-          `no such sandbox or network: ${name}; only managers know services, nodes and tasks, and ${error.message}`,
+          `no such sandbox, network, image or volume: ${name}; only managers know services, nodes and tasks, and ${error.message}`,
         );
-      if (!error.code.endsWith("_NOT_FOUND")) throw error;
+      if (!error.code.endsWith("_NOT_FOUND") && find !== finders.image) throw error; // many names cannot be an image's
     }
   }
-  throw new ExitError(1, `no such sandbox, network, service, node or task: ${name}`);
+  throw new ExitError(1, `no such object: ${name}`);
 }
 
 /** Finds a task by its name or id. A slot, such as `web.1`, stands for its newest task. */

@@ -11,10 +11,12 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { printable, shorten } from "../text/printable.ts";
+import { imageText } from "./tasks.ts";
 
 const listing: Listing<SandboxSummary> = {
   columns: [
     { name: "ID", header: "SANDBOX ID", value: ({ Id }, { whole }) => idText(Id, whole) },
+    { name: "Image", header: "IMAGE", value: ({ Image = "" }, { whole }) => imageText(Image, whole) },
     { name: "Command", header: "COMMAND", value: ({ Command }, { whole }) => quoted(Command, whole) },
     { name: "CreatedAt", header: "CREATED AT", value: ({ Created }) => Created },
     {
@@ -30,7 +32,7 @@ const listing: Listing<SandboxSummary> = {
     { name: "Networks", header: "NETWORKS", value: ({ Networks }) => Networks.join(",") },
     { name: "IPAddresses", header: "IP ADDRESSES", value: ({ IPAddresses }) => IPAddresses.join(",") },
   ],
-  shown: ["ID", "Command", "RunningFor", "Status", "Ports", "Networks", "Names"],
+  shown: ["ID", "Image", "Command", "RunningFor", "Status", "Ports", "Networks", "Names"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 

@@ -1,8 +1,9 @@
 import type { Command } from "commander";
 import type { Service } from "../../api/index.ts";
+import { isWeftError, messageOf } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { write } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { changedSpec } from "../options/service-change.ts";
 import {
   addChangeOptions,
@@ -20,11 +21,11 @@ import {
   withFilter,
 } from "../text/listing.ts";
 import { shorten } from "../text/printable.ts";
-import { taskOutputLine } from "../text/task-output.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
+import { imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
-import { addLogOptions, type LogsOptions } from "./logs.ts";
+import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
 import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
@@ -42,14 +43,15 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
 }
 
 type CreateValues = ServiceValues &
+  RegistryOptions &
   WaitOptions & { readonly name?: string; readonly Mode?: "replicated" | "global" };
 
 function createCommand(command: Command, context: CliContext): void {
   const { environment } = context;
-  addWaitOptions(command)
+  addRegistryOptions(addWaitOptions(command), "service")
     .description("Create a service: containers that the cluster keeps running")
-    .usage("[options] --name NAME [--image IMAGE] [--] [COMMAND [ARG…]]")
-    .argument("[command...]", "Program and its arguments")
+    .usage("[options] --name NAME IMAGE [COMMAND [ARG…]]")
+    .argument("<command...>", "Image and its command; with --rootfs, only the command")
     .passThroughOptions()
     .option("--name <name>", "Name by which containers find the service");
   addFieldOptions(command, environment, "Options:", {
@@ -57,26 +59,42 @@ function createCommand(command: Command, context: CliContext): void {
   });
   addServiceOptions(command, environment)
     .addHelpText("after", examples)
-    .action(async (args: readonly string[], given: CreateValues) => {
+    .action(async (words: readonly string[], given: CreateValues) => {
       const { name: Name, Mode = "replicated" } = given;
       if (Name === undefined) throw new UsageError("--name is missing: a service needs a name");
       if (Mode === "global" && given.Replicas !== undefined)
         throw new UsageError("conflicting options: --replicas has no effect with --mode global");
-      await context.printCreated(
-        await context.client.createService(changedSpec({ Name, Mode }, args, given)),
-      );
-      await waitForServices(context, [Name], given);
+      const { Image, Args } = imageAndCommand(words, given.Rootfs);
+      const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
+      const explain = async (text: string) =>
+        /^(invalid image name|cannot pin)|cannot pull image/.test(text)
+          ? withRootfsAdvice(text, command, words, environment)
+          : text;
+      try {
+        const Registries = await registryAccess(context, [Image], given);
+        const { Id, Warnings } = await context.client.createService({ ...spec, Registries });
+        // A command that waits learns whether the nodes can pull the image.
+        await context.printCreated({
+          Id,
+          Warnings: given.detach ? await Promise.all(Warnings.map(explain)) : Warnings,
+        });
+        await waitForServices(context, [Name], given);
+      } catch (cause) {
+        if (!(cause instanceof ExitError) && !isWeftError(cause, "INVALID_NAME")) throw cause;
+        throw new ExitError(1, await explain(messageOf(cause)), { cause });
+      }
     });
 }
 
 const examples = `
 Examples:
-  weft service create --name web --replicas 3 --network app -p 8080:80 busybox httpd -f
-  weft service create --name db --network name=app,alias=sql --image postgres:17
-  weft service create --name edge --mode global -p published=80,target=80,mode=host --image nginx
+  weft service create --name web --replicas 3 --network app -p 8080:80 nginx:1.27
+  weft service create --name db --network name=app,alias=sql --secret password postgres:17
+  weft service create --name edge --mode global -p published=80,target=80,mode=host nginx
+  weft service create --name files -p 8081:80 --rootfs / busybox httpd -f
 
 A global service has one task on each node. A port with mode=host is open only on nodes with a task.
---hostname and --env can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
+--hostname, --env and mounts can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
 Docker's --limit-memory, --limit-cpu, --limit-pids and --host work too.`;
 
 /** The columns of a list of services. */
@@ -91,13 +109,13 @@ export const serviceListing: Listing<Service> = {
       header: "COMMAND",
       value: ({ Spec }, { whole }) => {
         const command = Spec.Sandbox.Command.Args.join(" ");
-        return `${imageText(Spec.Image?.Name ?? "", whole)} ${whole ? command : shorten(command, 30)}`.trim();
+        return `${imageText(Spec.Sandbox.Command.Image ?? "", whole)} ${whole ? command : shorten(command, 30)}`.trim();
       },
     },
     {
       name: "Image",
       header: "IMAGE",
-      value: ({ Spec }, { whole }) => imageText(Spec.Image?.Name ?? "", whole),
+      value: ({ Spec }, { whole }) => imageText(Spec.Sandbox.Command.Image ?? "", whole),
     },
     {
       name: "Networks",
@@ -168,10 +186,10 @@ function scaleCommand(command: Command, context: CliContext): void {
     });
 }
 
-type UpdateValues = ServiceValues & WaitOptions & { readonly rollback?: boolean };
+type UpdateValues = ServiceValues & RegistryOptions & WaitOptions & { readonly rollback?: boolean };
 
 function updateCommand(command: WeftCommand, context: CliContext): void {
-  addWaitOptions(command.passThroughAfterName())
+  addRegistryOptions(addWaitOptions(command.passThroughAfterName()), "service")
     .description("Change a service, and then replace its tasks step by step")
     .usage("[options] SERVICE [--] [COMMAND [ARG…]]")
     .argument("<service>", "Name or ID")
@@ -180,7 +198,7 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
     .addHelpText("after", updateHelp);
   addChangeOptions(command, context.environment).action(
     async (name: string, args: readonly string[], given: UpdateValues) => {
-      const { detach: _, quiet: __, rollback = false, ...changes } = given;
+      const { detach: _, quiet: __, resolveImage: ___, rollback = false, ...changes } = given;
       const hasChanges = Object.keys(changes).length + args.length > 0;
       if (rollback && hasChanges)
         throw new UsageError("conflicting options: --rollback cannot be combined with other changes");
@@ -190,7 +208,12 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       else {
         const { Spec, Version } = await context.client.service(name);
         const spec = changedSpec(Spec, args, changes);
-        const { Warnings } = await context.client.updateService(name, spec, { version: Version });
+        const Registries = await registryAccess(context, [spec.Sandbox?.Command?.Image], given);
+        const { Warnings } = await context.client.updateService(
+          name,
+          { ...spec, Registries },
+          { version: Version },
+        );
         await context.printWarnings(Warnings);
       }
       await context.print(`${name}\n`);
@@ -216,33 +239,10 @@ function rollBackCommand(command: Command, context: CliContext): void {
 }
 
 function logsCommand(command: Command, context: CliContext): void {
-  command
+  addTaskLogOptions(command)
     .description("Print the output of a service's tasks on all nodes")
     .argument("<service>", "Name or ID of a service, or of one task")
-    .option("-f, --follow", "Continue with new output, also of new tasks")
-    .option("--raw", "Do not begin each line with its task's name");
-  addLogOptions(command).action(
-    async (
-      name: string,
-      { follow = false, tail = "all", timestamps, since, raw }: LogsOptions & { readonly raw?: boolean },
-    ) => {
-      const lines = context.client.serviceLogs(name, {
-        follow,
-        since,
-        tail: tail === "all" ? undefined : tail,
-      });
-      const terminals = context.environment.terminals();
-      for await (const line of lines)
-        await write(
-          context.environment[line.Stream],
-          taskOutputLine(line, {
-            timestamps: timestamps === true,
-            isRaw: raw === true,
-            isTerminal: terminals[line.Stream],
-          }),
-        );
-    },
-  );
+    .action((name: string, options: TaskLogOptions) => printTaskLogs(context, [name], options));
 }
 
 function removeCommand(command: Command, context: CliContext): void {

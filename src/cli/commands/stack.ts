@@ -1,8 +1,10 @@
 import { type Command, Option } from "commander";
-import type { Filters, StackChange } from "../../api/index.ts";
-import { stackLabel } from "../../core/index.ts";
+import type { Filters, Service, ServiceSpecInput, StackChange } from "../../api/index.ts";
+import { discoverySocketPath, isDockerSocket, isWeftError, messageOf, stackLabel } from "../../core/index.ts";
+import type { ProjectOptions, Translation } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
+import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import {
   addColumnFilter,
   addListingOptions,
@@ -12,41 +14,54 @@ import {
   listingRenderer,
   withFilter,
 } from "../text/listing.ts";
+import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
+import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /** `weft stack …`. */
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
+  configCommand(command.command("config"), context);
   listCommand(command.command("ls").alias("list"), context);
   servicesCommand(command.command("services"), context);
   tasksCommand(command.command("ps"), context);
+  logsCommand(command.command("logs"), context);
   removeCommand(command.command("rm").aliases(["remove", "down"]), context);
 }
 
-interface DeployOptions extends WaitOptions {
-  readonly composeFile?: string;
+interface DeployOptions extends ProjectOptions, RegistryOptions, WaitOptions {
   readonly prune?: boolean;
+  readonly discoverySocket?: boolean;
 }
 
 function deployCommand(command: Command, context: CliContext): void {
-  addWaitOptions(command)
-    .description("Create or update the networks and services of a Compose file")
+  addWaitOptions(addRegistryOptions(addProjectOptions(command), "stack"))
+    .description("Create or update the services of Compose files, with their networks, secrets and configs")
     .argument("<stack>", "Name, with which the names of the services begin")
-    .option("-c, --compose-file <file>", "Compose file, or - for stdin (default: compose.yaml)", onlyFile)
-    .option("--prune", "Remove the stack's services that are not in the file")
+    .option("--prune", "Remove the stack's services that are not in the files")
+    .option(
+      "--discovery-socket",
+      "Mount weft's read-only socket for Traefik and Prometheus in place of Docker's",
+    )
     .action(async (name: string, options: DeployOptions) => {
-      const { readComposeFile } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
-      const { spec, warnings, errors } = await readComposeFile(
-        options.composeFile ?? "compose.yaml",
-        name,
-        context.environment,
-      );
-      await context.printWarnings(warnings);
-      for (const error of errors) await context.printError(error);
-      if (errors.length > 0) throw new ExitError(1);
-      await printChanges(context, await context.client.deployStack(name, { ...spec, Prune: options.prune }));
+      const { spec, places } = await translate(context, name, options);
+      if (options.discoverySocket === true)
+        spec.Services = spec.Services.map(
+          replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
+        );
+      const images = spec.Services.map(({ Sandbox }) => Sandbox?.Command?.Image);
+      const request = {
+        ...spec,
+        Registries: await registryAccess(context, images, options),
+        Prune: options.prune,
+      };
+      const changes = await context.client.deployStack(name, request).catch((cause: unknown) => {
+        const place = isWeftError(cause) ? places.get(cause.message.split(":")[0] ?? "") : undefined;
+        throw place === undefined ? cause : new ExitError(1, `${place}: ${messageOf(cause)}`, { cause });
+      });
+      await printChanges(context, changes);
       await waitForServices(
         context,
         spec.Services.map(({ Name }) => Name),
@@ -55,9 +70,47 @@ function deployCommand(command: Command, context: CliContext): void {
     });
 }
 
-function onlyFile(file: string, former: string | undefined): string {
-  if (former === undefined) return file;
-  throw new UsageError("weft reads only one Compose file: merge the files with `docker stack config`");
+function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => ServiceSpecInput {
+  return (spec) => {
+    const { Command } = spec.Sandbox ?? {};
+    const Mounts = Command?.Mounts?.map((mount) =>
+      isDockerSocket(mount.Source ?? "") ? { ...mount, Source: path } : mount,
+    );
+    return { ...spec, Sandbox: { ...spec.Sandbox, Command: { ...Command, Mounts } } };
+  };
+}
+
+function configCommand(command: Command, context: CliContext): void {
+  addProjectOptions(command)
+    .description("Check Compose files, and print them as one file with the values of their variables")
+    .action(async (options: ProjectOptions) =>
+      context.print((await translate(context, undefined, options)).text()),
+    );
+}
+
+function addProjectOptions(command: Command): Command {
+  return command
+    .option(
+      "-c, --compose-file <file>",
+      "Compose file, or - for stdin; later ones change earlier ones (default: compose.yaml)",
+      collect,
+    )
+    .option("--env-file <file>", "File with variables (default: .env beside the first Compose file)", collect)
+    .option("--profile <name>", "Include the services of this profile", collect);
+}
+
+/** Reads Compose files, and prints what the user has to know about them. Throws ExitError 1 if they have a mistake. */
+async function translate(
+  context: CliContext,
+  stack: string | undefined,
+  options: ProjectOptions,
+): Promise<Translation> {
+  const { readComposeFiles } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
+  const translation = await readComposeFiles(stack, options, context.environment);
+  await context.printWarnings(translation.warnings);
+  for (const error of translation.errors) await context.printError(error);
+  if (translation.errors.length > 0) throw new ExitError(1);
+  return translation;
 }
 
 const stackListing: Listing<{ readonly Name: string; readonly Services: number }> = {
@@ -108,6 +161,23 @@ function tasksCommand(command: Command, context: CliContext): void {
     );
 }
 
+function logsCommand(command: Command, context: CliContext): void {
+  addTaskLogOptions(command)
+    .description("Print the output of a stack's tasks on all nodes")
+    .argument("<stack>", "Name")
+    .action(async (name: string, options: TaskLogOptions) => {
+      const services = (await servicesOf(context, name)).map(({ Spec }) => Spec.Name);
+      await printTaskLogs(context, services, options);
+    });
+}
+
+/** Throws ExitError 1 if the stack has no service. */
+async function servicesOf({ client }: CliContext, stack: string): Promise<readonly Service[]> {
+  const services = await client.services({ filters: { label: [`${stackLabel}=${stack}`] } });
+  if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${stack}`); // Docker's words
+  return services;
+}
+
 /** Prints the items of a stack that pass the user's filters. */
 async function printParts<Item>(
   context: CliContext,
@@ -118,15 +188,14 @@ async function printParts<Item>(
 ): Promise<void> {
   const render = listingRenderer(listing, options);
   const label = [`${stackLabel}=${stack}`];
-  const services = await context.client.services({ filters: { label } });
-  if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${stack}`); // Docker's words
+  const services = await servicesOf(context, stack);
   await context.print(render(await find(withFilter(options, "label", label)), context.environment.now()));
   await context.printWarnings(services.flatMap(({ ClosedPorts }) => ClosedPorts));
 }
 
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove stacks with their services, tasks and networks")
+    .description("Remove stacks with their services, networks, secrets and configs; volumes stay")
     .argument("<stack...>", "Names")
     .addOption(new Option("-d, --detach").hideHelp()) // Docker's users write --detach=false, which is what weft does
     .action((names: readonly string[], { detach }: WaitOptions) => {

@@ -1,68 +1,48 @@
-import { dirname, resolve } from "node:path";
-import { text as readStream } from "node:stream/consumers";
-import { type Document, LineCounter, parseDocument, visit } from "yaml";
 import { ServiceSpec, type StackSpecInput } from "../../api/index.ts";
-import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { readUserFile } from "../options/user-file.ts";
-import { ComposeValue, type Remark } from "./compose-value.ts";
+import { composeText, type Place, type Remark } from "./compose-node.ts";
+import { ComposeValue } from "./compose-value.ts";
 import { declarationsOf, type StackOrigin } from "./declarations.ts";
-import { sessionOf } from "./service.ts";
+import { type ProjectOptions, readProject } from "./project.ts";
+import { serviceOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
-/** A Compose file as a request. Each warning and each error begins with `FILE:LINE`. */
+/** Compose files as a request. Each warning and each error begins with `FILE:LINE`. */
 export interface Translation {
   /** Incomplete if there are errors. */
   readonly spec: StackSpecInput;
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
+  /** `FILE:LINE` of each part of the stack, by the words with which the daemon's errors begin, such as `service shop_db`. */
+  readonly places: ReadonlyMap<string, string>;
+  /** Returns the files as one file, with the values of their variables. */
+  text(): string;
 }
 
-/** Reads a Compose file, or standard input for the path `-`. Throws if the file cannot be read. */
-export async function readComposeFile(
-  path: string,
-  stack: string,
+/** Reads a stack's Compose files. Without a name for the stack, the file's name counts. Throws if a file cannot be read. */
+export async function readComposeFiles(
+  stack: string | undefined,
+  options: ProjectOptions,
   environment: Pick<CliEnvironment, "cwd" | "env" | "stdin">,
 ): Promise<Translation> {
-  const file = resolve(environment.cwd(), path);
-  const text = path === "-" ? await readStream(environment.stdin) : readUserFile(file).toString();
-  const lineCounter = new LineCounter();
-  const document = parseDocument(text, { lineCounter, merge: true, prettyErrors: false });
-  const remarks = yamlErrors(document);
-  const variables = environment.env;
-  const root = new ComposeValue(
-    { document, variables, remark: (one) => remarks.push(one) },
-    document.contents,
-  );
-  const spec =
-    remarks.length > 0 ? { Services: [] } : stackOf(root, { stack, folder: dirname(file), variables });
-  const lines = (wanted: Remark["level"]) =>
-    remarks
-      .filter(({ level }) => level === wanted)
-      .sort((a, b) => a.offset - b.offset)
-      .map(
-        (one) => `${path === "-" ? "stdin" : path}:${lineCounter.linePos(one.offset).line || 1}: ${one.text}`,
-      );
-  return { spec, warnings: [...new Set(lines("warning"))], errors: lines("error") };
+  const remarks: Remark[] = [];
+  const places = new Map<string, string>();
+  const remark = (one: Remark) => void remarks.push(one);
+  const { root, variables } = await readProject(options, environment, remark);
+  const file = new ComposeValue(root, remark);
+  const declare = (part: string, value: ComposeValue) => void places.set(part, placeText(value.place));
+  const name = stack ?? file.get("name")?.text() ?? "stack";
+  const spec = remarks.length > 0 ? { Services: [] } : stackOf(file, { stack: name, variables, declare });
+  const lines = (wanted: Remark["level"]) => {
+    const found = remarks.filter(({ level }) => level === wanted);
+    found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
+    return [...new Set(found.map((one) => `${placeText(one)}: ${one.text}`))];
+  };
+  return { spec, warnings: lines("warning"), errors: lines("error"), places, text: () => composeText(root) };
 }
 
-function yamlErrors(document: Document): Remark[] {
-  const found = [...document.errors, ...document.warnings].map(({ pos: [offset], message }) => ({
-    offset,
-    message,
-  }));
-  try {
-    if (found.length === 0) document.toJS(); // throws for an alias without an anchor, and for aliases that multiply without end
-  } catch (error) {
-    let offset = 0;
-    visit(document, {
-      Alias(_key, alias) {
-        if (alias.resolve(document) === undefined) offset ||= alias.range?.[0] ?? 0;
-      },
-    });
-    found.push({ offset, message: messageOf(error) });
-  }
-  return found.map(({ offset, message }) => ({ level: "error", offset, text: `invalid YAML: ${message}` }));
+function placeText({ file, line }: Place): string {
+  return `${file}:${line}`;
 }
 
 function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
@@ -71,13 +51,14 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
   if (name?.text() !== origin.stack) name?.warn(`weft ignores this key: the stack's name is ${origin.stack}`);
   const declarations = declarationsOf(file, origin);
   const Services = (file.get("services")?.entries() ?? []).map(([key, service]) => {
-    const spec = sessionOf(key, service, declarations);
+    const spec = serviceOf(key, service, declarations);
+    origin.declare(`service ${spec.Name}`, service);
     const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon checks this too, but knows no lines
     if (issue !== undefined) service.refuse(`${issue.path.join(".")}: ${issue.message}`);
     return spec;
   });
   if (Services.length === 0) file.refuse("it has no services");
-  for (const value of file.unread()) reportUnsupported(value);
+  reportUnsupported(file.unread());
 
   const used = new Set(
     Services.flatMap(({ Sandbox }) => Sandbox?.Networks ?? []).map(({ Network }) => Network),
@@ -88,5 +69,7 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
   const Networks = [...declarations.networks.values()].flatMap(({ request }) =>
     request && used.has(request.Name) ? request : [],
   );
-  return { Networks, Services };
+  const Secrets = [...declarations.secrets.values()].flatMap(({ request }) => request ?? []);
+  const Configs = [...declarations.configs.values()].flatMap(({ request }) => request ?? []);
+  return { Networks, Secrets, Configs, Services };
 }

@@ -1,22 +1,6 @@
-import { type Document, isAlias, isMap, isNode, isScalar, isSeq } from "yaml";
 import { messageOf, parseByteSize, parseDuration } from "../../core/index.ts";
 import { splitAtEquals } from "../weft-command.ts";
-import { interpolate, type Variables } from "./interpolate.ts";
-
-/** What the user has to know about a place in a Compose file. */
-export interface Remark {
-  readonly level: "error" | "warning";
-  /** Characters from the start of the file. */
-  readonly offset: number;
-  readonly text: string;
-}
-
-/** What all values of one file share. */
-export interface ComposeSource {
-  readonly document: Document;
-  readonly variables: Variables;
-  readonly remark: (remark: Remark) => void;
-}
+import type { ComposeNode, Place, Remark } from "./compose-node.ts";
 
 /**
  * A value in a Compose file. It remembers which of its keys were read, so no key can be ignored in silence. A wrong value leads to a
@@ -25,26 +9,25 @@ export interface ComposeSource {
 export class ComposeValue {
   /** The keys that lead to this value. */
   readonly path: readonly string[];
-  readonly #source: ComposeSource;
-  readonly #node: unknown;
-  readonly #offset: number;
+  readonly #node: ComposeNode;
+  readonly #report: (remark: Remark) => void;
   #members: Map<string, ComposeValue> | undefined;
   #items: readonly ComposeValue[] | undefined;
   #isRead = false;
   #isRefused = false;
 
-  /** `place` is the node whose line remarks name. */
-  constructor(source: ComposeSource, node: unknown, path: readonly string[] = [], place = node) {
+  constructor(node: ComposeNode, report: (remark: Remark) => void, path: readonly string[] = []) {
     this.path = path;
-    this.#source = source;
-    this.#node = isAlias(node) ? node.resolve(source.document) : node;
-    this.#offset = (isNode(place) ? place.range?.[0] : undefined) ?? 0;
+    this.#node = node;
+    this.#report = report;
   }
 
-  get form(): "mapping" | "list" | "text" | "nothing" {
-    if (isMap(this.#node)) return "mapping";
-    if (isSeq(this.#node)) return "list";
-    return isScalar(this.#node) && this.#node.value !== null ? "text" : "nothing";
+  get form(): ComposeNode["form"] {
+    return this.#node.form;
+  }
+
+  get place(): Place {
+    return this.#node.place;
   }
 
   /** Reports an error. Later errors of the same value only follow from the first one. */
@@ -72,8 +55,8 @@ export class ComposeValue {
 
   /** Returns the items of a list. Another value counts as a list with one item. */
   items(): readonly ComposeValue[] {
-    if (!isSeq(this.#node)) return [this];
-    this.#items ??= this.#node.items.map((item) => new ComposeValue(this.#source, item, this.path));
+    if (this.#node.form !== "list") return [this];
+    this.#items ??= this.#node.items.map((item) => new ComposeValue(item, this.#report, this.path));
     return this.#items;
   }
 
@@ -87,12 +70,17 @@ export class ComposeValue {
     ];
   }
 
-  /** Replaces the variables in the value's text, and passes the text to `read`. What `read` throws becomes a remark. */
+  /** Passes the value's text to `read`. What `read` throws becomes a remark. */
   parse<T>(read: (text: string) => T): T | undefined {
-    if (!isScalar(this.#node)) return this.refuse(`it should be a single value, and no ${this.form}`);
-    const onUnset = (name: string) => this.warn(`variable ${name} is not set, so it counts as empty`);
+    const node = this.#node;
+    if (node.form === "list" || node.form === "mapping")
+      return this.refuse(`it should be a single value, and no ${node.form}`);
+    const { text, remarks = [] } = node.form === "text" ? node : { text: "" };
+    for (const remark of remarks)
+      if (remark.level === "warning") this.warn(remark.text);
+      else return this.refuse(remark.text);
     try {
-      return read(interpolate(this.#node.source ?? "", this.#source.variables, onUnset)); // as written: 1.10 is not 1.1
+      return read(text);
     } catch (error) {
       return this.refuse(messageOf(error));
     }
@@ -138,6 +126,15 @@ export class ComposeValue {
     );
   }
 
+  /** Reads the permissions of a file. Docker prints them in decimal, and people write them in octal. */
+  mode(): number | undefined {
+    return this.#expect("a file's mode, such as 0440", (text) => {
+      const isDecimal = /^[1-9]\d*$/.test(text) && Number(text) <= 0o777;
+      const octal = /^(?:0o)?([0-7]{1,5})$/.exec(text)?.[1];
+      return isDecimal ? Number(text) : octal === undefined ? undefined : Number.parseInt(octal, 8);
+    });
+  }
+
   bytes(): number | undefined {
     return this.#expect("a size, such as 512m", parseByteSize);
   }
@@ -152,27 +149,18 @@ export class ComposeValue {
   }
 
   #remark(level: Remark["level"], reason: string): void {
-    this.#source.remark({
-      level,
-      offset: this.#offset,
-      text: `${this.path.join(".") || "the file"}: ${reason}`,
-    });
+    this.#report({ ...this.place, level, text: `${this.path.join(".") || "the file"}: ${reason}` });
   }
 
-  /** The key `<<` adds the members of other mappings, but replaces none (yaml.org/type/merge.html). */
   #mapping(): ReadonlyMap<string, ComposeValue> {
-    if (this.#members !== undefined) return this.#members;
-    const members = new Map<string, ComposeValue>();
-    if (this.form === "list" || this.form === "text") this.refuse("it should have keys with values");
-    for (const { key, value } of isMap(this.#node) ? this.#node.items : []) {
-      const name = String(isScalar(key) ? key.source : key);
-      if (name !== "<<") members.set(name, new ComposeValue(this.#source, value, [...this.path, name], key));
-      else
-        for (const other of new ComposeValue(this.#source, value, this.path).items())
-          for (const [merged, member] of other.#mapping())
-            if (!members.has(merged)) members.set(merged, member);
-    }
-    this.#members = members;
-    return members;
+    const node = this.#node;
+    if (node.form === "list" || node.form === "text") this.refuse("it should have keys with values");
+    this.#members ??= new Map(
+      Array.from(node.form === "mapping" ? node.members : [], ([name, member]) => [
+        name,
+        new ComposeValue(member, this.#report, [...this.path, name]),
+      ]),
+    );
+    return this.#members;
   }
 }

@@ -1,5 +1,8 @@
-// The networks and volumes at the top of a Compose file (compose-spec, 06-networks.md and 07-volumes.md).
-import type { StackSpecInput } from "../../api/index.ts";
+// The networks, volumes, configs and secrets at the top of a Compose file (compose-spec, 06-networks.md to 09-secrets.md).
+import type { SecretCreate, StackSpecInput } from "../../api/index.ts";
+import { stackLabel } from "../../core/index.ts";
+import type { Mount } from "../options/mounts.ts";
+import { readUserFile } from "../options/user-file.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Variables } from "./interpolate.ts";
 
@@ -11,47 +14,119 @@ export interface DeclaredNetwork {
   readonly request?: NonNullable<StackSpecInput["Networks"]>[number];
 }
 
-/** Where a Compose file is deployed from, and as which stack. */
+/** A volume that services can name. */
+interface DeclaredVolume {
+  /** The name on the nodes. */
+  readonly name: string;
+  /** Undefined for an external volume. */
+  readonly settings: Mount["Volume"];
+  /** Its key `driver`, if that is not `local`. Only a service that has the volume makes this a mistake. */
+  readonly foreignDriver: ComposeValue | undefined;
+}
+
+/** A secret or a config that services can name. */
+interface DeclaredSecret {
+  /** The name in the cluster. */
+  readonly name: string;
+  /** Absent for an external one. */
+  readonly request?: SecretCreate;
+}
+
+/** As which stack Compose files are deployed. */
 export interface StackOrigin {
   readonly stack: string;
-  /** The folder in which relative paths begin. */
-  readonly folder: string;
   readonly variables: Variables;
+  /** Notes where the files have a part of the stack, such as `network shop_back`. */
+  readonly declare: (part: string, value: ComposeValue) => void;
 }
 
 /** What the services of a file can refer to. The maps have the file's keys. */
 export interface Declarations extends StackOrigin {
   readonly networks: ReadonlyMap<string, DeclaredNetwork>;
-  /** The names that the volumes have in the engines. */
-  readonly volumes: ReadonlyMap<string, string>;
+  readonly volumes: ReadonlyMap<string, DeclaredVolume>;
+  readonly secrets: ReadonlyMap<string, DeclaredSecret>;
+  readonly configs: ReadonlyMap<string, DeclaredSecret>;
 }
 
-/** Reads a file's networks and volumes. The network `default` needs no declaration. */
+/** Reads what a file declares. The network `default` needs no declaration. */
 export function declarationsOf(file: ComposeValue, origin: StackOrigin): Declarations {
   const { stack } = origin;
-  const networks = new Map([["default", networkOf(stack, "default")]]);
-  for (const [key, network] of file.get("networks")?.entries() ?? [])
-    networks.set(key, networkOf(stack, key, network));
-  const volumes = new Map<string, string>();
-  for (const [key, volume] of file.get("volumes")?.entries() ?? []) {
-    volume.get("driver")?.oneOf("local");
-    volumes.set(key, identityOf(stack, key, volume).name);
-  }
-  return { ...origin, networks, volumes };
+  const each = <Part extends { readonly name: string }>(
+    kind: string,
+    read: (key: string, value: ComposeValue) => Part,
+  ) =>
+    (file.get(`${kind}s`)?.entries() ?? []).map(([key, value]) => {
+      const part = read(key, value);
+      origin.declare(`${kind} ${part.name}`, value);
+      return [key, part] as const;
+    });
+  return {
+    ...origin,
+    networks: new Map([
+      ["default", networkOf(stack, "default")],
+      ...each("network", (key, value) => networkOf(stack, key, value)),
+    ]),
+    volumes: new Map(each("volume", (key, value) => volumeOf(stack, key, value))),
+    secrets: new Map(each("secret", (key, value) => secretOf(origin, key, value))),
+    configs: new Map(each("config", (key, value) => secretOf(origin, key, value))),
+  };
+}
+
+function volumeOf(stack: string, key: string, volume: ComposeValue): DeclaredVolume {
+  const { isExternal, name } = identityOf(stack, key, volume);
+  const driver = volume.get("driver");
+  const { size, ...Options } = volume.get("driver_opts")?.record() ?? {};
+  const settings = { Options, Labels: { ...volume.get("labels")?.record(), [stackLabel]: stack } };
+  const isLocal = isExternal || driver === undefined || ["local", ""].includes(driver.text());
+  if (size !== undefined && isLocal)
+    volume.get("driver_opts")?.warn("weft ignores the option size: a volume can use its whole disk");
+  return { name, settings: isExternal ? undefined : settings, foreignDriver: isLocal ? undefined : driver };
+}
+
+function secretOf({ stack, variables }: StackOrigin, key: string, secret: ComposeValue): DeclaredSecret {
+  const { isExternal, name } = identityOf(stack, key, secret);
+  const Labels = secret.get("labels")?.record() ?? {};
+  const sources = {
+    file: readUserFile,
+    content: (text: string) => Buffer.from(text),
+    environment: (variable: string) => {
+      const value = variables[variable];
+      if (value === undefined) throw new Error(`variable ${variable} is not set`);
+      return Buffer.from(value);
+    },
+  };
+  const given = Object.entries(sources).flatMap(([source, read]) => {
+    const value = secret.get(source);
+    return value === undefined ? [] : [() => value.parse(read)];
+  });
+  if (isExternal) return { name };
+  if (given.length !== 1) secret.refuse("it needs exactly one of file, content, environment and external");
+  return { name, request: { Name: name, Labels, Data: given[0]?.()?.toString("base64") ?? "" } };
 }
 
 function identityOf(stack: string, key: string, value?: ComposeValue) {
   const external = value?.get("external");
   const hasOldForm = external?.form === "mapping"; // external: { name: … }
   const isExternal = hasOldForm || external?.flag() === true;
+  if (isExternal) value?.entries(); // as with Docker, its other keys only describe what exists
   const name = (hasOldForm ? external : value)?.get("name")?.text();
   return { isExternal, name: name ?? (isExternal ? key : `${stack}_${key}`) };
 }
 
 function networkOf(stack: string, key: string, network?: ComposeValue): DeclaredNetwork {
   const { isExternal, name } = identityOf(stack, key, network);
-  const Driver = network?.get("driver")?.oneOf("overlay");
+  const driver = network?.get("driver");
   if (isExternal) return { name };
+  const isBridge = driver?.oneOf("overlay", "bridge") === "bridge";
+  const given = network?.get("driver_opts");
+  // Docker encrypts whatever the value is.
+  const Options = /^(yes|on)$/i.test(given?.record().encrypted ?? "")
+    ? { ...given?.record(), encrypted: "true" }
+    : given?.record();
+  if (isBridge)
+    driver?.warn(
+      `weft makes an overlay network instead${Options ? ", without the driver_opts" : ""}: tasks may be on any node`,
+    );
   const attachable = network?.get("attachable");
   if (attachable?.flag() === false)
     attachable.warn("weft ignores this key: containers can join every overlay network");
@@ -59,10 +134,9 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
   const pools = ipam?.get("config")?.items();
   const request = {
     Name: name,
-    Driver,
     EnableIPv6: network?.get("enable_ipv6")?.flag(),
     Internal: network?.get("internal")?.flag(),
-    Options: network?.get("driver_opts")?.record(),
+    Options: isBridge ? undefined : Options,
     Labels: network?.get("labels")?.record(),
     IPAM: ipam && {
       Driver: ipam.get("driver")?.oneOf("default"),

@@ -1,1 +1,2 @@
-export { readComposeFile } from "./compose-file.ts";
+export { readComposeFiles, type Translation } from "./compose-file.ts";
+export type { ProjectOptions } from "./project.ts";

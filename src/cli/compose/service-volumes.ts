@@ -1,54 +1,108 @@
-import { homedir } from "node:os";
-import { resolve } from "node:path";
-import type { TaskImage } from "../../api/index.ts";
-import { tmpfsMount } from "../options/mounts.ts";
+// The keys of a Compose file's service that put files into its containers.
+
+import type { ServiceSpecInput } from "../../api/index.ts";
+import { deviceOf, type Mount, mountOptionsOf, tmpfsMount } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 
-/** Reads a service's keys `volumes` and `tmpfs`. `Volumes` are those of a container engine. */
-export function mountsOf(service: ComposeValue, { folder, volumes }: Declarations) {
-  const Mounts = service.get("tmpfs")?.texts().map(tmpfsMount) ?? [];
-  const Volumes: TaskImage["Volumes"] = [];
-  for (const item of service.get("volumes")?.items() ?? []) {
-    const { type, source, ...place } = item.form === "mapping" ? longForm(item) : shortForm(item);
-    if (!place.Target.startsWith("/")) item.refuse("its target should be an absolute path");
-    if (type === "tmpfs") {
-      const size = item.get("tmpfs")?.get("size")?.bytes();
-      Mounts.push({
-        Type: type,
-        Source: source,
-        ...place,
-        Options: size === undefined ? [] : [`size=${size}`],
-      });
-    } else if (type === "bind") {
-      if (source === "") item.refuse("a bind mount needs a source");
-      Mounts.push({ Type: type, Source: resolve(folder, source.replace(/^~(?=\/|$)/, homedir)), ...place });
-    } else if (type === "volume") {
-      const Source = source === "" ? "" : volumes.get(source);
-      if (service.get("image") === undefined)
-        item.refuse("a volume needs an image: for a folder, write its path");
-      else if (Source === undefined) item.refuse(`undefined volume ${source}: add it to the file's volumes`);
-      else if (Source === "" && place.ReadOnly) item.refuse("a volume without a source cannot be read-only");
-      else Volumes.push({ Source, ...place });
-    }
-  }
-  return { Mounts, Volumes };
+/** Reads a service's keys `volumes`, `tmpfs` and `shm_size`. */
+export function mountsOf(service: ComposeValue, declarations: Declarations): Mount[] {
+  const shared = service.get("shm_size")?.bytes();
+  const mounts = [
+    ...(service.get("tmpfs")?.texts().map(tmpfsMount) ?? []),
+    ...(shared === undefined ? [] : [tmpfsMount(`/dev/shm:size=${shared},mode=1777`)]),
+    ...(service.get("volumes")?.items() ?? []).flatMap((item) => mountOf(item, declarations) ?? []),
+  ];
+  const plain = (path = "") => path.replace(/(?<=.)\/+$/, ""); // another spelling must not replace the tasks
+  const byTarget = new Map(mounts.map((mount) => [plain(mount.Target), mount])); // as with Compose, the last one counts
+  return Array.from(byTarget, ([Target, mount]) => ({
+    ...mount,
+    ...(mount.Source && { Source: plain(mount.Source) }),
+    Target,
+  }));
 }
 
-function longForm(item: ComposeValue) {
-  const type = item.get("type")?.oneOf("volume", "bind", "tmpfs") ?? "volume";
+function mountOf(item: ComposeValue, { volumes }: Declarations): Mount | undefined {
+  const mount = item.form === "mapping" ? longForm(item) : item.parse(shortForm);
+  if (mount === undefined) return undefined;
+  const { Type, Source = "", Target, ReadOnly } = mount;
+  if (!Target.startsWith("/")) return item.refuse("its target should be an absolute path");
+  if (Type === "bind" && Source === "") return item.refuse("a bind mount needs a source");
+  if (Type !== "volume") return mount;
+  if (Source === "") return ReadOnly ? item.refuse("a volume without a source cannot be read-only") : mount;
+  const declared = volumes.get(Source);
+  if (declared === undefined) return item.refuse(`undefined volume ${Source}: add it to the file's volumes`);
+  declared.foreignDriver?.refuse(
+    "weft has only the volume driver local: mount the storage on each node, or use driver_opts with type nfs",
+  );
+  return { ...mount, Source: declared.name, Volume: declared.settings };
+}
+
+function longForm(item: ComposeValue): Mount {
+  const Type = item.get("type")?.oneOf("volume", "bind", "tmpfs") ?? "volume";
+  const [bind, volume, tmpfs] = [item.get("bind"), item.get("volume"), item.get("tmpfs")];
+  item.get("consistency"); // only Docker for Mac had a use for it
+  const size = tmpfs?.get("size")?.bytes();
+  const mode = tmpfs?.get("mode")?.mode();
+  const Options = {
+    bind: [bind?.get("propagation")?.text(), bind?.get("selinux")?.text()],
+    volume: [volume?.get("nocopy")?.flag() ? "nocopy" : undefined],
+    tmpfs: [
+      size === undefined ? undefined : `size=${size}`,
+      mode === undefined ? undefined : `mode=${mode.toString(8)}`,
+    ],
+  }[Type].filter((option) => option !== undefined);
   return {
-    type,
-    source: item.get("source")?.text() ?? "",
+    Type,
+    Source: item.get("source")?.text() ?? "",
     Target: item.get("target")?.text() ?? "",
     ReadOnly: item.get("read_only")?.flag() ?? false,
-    ...(type === "bind" && { CreateSource: item.get("bind")?.get("create_host_path")?.flag() }),
+    Options,
+    ...(Type === "bind" && { CreateSource: bind?.get("create_host_path")?.flag() }),
   };
 }
 
-function shortForm(item: ComposeValue): ReturnType<typeof longForm> {
-  const [whole, source = "", Target = "", access] =
-    /^(?:([^:]+):)?([^:]+)(?::(ro|rw))?$/.exec(item.text()) ?? [];
-  if (whole === undefined) item.refuse("it should be [SOURCE:]TARGET[:ro|rw]");
-  return { type: /^[./~]/.test(source) ? "bind" : "volume", source, Target, ReadOnly: access === "ro" };
+function shortForm(text: string): Mount {
+  const [whole, Source = "", Target = "", options = ""] =
+    /^(?:([^:]+):)?([^:]+)(?::([^:]*))?$/.exec(text) ?? [];
+  if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:OPTIONS]");
+  const Type = Source.startsWith("/") ? "bind" : "volume";
+  return { Type, Source, Target, ...mountOptionsOf(Type, options) };
+}
+
+/** Reads a service's key `devices`. */
+export function devicesOf(devices: ComposeValue | undefined) {
+  return devices?.items().flatMap((item) => {
+    if (item.form !== "mapping") return item.parse(deviceOf) ?? [];
+    const Source = item.get("source")?.text() ?? "";
+    return {
+      Source,
+      Target: item.get("target")?.text() ?? Source,
+      Permissions: item.get("permissions")?.text(),
+    };
+  });
+}
+
+/** Reads a service's key `secrets` or `configs`. */
+export function secretsOf(
+  service: ComposeValue,
+  key: "secrets" | "configs",
+  declarations: Declarations,
+): ServiceSpecInput["Secrets"] {
+  return service
+    .get(key)
+    ?.items()
+    .flatMap((item) => {
+      const long = item.form === "mapping" ? item : undefined;
+      const source = (long === undefined ? item : long.get("source"))?.text() ?? "";
+      const file = {
+        Target: long?.get("target")?.text() ?? source,
+        Uid: long?.get("uid")?.count(),
+        Gid: long?.get("gid")?.count(),
+        Mode: long?.get("mode")?.mode(),
+      };
+      const Name = declarations[key].get(source)?.name;
+      if (Name !== undefined) return { Name, ...file };
+      return item.refuse(`undefined ${key.slice(0, -1)} ${source}: add it to the file's ${key}`) ?? [];
+    });
 }

@@ -1,66 +1,57 @@
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
+import { parseImageName } from "../../images/registry/index.ts";
 import { publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
+import { deploymentOf } from "./service-deploy.ts";
 import { healthOf, processOf, wordsOf } from "./service-process.ts";
-import { mountsOf } from "./service-volumes.ts";
+import { mountsOf, secretsOf } from "./service-volumes.ts";
 
 type SandboxFields = NonNullable<ServiceSpecInput["Sandbox"]>;
 
 /** Translates the service `key` of a Compose file (compose-spec, 05-services.md and deploy.md). */
-export function sessionOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
-  const image = service.get("image")?.text();
-  const Entrypoint = wordsOf(service.get("entrypoint"));
-  const command = wordsOf(service.get("command")) ?? [];
-  const Args = image === undefined ? [...(Entrypoint ?? []), ...command] : command;
-  if (image === undefined && Args.length === 0) service.refuse("it needs an image or a command");
-  // The command was meant for the built image, and must not run on the files of a node.
-  if (image === undefined)
-    service.get("build")?.refuse("weft builds no images: build it, and name it with image");
-  const { Mounts, Volumes } = mountsOf(service, declarations);
+export function serviceOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
+  const networks = networksOf(key, service, declarations);
+  const ports = service.get("ports");
+  const Ports = ports?.items().flatMap(portsOf);
+  const isOnHost = networks.NetworkMode === "host";
+  if (isOnHost) ports?.warn("weft ignores this key: on the host's network, the program's own ports are open");
   return {
     Name: `${declarations.stack}_${key}`,
-    ...deploymentOf(service.get("deploy")),
-    Image: image === undefined ? undefined : { Name: image, Entrypoint, Volumes },
+    ...deploymentOf(service),
+    Secrets: secretsOf(service, "secrets", declarations),
+    Configs: secretsOf(service, "configs", declarations),
     Health: healthOf(service.get("healthcheck")),
-    Ports: service.get("ports")?.items().flatMap(portsOf),
+    Ports: isOnHost ? [] : Ports,
     Sandbox: {
       ...sandboxOf(service),
-      ...networksOf(key, service, declarations),
-      Command: { ...processOf(service, declarations), Args, Mounts },
+      ...networks,
+      Command: {
+        ...rootOf(service),
+        Entrypoint: wordsOf(service.get("entrypoint")),
+        Args: wordsOf(service.get("command")),
+        ...processOf(service, declarations),
+        Mounts: mountsOf(service, declarations),
+      },
     },
   };
 }
 
-function deploymentOf(deploy: ComposeValue | undefined): Omit<ServiceSpecInput, "Name"> {
-  const update = deploy?.get("update_config");
-  const restart = deploy?.get("restart_policy");
-  return {
-    Mode: deploy?.get("mode")?.oneOf("replicated", "global"),
-    Replicas: deploy?.get("replicas")?.count(),
-    Labels: deploy?.get("labels")?.record(),
-    EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),
-    Constraints: deploy?.get("placement")?.get("constraints")?.texts(),
-    Update: update && {
-      Parallelism: update.get("parallelism")?.count(),
-      Delay: update.get("delay")?.seconds(),
-      Order: update.get("order")?.oneOf("stop-first", "start-first"),
-      FailureAction: update.get("failure_action")?.oneOf("pause", "continue", "rollback"),
-      Monitor: update.get("monitor")?.seconds(),
-    },
-    Restart: restart && {
-      Condition: restart.get("condition")?.oneOf("any", "on-failure", "none"),
-      Delay: restart.get("delay")?.seconds(),
-      MaxAttempts: restart.get("max_attempts")?.count(),
-    },
-  };
+/** A command without an image must not run on the files of a node by accident. */
+function rootOf(service: ComposeValue) {
+  const [image, rootfs] = [service.get("image"), service.get("x-weft-rootfs")];
+  if (image !== undefined) rootfs?.refuse("a service cannot have both an image and a rootfs");
+  else if (rootfs === undefined && service.get("build") !== undefined)
+    service.get("build")?.refuse("weft builds no images: build it, and name it with image");
+  else if (rootfs === undefined)
+    service.refuse("it needs an image, or x-weft-rootfs: / to run a program of the nodes");
+  const Image = image?.parse((name) => parseImageName(name) && name);
+  return { Image, Rootfs: rootfs?.text() };
 }
 
 function sandboxOf(service: ComposeValue): SandboxFields {
   const grace = service.get("stop_grace_period")?.seconds();
   const hosts = service.get("extra_hosts")?.pairs();
-  service.get("logging")?.get("driver")?.oneOf("json-file", "local");
-  const log = service.get("logging")?.get("options");
   return {
     Labels: service.get("labels")?.record(),
     Hostname: service.get("hostname")?.text(),
@@ -72,7 +63,19 @@ function sandboxOf(service: ComposeValue): SandboxFields {
     Sysctls: service.get("sysctls")?.record(),
     StopSignal: service.get("stop_signal")?.text(),
     StopTimeout: grace && Math.ceil(grace),
-    LogConfig: log && { MaxSize: log.get("max-size")?.bytes(), MaxFile: log.get("max-file")?.count() },
+    LogConfig: loggingOf(service.get("logging")),
+  };
+}
+
+function loggingOf(logging: ComposeValue | undefined): SandboxFields["LogConfig"] {
+  if (logging === undefined) return undefined;
+  const options = logging.get("options");
+  const { "max-size": _, "max-file": __, ...others } = options?.record() ?? {};
+  return {
+    Driver: logging.get("driver")?.text() || undefined,
+    MaxSize: options?.get("max-size")?.bytes(),
+    MaxFile: options?.get("max-file")?.count(),
+    Options: Object.keys(others).length === 0 ? undefined : others,
   };
 }
 
@@ -82,13 +85,26 @@ const networkModes = ["host", "none", "bridge"];
 function networksOf(alias: string, service: ComposeValue, { networks }: Declarations): SandboxFields {
   const given = service.get("networks");
   const mode = service.get("network_mode");
+  // weft names the tasks, but others find the service by this name too.
+  const names = [alias, ...(service.get("container_name")?.texts() ?? [])];
+  for (const link of service.get("links")?.items() ?? []) {
+    const [name, other = name] = link.text().split(":");
+    if (other !== name)
+      link.warn(`weft ignores the name ${other}: add it to the aliases of service ${name} on a network`);
+  }
   if (mode !== undefined) {
+    if (/^(service|container):/.test(mode.text()))
+      return (
+        mode.refuse(
+          "tasks cannot share a network namespace, because each may be on another node: use a network",
+        ) ?? {}
+      );
     given?.refuse("a service cannot have both networks and network_mode");
     return { NetworkMode: mode.oneOf(...networkModes) };
   }
   const endpoint = (key: string, place: ComposeValue, aliases: readonly string[] = []) => {
     if (!networks.has(key)) place.refuse(`undefined network ${key}: add it to the file's networks`);
-    return { Network: networks.get(key)?.name ?? key, Aliases: [...new Set([alias, ...aliases])] };
+    return { Network: networks.get(key)?.name ?? key, Aliases: [...new Set([...names, ...aliases])] };
   };
   const named =
     given?.form === "mapping"
@@ -103,8 +119,18 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
 }
 
 function portsOf(port: ComposeValue): readonly ServicePort[] {
-  if (port.form !== "mapping")
-    return port.parse((text) => publishedPorts(text.replace(/^0\.0\.0\.0:/, ""))) ?? [];
+  const ports = port.form === "mapping" ? longPortOf(port) : undefined; // first, or its keys would count as unsupported
+  const address = port.form === "mapping" ? port.get("host_ip")?.text() : /^(.*):.*:/.exec(port.text())?.[1];
+  if (address !== undefined && address !== "0.0.0.0" && address !== "")
+    return (
+      port.refuse(
+        `a service's port is open on all addresses, so weft does not publish it for ${address}: leave the address out, or the port`,
+      ) ?? []
+    );
+  return ports ?? port.parse((text) => publishedPorts(text.replace(/^(0\.0\.0\.0)?::?/, ""))) ?? [];
+}
+
+function longPortOf(port: ComposeValue): readonly ServicePort[] {
   const Published = port.get("published")?.count() ?? 0;
   const Target = (port.get("target") ?? port.refuse("a port needs a target"))?.count();
   const Protocol = port.get("protocol")?.oneOf("tcp", "udp", "sctp") ?? "tcp";

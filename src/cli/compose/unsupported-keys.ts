@@ -1,30 +1,31 @@
 import type { ComposeValue } from "./compose-value.ts";
 
 const likeDocker = "Docker's stacks ignore it too";
+const onlyWindows = "only Docker on Windows has it";
+
+/** The keys that ask for what weft does anyway, or that only describe something. */
+const needless = ["expose", "ports.name", "ports.app_protocol", "healthcheck.start_interval"];
 
 /** The keys of a service without which it still does its work, and what the user should know about each. */
 const ignored = new Map(
   Object.entries({
     build: "each node needs the finished image",
     depends_on: "all services start at once",
-    restart: "use deploy.restart_policy",
-    container_name: "weft names the tasks",
-    expose: "services on one network reach all ports of each other",
-    links: "services on one network find each other by name",
     cgroup_parent: likeDocker,
-    devices: likeDocker,
     external_links: likeDocker,
     ipc: likeDocker,
     mac_address: likeDocker,
     pid: likeDocker,
-    privileged: likeDocker,
-    security_opt: likeDocker,
-    shm_size: likeDocker,
     userns_mode: likeDocker,
-    "ports.name": "it only describes the port",
-    "ports.app_protocol": "it only describes the port",
-    "healthcheck.start_interval": "weft checks a starting task twice a second",
-    "deploy.resources.reservations": "weft spreads tasks by their number",
+    cgroupns_mode: likeDocker,
+    credential_spec: onlyWindows,
+    isolation: onlyWindows,
+    oom_score_adj: "all tasks have the kernel's default",
+    pull_policy: "each deployment pins the image's digest, and a node pulls what it lacks",
+    "deploy.resources.reservations.generic_resources":
+      "weft reserves only memory and CPUs: choose nodes by a constraint",
+    "deploy.resources.reservations.devices":
+      "weft reserves only memory and CPUs: use the service's key devices",
     "deploy.placement.preferences": "weft spreads tasks over all nodes that fit",
     "deploy.restart_policy.window": "a task that ran for 5 minutes counts as a success",
     "deploy.update_config.max_failure_ratio": "the first failure leads to the failure_action",
@@ -35,23 +36,33 @@ const ignored = new Map(
 /** What to write in place of some keys that are refused. */
 const advice = new Map(
   Object.entries({
-    secrets: "mount a file of the nodes with volumes",
-    configs: "mount a file of the nodes with volumes",
-    extends: "use an anchor of YAML",
-    mem_limit: "use deploy.resources.limits.memory",
-    cpus: "use deploy.resources.limits.cpus",
-    scale: "use deploy.replicas",
+    include: "give each file to stack deploy with its own -c",
+    runtime: "all tasks have the node's usual runtime",
+    volumes_from: "give both services the same named volume",
+    group_add: "a task has one group: write user: USER:GROUP",
+    template_driver: "weft fills in no templates: let the task's program read its variables and secrets",
+    ipv4_address: "tasks get their addresses from the cluster: use the service's name",
+    ipv6_address: "tasks get their addresses from the cluster: use the service's name",
   }),
 );
 
-/** Reports a key that the translation has not read. Keys that begin with `x-` are the user's own (compose-spec, 11-extension.md). */
-export function reportUnsupported(value: ComposeValue): void {
-  const { path } = value;
-  if (path.at(-1)?.startsWith("x-")) return;
-  const isOfService = path[0] === "services";
-  const key = path.slice(isOfService ? 2 : 0).join(".");
-  const reason = isOfService ? ignored.get(key) : undefined;
-  if (reason !== undefined) value.warn(`weft ignores this key: ${reason}`);
-  else
-    value.refuse(`weft does not support this key: ${advice.get(key) ?? "check its spelling, or remove it"}`);
+/**
+ * Reports the keys that the translation has not read. Keys that begin with `x-` are the user's own (compose-spec, 11-extension.md). A
+ * key that weft ignores gets one warning, because a large file may have it in each service.
+ */
+export function reportUnsupported(unread: readonly ComposeValue[]): void {
+  const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");
+  const values = unread.filter(
+    (value) => !value.path.at(-1)?.startsWith("x-") && !needless.includes(keyOf(value)),
+  );
+  for (const value of values.filter((one) => !ignored.has(keyOf(one))))
+    value.refuse(
+      `weft does not support this key: ${advice.get(value.path.at(-1) ?? "") ?? "check its spelling, or remove it"}`,
+    );
+  for (const [key, reason] of ignored) {
+    const [first, ...others] = values.filter((value) => keyOf(value) === key);
+    const more =
+      others.length === 0 ? "" : `, also in ${others.length} more service${others.length === 1 ? "" : "s"}`;
+    first?.warn(`weft ignores this key${more}: ${reason}`);
+  }
 }

@@ -1,28 +1,52 @@
 import { resolve } from "node:path";
-import type { SandboxCreateInput, TaskImage } from "../../api/index.ts";
+import type { SandboxCreateInput } from "../../api/index.ts";
+import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
 
-type Mount = NonNullable<NonNullable<SandboxCreateInput["Command"]>["Mounts"]>[number];
+type CommandFields = NonNullable<SandboxCreateInput["Command"]>;
+/** A mount as a client sends it. */
+export type Mount = NonNullable<CommandFields["Mounts"]>[number];
 
-/** Reads `-v SOURCE:TARGET[:ro]`. SOURCE may be relative to the current directory. Throws UsageError. */
+/** Reads `-v [SOURCE:]TARGET[:OPTIONS]`. SOURCE is a volume's name, or a path with a slash or a dot at its beginning. Throws UsageError. */
 export function volumeMount(text: string, { cwd }: CliEnvironment): Mount {
-  const invalid = (why: string) => new UsageError(`invalid volume ${JSON.stringify(text)}: ${why}`);
-  const [source = "", target = "", options = "", ...more] = text.split(":");
-  if (target === "" || source === "" || more.length > 0) throw invalid("it should be SOURCE:TARGET[:ro]");
-  if (!source.includes("/") && source !== "." && source !== "..")
-    throw invalid(`weft has no named volumes; for a directory, write ./${source}:${target}`);
-  const words = options.split(",").filter((word) => word !== "");
-  const unknown = words.find((word) => word !== "ro" && word !== "rw");
-  if (unknown !== undefined) throw invalid(`unknown option ${JSON.stringify(unknown)}; use ro or rw`);
-  return {
-    Type: "bind",
-    Source: resolve(cwd(), source),
-    Target: target,
-    CreateSource: true,
-    ReadOnly: words.includes("ro"),
-  };
+  const [whole, source = "", Target = "", options = ""] =
+    /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
+  try {
+    if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:ro]");
+    if (!source.includes("/") && !source.startsWith("."))
+      return { Type: "volume", Source: source, Target, ...mountOptionsOf("volume", options) };
+    return {
+      Type: "bind",
+      Source: resolve(cwd(), source),
+      Target,
+      CreateSource: true,
+      ...mountOptionsOf("bind", options),
+    };
+  } catch (error) {
+    throw new UsageError(`invalid volume ${JSON.stringify(text)}: ${messageOf(error)}`);
+  }
+}
+
+/** The options of each type of mount, besides ro and rw. */
+const shortOptions = {
+  bind: ["z", "Z", "private", "rprivate", "slave", "rslave", "shared", "rshared"],
+  volume: ["z", "Z", "nocopy"],
+};
+/** Only Docker for Mac had a use for them. */
+const consistencies = ["cached", "delegated", "consistent"];
+
+/** Reads the options at the end of `SOURCE:TARGET:OPTIONS`. Throws for an unknown one. */
+export function mountOptionsOf(type: "bind" | "volume", text: string): Pick<Mount, "ReadOnly" | "Options"> {
+  const words = text.split(",");
+  const Options = words.filter((word) => !["", "ro", "rw", ...consistencies].includes(word));
+  const unknown = Options.find((word) => !shortOptions[type].includes(word));
+  if (unknown !== undefined)
+    throw new Error(
+      `unknown option ${JSON.stringify(unknown)}; use ro, rw, ${shortOptions[type].join(", ")}`,
+    );
+  return { ReadOnly: words.includes("ro"), ...(Options.length > 0 && { Options }) };
 }
 
 /** Reads `--tmpfs TARGET[:OPTIONS]`. */
@@ -31,50 +55,44 @@ export function tmpfsMount(text: string): Mount {
   return { Type: "tmpfs", Target, ...(options !== undefined && { Options: options.split(",") }) };
 }
 
-/** A mount, or a named volume of a container engine. */
-export type ServiceMount = Mount | TaskImage["Volumes"][number];
-
-/** Reads `-v` of a service, whose SOURCE may also be the name of a volume. Throws UsageError. */
-export function serviceVolumeMount(text: string, environment: CliEnvironment): ServiceMount {
-  const [, Source, Target = "", access] = /^(\w[\w.-]*):([^:]+)(?::(ro|rw))?$/.exec(text) ?? [];
-  return Source === undefined
-    ? volumeMount(text, environment)
-    : { Source, Target, ReadOnly: access === "ro" };
+/** Reads `--device SOURCE[:TARGET][:rwm]`. Throws UsageError. */
+export function deviceOf(text: string): NonNullable<CommandFields["Devices"]>[number] {
+  const [, Source, Target, Permissions = "rwm"] =
+    /^(\/[^:]*)(?::(\/[^:]*))?(?::([rwm]{1,3}))?$/.exec(text) ?? [];
+  if (Source !== undefined) return { Source, Target: Target ?? Source, Permissions };
+  throw new UsageError(
+    `invalid device ${JSON.stringify(text)}: it should be like /dev/net/tun or /dev/sdb:/dev/disk:r`,
+  );
 }
 
 /** The keys of `--mount`, besides type and target, by type. */
-const mountKeys: Readonly<Record<string, readonly string[]>> = {
-  bind: ["source", "readonly"],
-  tmpfs: ["tmpfs-size", "tmpfs-mode"],
-  volume: ["source", "readonly"],
-};
+const mountKeys: ReadonlyMap<string, readonly string[]> = new Map([
+  ["bind", ["source", "readonly", "bind-propagation", "consistency"]],
+  ["tmpfs", ["tmpfs-size", "tmpfs-mode"]],
+  [
+    "volume",
+    ["source", "readonly", "volume-nocopy", "volume-driver", "volume-opt", "volume-label", "consistency"],
+  ],
+]);
 
 /** Docker's other names for keys of `--mount`. */
-const keyAliases: Readonly<Record<string, string>> = {
-  dst: "target",
-  destination: "target",
-  src: "source",
-  ro: "readonly",
-};
+const keyAliases: ReadonlyMap<string, string> = new Map([
+  ["dst", "target"],
+  ["destination", "target"],
+  ["src", "source"],
+  ["ro", "readonly"],
+]);
 
-/** Reads `--mount type=bind,source=…,target=…[,readonly]` or `--mount type=tmpfs,target=…`. Throws UsageError. */
-export function longMount(text: string, environment: CliEnvironment): Mount {
-  const mount = longServiceMount(text, environment);
-  if ("Type" in mount) return mount;
-  throw invalidMount(text, 'unknown type "volume"; use type=bind or type=tmpfs');
-}
-
-/** Reads `--mount` of a service, which may also have `type=volume`. Throws UsageError. */
-export function longServiceMount(text: string, { cwd }: CliEnvironment): ServiceMount {
-  const invalid = (why: string) => invalidMount(text, why);
-  const words = new Map<string, string>();
-  for (const part of csvFields(text)) {
-    const [key, value = "true"] = splitAtEquals(part);
-    words.set(keyAliases[key] ?? key, value);
-  }
+/** Reads `--mount type=bind|volume|tmpfs,source=…,target=…[,readonly]`. Throws UsageError. */
+export function longMount(text: string, { cwd }: CliEnvironment): Mount {
+  const invalid = (why: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
+  const fields = csvFields(text)
+    .map(splitAtEquals)
+    .map(([key, value = "true"]) => [keyAliases.get(key) ?? key, value] as const);
+  const words = new Map(fields);
   const type = words.get("type") ?? "volume";
-  const keys = mountKeys[type];
-  if (keys === undefined) throw invalid(`unknown type ${JSON.stringify(type)}; use type=bind or type=tmpfs`);
+  const keys = mountKeys.get(type);
+  if (keys === undefined) throw invalid(`unknown type ${JSON.stringify(type)}; use bind, volume or tmpfs`);
   const unknown = [...words.keys()].find((key) => !["type", "target", ...keys].includes(key));
   if (unknown !== undefined) throw invalid(`a ${type} mount has no key ${JSON.stringify(unknown)}`);
   const Target = words.get("target");
@@ -87,16 +105,34 @@ export function longServiceMount(text: string, { cwd }: CliEnvironment): Service
       Options: options.map(([key, value]) => `${key.slice("tmpfs-".length)}=${value}`),
     };
   }
-  const source = words.get("source");
-  const ReadOnly = ["true", "1"].includes(words.get("readonly") ?? "");
-  if (type === "volume") {
-    if (source?.includes("/")) throw invalid("a volume's name has no slash; for a path, add type=bind");
-    return { Source: source ?? "", Target, ReadOnly };
+  const isOn = (key: string) => ["true", "1"].includes(words.get(key) ?? "");
+  const [source, propagation] = [words.get("source"), words.get("bind-propagation")];
+  const place = { Target, ReadOnly: isOn("readonly") };
+  if (type === "bind") {
+    if (source === undefined) throw invalid("the source is missing");
+    return {
+      Type: "bind",
+      Source: resolve(cwd(), source),
+      ...place,
+      ...(propagation && { Options: [propagation] }),
+    };
   }
-  if (source === undefined) throw invalid("the source is missing");
-  return { Type: "bind", Source: resolve(cwd(), source), Target, ReadOnly };
-}
-
-function invalidMount(text: string, why: string): UsageError {
-  return new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
+  if (source?.includes("/")) throw invalid("a volume's name has no slash; for a path, add type=bind");
+  if ((words.get("volume-driver") ?? "local") !== "local")
+    throw invalid("weft has only the volume driver local");
+  const pairsOf = (wanted: string) =>
+    Object.fromEntries(
+      fields
+        .filter(([key]) => key === wanted)
+        .map(([, pair]) => splitAtEquals(pair))
+        .map(([key, value = ""]) => [key, value]),
+    );
+  const hasSettings = words.has("volume-opt") || words.has("volume-label");
+  return {
+    Type: "volume",
+    Source: source ?? "",
+    ...place,
+    ...(isOn("volume-nocopy") && { Options: ["nocopy"] }),
+    ...(hasSettings && { Volume: { Options: pairsOf("volume-opt"), Labels: pairsOf("volume-label") } }),
+  };
 }

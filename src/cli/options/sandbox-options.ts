@@ -20,7 +20,7 @@ import {
   text,
   words,
 } from "../weft-command.ts";
-import { longMount, tmpfsMount, volumeMount } from "./mounts.ts";
+import { deviceOf, longMount, tmpfsMount, volumeMount } from "./mounts.ts";
 import { firstNetworkOptions, networkFields, parseNetwork } from "./network-attachment.ts";
 import { readUserFile } from "./user-file.ts";
 
@@ -70,7 +70,7 @@ export const lifecycleOptions = {
     help: "no, on-failure[:N], always or unless-stopped (default: no)",
     parse: restartPolicy,
   },
-  StopSignal: text("--stop-signal <signal>", "Signal that stops the command (default: SIGTERM)"),
+  StopSignal: text("--stop-signal <signal>", "Signal that stops the command (default: the image's)"),
   StopTimeout: {
     flags: "--stop-timeout <seconds>",
     help: "Seconds to wait before SIGKILL (default: 10)",
@@ -84,7 +84,7 @@ const sandboxOptions = {
   ...networkOptions,
   ...nameOptions,
   ...lifecycleOptions,
-} satisfies OptionsFor<Omit<SandboxCreateInput, "Command" | "NetworkMode" | "Netns">>;
+} satisfies OptionsFor<Omit<SandboxCreateInput, "Command" | "NetworkMode" | "Netns" | "Health">>;
 
 /** Options of both `weft run` and `weft exec`. */
 export const processOptions = {
@@ -105,18 +105,37 @@ export const processOptions = {
   Privileged: flag("--privileged", "Give the command all privileges"),
 };
 
+/** The long form of a mount. `weft service update` also has it under another name. */
+export const mountOption = listOf(
+  "--mount <mount>",
+  "Mount a volume or a host path: type=…,source=…,target=…",
+  longMount,
+);
+
+const entrypointOptions = {
+  Entrypoint: {
+    flags: "--entrypoint <program>",
+    help: "Replace the image's entrypoint",
+    parse: (program: string) => (program === "" ? [] : [program]),
+  },
+};
+
 const fileOptions = {
   Rootfs: {
     flags: "--rootfs <dir>",
-    help: "Root directory (default: a copy of the host's)",
+    help: "Use a copy of this directory, such as /, in place of an image",
     parse: (path: string, _former: string | undefined, { cwd }: CliEnvironment) => resolve(cwd(), path),
   },
   ReadonlyRootfs: flag("--read-only", "Make the root directory read-only"),
   Mounts: [
-    listOf("-v, --volume <mount>", "Mount a host path: SOURCE:TARGET[:ro]", volumeMount),
-    listOf("--mount <mount>", "Mount a host path: type=bind,source=…,target=…", longMount),
+    listOf("-v, --volume <mount>", "Mount a volume or a host path: SOURCE:TARGET[:ro]", volumeMount),
+    mountOption,
     listOf("--tmpfs <dir>", "Mount an empty tmpfs: TARGET[:size=64m]", tmpfsMount),
+    listOf("--shm-size <size>", "Size of /dev/shm (default: 64m)", (size) =>
+      tmpfsMount(`/dev/shm:size=${byteSize(size)},mode=1777`),
+    ),
   ],
+  Devices: listOf("--device <device>", "Allow a device of the host: SOURCE[:TARGET][:rwm]", deviceOf),
 };
 
 const limitOptions = {
@@ -134,9 +153,12 @@ const limitOptions = {
   Init: flag("--init", "Run an init process that reaps zombie processes"),
 };
 
-export const commandOptions = { ...processOptions, ...fileOptions, ...limitOptions } satisfies OptionsFor<
-  Omit<CommandFields, "Args">
->;
+export const commandOptions = {
+  ...processOptions,
+  ...entrypointOptions,
+  ...fileOptions,
+  ...limitOptions,
+} satisfies OptionsFor<Omit<CommandFields, "Image" | "Args">>;
 
 /** The values of the options that {@link addSandboxOptions} adds. */
 export type SandboxValues = FieldsOf<typeof sandboxOptions> & FieldsOf<typeof firstNetworkOptions>;
@@ -156,7 +178,7 @@ export function addSandboxOptions(command: Command, environment: CliEnvironment)
 
 /** Adds the options of a sandbox's command. */
 export function addCommandOptions(command: Command, environment: CliEnvironment): Command {
-  addFieldOptions(command, environment, "Process:", processOptions);
+  addFieldOptions(command, environment, "Process:", { ...processOptions, ...entrypointOptions });
   addFieldOptions(command, environment, "Files:", fileOptions);
   addFieldOptions(command, environment, "Limits and privileges:", limitOptions);
   return addFieldOptions(command, environment, "Stop, restart and logs:", lifecycleOptions);
@@ -179,7 +201,7 @@ export function commandFields(
     Args: [...args],
     ...(EnvFile.length + Env.length > 0 && { Env: [...EnvFile, ...Env] }),
     // A program on the host's file system starts in the current directory, as without weft.
-    ...(fields.Rootfs === undefined && { WorkingDir: cwd() }),
+    ...(fields.Rootfs === "/" && { WorkingDir: cwd() }),
     ...fields,
   };
 }

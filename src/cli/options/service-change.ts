@@ -1,10 +1,12 @@
+import { resolve } from "node:path";
 import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
 import { UsageError } from "../failures.ts";
 import { givenFields, splitAtEquals } from "../weft-command.ts";
+import { healthFields } from "./health-options.ts";
+import type { Mount } from "./mounts.ts";
 import { networkFields } from "./network-attachment.ts";
 import { commandOptions } from "./sandbox-options.ts";
 import {
-  healthOptions,
   publishedPorts,
   restartOptions,
   type ServiceValues,
@@ -22,13 +24,6 @@ export function changedSpec(
   args: readonly string[],
   given: ServiceValues,
 ): ServiceSpecInput {
-  const mounts = merged(
-    "mount",
-    [...(former.Sandbox?.Command.Mounts ?? []), ...(former.Image?.Volumes ?? [])],
-    given.Mounts,
-    given.RemovedMounts,
-    ({ Target }) => [Target],
-  );
   return {
     ...former,
     ...givenFields(serviceOptions, given),
@@ -47,16 +42,14 @@ export function changedSpec(
       given.RemovedPorts?.flatMap((text) => portsMeantBy(text, former.Ports ?? [])).map(portKey),
       (port) => [portKey(port)],
     ),
-    Sandbox: {
-      ...changedSandbox(former, given),
-      Command: { ...changedCommand(former, args, given), Mounts: mounts.filter((mount) => "Type" in mount) },
+    Secrets: mergedSecrets("secret", former.Secrets, given.Secrets, given.RemovedSecrets),
+    Configs: mergedSecrets("config", former.Configs, given.Configs, given.RemovedConfigs),
+    Reservations: {
+      Memory: given.ReservedMemory ?? former.Reservations?.Memory,
+      NanoCpus: given.ReservedCpus ?? former.Reservations?.NanoCpus,
     },
-    Image: changedImage(
-      former,
-      given,
-      mounts.flatMap((mount) => ("Type" in mount ? [] : mount)),
-    ),
-    Health: changedHealth(former, given),
+    Sandbox: { ...changedSandbox(former, given), Command: changedCommand(former, args, given) },
+    Health: healthFields(former.Health, given),
     Restart: { ...former.Restart, ...withoutPrefix("Restart", givenFields(restartOptions, given)) },
     Update: { ...former.Update, ...withoutPrefix("Update", givenFields(updateOptions, given)) },
     ForceUpdate: (former.ForceUpdate ?? 0) + (given.Force === true ? 1 : 0),
@@ -90,6 +83,19 @@ function mergedRecord(
   return Object.fromEntries(
     merged(what, Object.entries(former), Object.entries(added), keys, ([key]) => [key]),
   );
+}
+
+/** An added secret replaces the one in the same file, so a user can move a service to a secret's latest version. */
+function mergedSecrets(
+  kind: "secret" | "config",
+  former: ServiceSpecInput["Secrets"],
+  added: ServiceSpecInput["Secrets"],
+  removed: readonly string[] | undefined,
+) {
+  return merged(kind, former, added, removed, ({ Name, Target }) => [
+    resolve(kind === "secret" ? "/run/secrets" : "/", Target || Name),
+    Name,
+  ]);
 }
 
 function withoutSpaces(constraint: string): string {
@@ -137,20 +143,21 @@ function changedSandbox(former: FormerSpec, given: ServiceValues) {
 function changedCommand({ Sandbox }: FormerSpec, args: readonly string[], given: ServiceValues) {
   if (args.length > 0 && given.Args !== undefined)
     throw new UsageError("conflicting options: give the new command by --args or after the service's name");
+  if (given.Image !== undefined && given.Rootfs !== undefined)
+    throw new UsageError("conflicting options: a service has either --image or --rootfs");
   const former = Sandbox?.Command;
-  const {
-    EnvFile = [],
-    Env = [],
-    CapAdd = [],
-    CapDrop = [],
-    ...fields
-  } = givenFields(commandOptions, { ...given, Mounts: [] });
+  const { EnvFile = [], Env = [], CapAdd = [], CapDrop = [], ...fields } = givenFields(commandOptions, given);
   const named = [...CapAdd, ...CapDrop].map(capabilityKey);
   const unnamed = (names: readonly string[] = []) =>
     names.filter((one) => !named.includes(capabilityKey(one)));
   return {
     ...former,
     ...fields,
+    ...(given.Image !== undefined && { Image: given.Image, Rootfs: "" }),
+    ...(given.Rootfs !== undefined && { Image: undefined }),
+    Mounts: merged<Mount>("mount", former?.Mounts, given.Mounts, given.RemovedMounts, ({ Target }) => [
+      Target,
+    ]),
     Args: args.length > 0 ? [...args] : (given.Args ?? former?.Args),
     Env: merged("variable", former?.Env, [...EnvFile, ...Env], given.RemovedEnv, (text) => [
       splitAtEquals(text)[0],
@@ -177,31 +184,6 @@ function changedNetworks({ Sandbox }: FormerSpec, given: ServiceValues) {
     Networks: [],
     ...(isBridge ? { NetworkMode: "bridge" } : networkFields(networks, {})),
   };
-}
-
-function changedImage(
-  { Image }: FormerSpec,
-  given: ServiceValues,
-  Volumes: NonNullable<ServiceSpec["Image"]>["Volumes"],
-): ServiceSpecInput["Image"] {
-  const { ImageName: Name = Image?.Name, Entrypoint } = given;
-  if (Name !== undefined) return { ...Image, Name, Volumes, ...(Entrypoint !== undefined && { Entrypoint }) };
-  if (Entrypoint !== undefined) throw new UsageError("--entrypoint has no effect without --image");
-  const [volume] = Volumes;
-  if (volume !== undefined)
-    throw new UsageError(
-      `the volume ${volume.Source || volume.Target} needs --image; for a directory, write its path`,
-    );
-  return undefined;
-}
-
-function changedHealth({ Health }: FormerSpec, given: ServiceValues): ServiceSpecInput["Health"] {
-  const fields = withoutPrefix("Health", givenFields(healthOptions, given));
-  if (Object.keys(fields).length === 0) return Health;
-  const Args = given.HealthArgs ?? Health?.Args;
-  if (Args === undefined)
-    throw new UsageError("the options of a health check have no effect without --health-cmd");
-  return { ...Health, ...fields, Args };
 }
 
 function withoutPrefix(prefix: string, fields: object): Record<string, unknown> {

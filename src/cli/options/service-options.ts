@@ -1,9 +1,9 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
-import { parseDuration } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import {
   addFieldOptions,
+  byteSize,
   count,
   csvFields,
   type FieldOption,
@@ -14,13 +14,21 @@ import {
   listOf,
   type OptionsFor,
   renamed,
+  seconds,
   splitAtEquals,
   text,
+  time,
   words,
 } from "../weft-command.ts";
-import { longServiceMount, type ServiceMount, serviceVolumeMount, tmpfsMount } from "./mounts.ts";
+import { healthOptions } from "./health-options.ts";
 import { parseNetwork } from "./network-attachment.ts";
-import { commandOptions, lifecycleOptions, nameOptions, networkOptions } from "./sandbox-options.ts";
+import {
+  commandOptions,
+  lifecycleOptions,
+  mountOption,
+  nameOptions,
+  networkOptions,
+} from "./sandbox-options.ts";
 import { shellWords } from "./shell-words.ts";
 
 // The tables below map the options of `weft service create` and `weft service update` to the fields of the API request.
@@ -30,6 +38,17 @@ export const serviceOptions = {
   Replicas: { flags: "--replicas <count>", help: "Number of tasks (default: 1)", parse: count },
   Labels: words("-l, --label <key=value>", "Add a label"),
   Constraints: list("--constraint <condition>", "Use only some nodes, such as node.labels.zone==a"),
+  MaxReplicasPerNode: {
+    flags: "--replicas-max-per-node <count>",
+    help: "Most tasks on one node (default: no limit)",
+    parse: count,
+  },
+  Secrets: listOf(
+    "--secret <secret>",
+    "Give the tasks a secret: NAME, or source=…,target=…,uid=…,gid=…,mode=…",
+    secretReference,
+  ),
+  Configs: listOf("--config <config>", "Give the tasks a config, in the same forms", secretReference),
   Ports: {
     flags: "-p, --publish <port>",
     help: "Publish a port on every node: [PUBLISHED:]TARGET[/udp]",
@@ -39,15 +58,18 @@ export const serviceOptions = {
   Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
-const imageOptions = {
-  ImageName: text("--image <image>", "Run an image, by Docker or Podman"),
-  Entrypoint: { flags: "--entrypoint <words>", help: "Replace the image's entrypoint", parse: commandWords },
-  // Docker's option asks for what weft always does.
-  KeepsImageName: hidden({
-    flags: "--no-resolve-image",
-    help: "Ask no registry for the image's digest",
-    parse: () => true,
-  }),
+/** The options for the field `Reservations`. */
+const reservationOptions = {
+  ReservedMemory: {
+    flags: "--reserve-memory <size>",
+    help: "Memory that a node has to have left for a task",
+    parse: byteSize,
+  },
+  ReservedCpus: {
+    flags: "--reserve-cpu <number>",
+    help: "CPUs that a node has to have left for a task",
+    parse: cpusOrNone,
+  },
 };
 
 const taskLabelOptions = { TaskLabels: words("--container-label <key=value>", "Add a label to each task") };
@@ -69,48 +91,14 @@ export const sandboxOptions = {
 };
 
 const { Memory, NanoCpus, PidsLimit } = commandOptions;
-const mountOption = listOf(
-  "--mount <mount>",
-  "Mount a path or a volume: type=bind,source=…,target=…",
-  longServiceMount,
-);
 
 const taskCommandOptions = {
   ...commandOptions,
-  Mounts: [
-    listOf("-v, --volume <mount>", "Mount a path or a volume: SOURCE:TARGET[:ro]", serviceVolumeMount),
-    mountOption,
-    listOf<ServiceMount>("--tmpfs <dir>", "Mount an empty tmpfs: TARGET[:size=64m]", tmpfsMount),
-  ],
+  // As with Docker, a service takes several words here, and `weft run` takes one.
+  Entrypoint: { flags: "--entrypoint <words>", help: "Replace the image's entrypoint", parse: commandWords },
   Memory: [Memory, renamed("--limit-memory", Memory)],
-  NanoCpus: [
-    NanoCpus,
-    renamed("--limit-cpu", { ...NanoCpus, parse: (value) => (value === "0" ? 0 : NanoCpus.parse(value)) }),
-  ],
+  NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
-};
-
-/** The options for the field `Health`. */
-export const healthOptions = {
-  HealthArgs: [
-    {
-      flags: "--health-cmd <command>",
-      help: "Check for the task's own shell",
-      parse: (line: string) => (line === "" ? [] : ["/bin/sh", "-c", line]),
-    },
-    { flags: "--no-healthcheck", help: "Use no check, not even the image's", parse: (): string[] => [] },
-  ],
-  HealthInterval: time("--health-interval <duration>", "Time between two checks (default: 30s)"),
-  HealthTimeout: time("--health-timeout <duration>", "Longest time of a check (default: 30s)"),
-  HealthRetries: {
-    flags: "--health-retries <count>",
-    help: "Failures in a row that end a task (default: 3)",
-    parse: count,
-  },
-  HealthStartPeriod: time(
-    "--health-start-period <duration>",
-    "Extra time for the first success (default: 0s)",
-  ),
 };
 
 /** The options of `weft service update` that take something away. */
@@ -125,6 +113,8 @@ const removalOptions = {
   }),
   RemovedNetworks: list("--network-rm <network>", "Remove a network"),
   RemovedMounts: list("--mount-rm <target>", "Remove a mount"),
+  RemovedSecrets: list("--secret-rm <secret>", "Remove a secret"),
+  RemovedConfigs: list("--config-rm <config>", "Remove a config"),
   RemovedDns: list("--dns-rm <ip>", "Remove a DNS server"),
   RemovedDnsSearch: list("--dns-search-rm <domain>", "Remove a DNS search domain"),
   RemovedDnsOptions: list("--dns-option-rm <option>", "Remove an option of resolv.conf"),
@@ -142,6 +132,8 @@ const additionOptions = {
   Ports: renamed("--publish-add", serviceOptions.Ports),
   Networks: renamed("--network-add", sandboxOptions.Networks),
   Mounts: renamed("--mount-add", mountOption),
+  Secrets: renamed("--secret-add", serviceOptions.Secrets),
+  Configs: renamed("--config-add", serviceOptions.Configs),
   Dns: renamed("--dns-add", nameOptions.Dns),
   DnsSearch: renamed("--dns-search-add", nameOptions.DnsSearch),
   DnsOptions: hidden(list("--dns-option-add <option>", "Option for resolv.conf")),
@@ -161,6 +153,7 @@ const switchOffOptions = {
 
 /** The other options that only `weft service update` has. */
 const changeOptions = {
+  Image: text("--image <image>", "New image"),
   Args: { flags: "--args <words>", help: "New command, with the quotes of a shell", parse: commandWords },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
@@ -208,7 +201,7 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
   FieldsOf<typeof sandboxOptions> &
   FieldsOf<typeof restartOptions> &
   FieldsOf<typeof updateOptions> &
-  FieldsOf<typeof imageOptions> &
+  FieldsOf<typeof reservationOptions> &
   FieldsOf<typeof healthOptions> &
   FieldsOf<typeof removalOptions> &
   FieldsOf<typeof changeOptions> &
@@ -218,9 +211,9 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
 /** Adds the options that describe a service. */
 export function addServiceOptions(command: Command, environment: CliEnvironment): Command {
   command.helpOption("--help", "Print the help"); // -h is the host name
-  addFieldOptions(command, environment, "Options:", serviceOptions);
+  addFieldOptions(command, environment, "Options:", { ...serviceOptions, ...reservationOptions });
   addFieldOptions(command, environment, "Tasks:", { ...sandboxOptions, ...taskLabelOptions });
-  addFieldOptions(command, environment, "Process:", { ...imageOptions, ...taskCommandOptions });
+  addFieldOptions(command, environment, "Process:", taskCommandOptions);
   addFieldOptions(command, environment, "Health:", healthOptions);
   addFieldOptions(command, environment, "Restarts:", restartOptions);
   return addFieldOptions(command, environment, "Updates:", updateOptions);
@@ -234,20 +227,39 @@ export function addChangeOptions(command: Command, environment: CliEnvironment):
   return addFieldOptions(command, environment, "Removals:", removalOptions);
 }
 
+function cpusOrNone(value: string): number {
+  return value === "0" ? 0 : commandOptions.NanoCpus.parse(value);
+}
+
+/** Reads the value of `--secret` or `--config`. */
+function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]>[number] {
+  if (!value.includes("=")) return { Name: value };
+  const {
+    src,
+    source = src,
+    target,
+    uid,
+    gid,
+    mode,
+    ...unknown
+  } = Object.fromEntries(csvFields(value).map(splitAtEquals));
+  if (source === undefined || Object.keys(unknown).length > 0 || !/^[0-7]{1,4}$/.test(mode ?? "0"))
+    throw new InvalidArgumentError(
+      "It should be NAME, or like source=NAME,target=FILE,uid=33,gid=33,mode=0400.",
+    );
+  return {
+    Name: source,
+    Target: target,
+    Uid: uid === undefined ? undefined : count(uid),
+    Gid: gid === undefined ? undefined : count(gid),
+    Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
+  };
+}
+
 function commandWords(value: string): string[] {
   const parts = shellWords(value);
   if (parts === undefined) throw new InvalidArgumentError("A quote has no end.");
   return parts;
-}
-
-function time(flags: string, help: string): FieldOption<number> {
-  return { flags, help, parse: seconds };
-}
-
-function seconds(value: string): number {
-  const ms = parseDuration(value);
-  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 10s.");
-  return ms / 1000;
 }
 
 /** An option that takes a word from `options`. The first word is the default. */

@@ -232,9 +232,9 @@ function checkedName(name: string): string {
 
 /** Returns a node's facts as its record has them. Throws if the `others` could not work with them. */
 export function checkedFacts(
-  { Version, Address, DataAddress, Subnets, Used, Mtu, HasEtcd }: NodeFacts,
+  { Version, Address, DataAddress, Subnets, Used, Mtu, HasEtcd, Machine }: NodeFacts,
   others: readonly NodeRecord[],
-): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "used" | "mtu" | "hasEtcd"> {
+): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
   if (unprintable.test(Version)) throw invalid("its version has unprintable characters");
   const [address, vtep] = [parseAddress(Address), parseAddress(DataAddress)];
   for (const one of [address, vtep])
@@ -262,5 +262,6 @@ export function checkedFacts(
     ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
     mtu: Mtu,
     hasEtcd: HasEtcd,
+    ...(Machine && { machine: Machine }),
   };
 }

@@ -37,6 +37,8 @@ export const NodeRecord = recordOf({
   isNamesake: z.literal(true).optional(),
   /** Whether the node can be one of several managers. */
   hasEtcd: z.boolean().optional(),
+  /** What the node offers to tasks, by its own word. `memory` is in bytes. */
+  machine: recordOf({ architecture: z.string(), memory: z.number(), cpus: z.number() }).optional(),
   /** The version of weft on the node. */
   version: z.string(),
   /** The role that users have given the node. */

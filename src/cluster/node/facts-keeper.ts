@@ -87,7 +87,8 @@ export class FactsKeeper {
   }
 }
 
-function recordedFacts({ hostname, version, address, vtep, subnets, used, mtu, hasEtcd }: NodeRecord) {
+function recordedFacts(record: NodeRecord) {
+  const { hostname, version, address, vtep, subnets, used, mtu, hasEtcd, machine } = record;
   return {
     Hostname: hostname,
     Version: version,
@@ -97,5 +98,6 @@ function recordedFacts({ hostname, version, address, vtep, subnets, used, mtu, h
     Used: used,
     Mtu: mtu,
     HasEtcd: hasEtcd,
+    Machine: machine,
   };
 }

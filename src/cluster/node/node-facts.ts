@@ -1,10 +1,12 @@
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
+import { availableParallelism, totalmem } from "node:os";
 import { type Controller, namedMachines } from "../../cnm/index.ts";
 import {
   addressPart,
   contains,
+  hostArchitecture,
   type IpAddress,
   isIpv4,
   isLinkLocal,
@@ -22,6 +24,9 @@ import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { summarise, withoutNested } from "./summarise.ts";
+
+/** Read once: the memory of a virtual machine may change all the time, and all nodes would hear of each change. */
+const machine = { architecture: hostArchitecture, memory: totalmem(), cpus: availableParallelism() };
 
 /** The parts of a host that {@link nodeFacts} asks. */
 export interface FactSources {
@@ -61,6 +66,7 @@ export async function nodeFacts(
     Used: usedOf(sources),
     Mtu: linkMtuOf(facts, DataAddress),
     HasEtcd: network.hasEtcd(),
+    Machine: machine,
   };
 }
 

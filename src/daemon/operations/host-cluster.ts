@@ -231,7 +231,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   #view(node: NodeRecord): Node {
-    const { id, hostname, version, role, availability, labels, address, vtep, joined } = node;
+    const { id, hostname, version, role, availability, labels, address, vtep, machine, joined } = node;
     return {
       Id: id,
       Hostname: hostname,
@@ -243,6 +243,9 @@ export class HostCluster implements ClusterOperations {
       Message: this.#messageAbout(node),
       Address: address,
       DataAddress: vtep,
+      ...(machine && {
+        Machine: { Architecture: machine.architecture, MemoryBytes: machine.memory, Cpus: machine.cpus },
+      }),
       Joined: timeText(joined),
       Self: id === this.#node.member?.node,
     };

@@ -35,7 +35,7 @@ import {
 } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, HostDrift } from "../../cnm/index.ts";
-import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
+import type { ContainerManager, ContainerRegistry, HealthWatch } from "../../containers/index.ts";
 import {
   type ContainerDetails,
   type ContainerRecord,
@@ -79,6 +79,7 @@ export interface HostInit {
   readonly clock: Clock;
   readonly version: string;
   readonly launcher: Pick<Launcher, "exec" | "exitFile" | "folderOf" | "logPath" | "processes">;
+  readonly health: Pick<HealthWatch, "statusOf">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
   readonly metrics: () => Promise<string>;
   readonly engines: () => Promise<readonly Engine[]>;
@@ -327,6 +328,7 @@ export class Host implements HostOperations {
       record,
       model: manager.openSandboxes.get(record.id),
       hasNamespace: manager.openSandboxes.hasNamespace(record.id),
+      health: this.#init.health.statusOf(record.id),
       networkName: (id) => controller.network(id).name,
     };
   }

@@ -3,6 +3,7 @@ import type { Controller } from "../../cnm/index.ts";
 import type { CommandRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
+import type { Images } from "../../images/index.ts";
 import { type ClusterNetworks, HostNetworks } from "../../networks/index.ts";
 import {
   type Container,
@@ -17,6 +18,7 @@ import { Host, type HostInit } from "./host.ts";
 export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan" | "events"> {
   readonly controller: Controller;
   readonly random: Random;
+  readonly images: Pick<Images, "find" | "layersOf">;
 }
 
 /**
@@ -34,6 +36,8 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       controller,
       registry,
       runner,
+      images: init.images,
+      volumes: { open: async ({ Name }) => Name, release: async () => {} }, // a plan creates no volume
       clock: withoutTimers(clock), // restarts that are due are not part of the request
       jobs: new Jobs({ clock: withoutTimers(clock), random, log: { info: () => {}, warn: () => {} } }),
       random,

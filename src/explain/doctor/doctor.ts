@@ -4,7 +4,7 @@ import type { Controller, HostDrift } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { engineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../facts/index.ts";
-import { cgroupProblem, findPrograms, type Programs } from "../../runtime/index.ts";
+import { cgroupProblem, findProgram, findPrograms, type Programs } from "../../runtime/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
@@ -40,6 +40,7 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
   return [
     ...facts.features().map(featureFinding),
     ...runtimeFindings(),
+    imageFinding(),
     ...wayOutFindings(facts),
     ...(await nameserverFindings(
       facts,
@@ -110,6 +111,17 @@ function runtimeFindings(): readonly Finding[] {
       ? { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" }
       : { Check: "cgroups", Level: "problem", ...problem },
   ];
+}
+
+function imageFinding(): Finding {
+  const Found = findProgram("skopeo");
+  if (Found !== undefined) return { Check: "images", Level: "ok", Found, Advice: "" };
+  return {
+    Check: "images",
+    Level: "note",
+    Found: "skopeo is missing, so only Docker or Podman can run images here",
+    Advice: "install it, on Debian by `apt-get install skopeo`",
+  };
 }
 
 function forwardingFindings(

@@ -1,13 +1,15 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
-import type { HealthCheck } from "../../api/index.ts";
+import type { HealthCheck, Mount } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { isId, isWeftError, messageOf, shortId, WeftError } from "../../core/index.ts";
+import { deepEqual, isId, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
-import { EngineApi, nameOption, publishOption } from "../../engines/index.ts";
-import { type TaskRecord, taskLabel } from "../records.ts";
-import { containerConfig, ImageHealth, InspectedContainer, outputLines } from "./engine-messages.ts";
+import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
+import { ImageHealth } from "../../images/index.ts";
+import { taskLabel } from "../records.ts";
+import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
+import type { PreparedTask } from "./task-secrets.ts";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
 const startPatienceMs = 300_000;
@@ -30,6 +32,10 @@ export class EngineExecutor implements Executor {
     this.#controller = controller;
   }
 
+  get isAdded(): boolean {
+    return this.#engines.hasEngine;
+  }
+
   get #api(): EngineApi | undefined {
     const { docker, podmanSocket } = this.#engines;
     if (docker !== undefined) return docker.api;
@@ -40,17 +46,19 @@ export class EngineExecutor implements Executor {
     return (await this.#labelled(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
   }
 
-  async start(task: TaskRecord, signal: AbortSignal): Promise<void> {
+  async start(task: PreparedTask, signal: AbortSignal): Promise<void> {
     const api = this.#api;
-    if (api === undefined || task.image === undefined)
+    const { Image = "", Mounts } = task.sandbox.Command;
+    if (api === undefined)
       throw new WeftError(
         "ENGINE_NOT_FOUND",
-        "the node has no engine for images: run weft engine add docker there, or systemctl enable --now podman.socket",
+        "the node's engine does not answer: see weft engine ls there, and for Podman run systemctl enable --now podman.socket",
       );
     const { docker } = this.#engines;
     const networks = task.sandbox.Networks.map(({ Network }) => Network);
     await docker?.sync(networks);
-    await pullIfMissing(api, task.image.Name, signal);
+    await pullIfMissing(api, Image, task.login, signal);
+    for (const mount of Mounts) await createVolume(api, mount);
     // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
@@ -58,14 +66,10 @@ export class EngineExecutor implements Executor {
       docker === undefined ? {} : { DriverOpts: { [publishOption]: "true", [nameOption]: task.name } };
     const EndpointsConfig = Object.fromEntries(networks.slice(0, 1).map((name) => [name, EndpointConfig]));
     const config = {
-      ...containerConfig(task, task.image),
+      ...containerConfig(task),
       ...(docker && { NetworkingConfig: { EndpointsConfig } }),
     };
-    const created = await api
-      .post(`/containers/create?name=${task.name}`, config, patience)
-      .catch((error: unknown) => {
-        throw docker === undefined ? withAdviceForPodman(error) : error;
-      });
+    const created = await api.post(`/containers/create?name=${task.name}`, config, patience);
     const { Id } = Created.parse(JSON.parse(created));
     try {
       for (const network of networks.slice(1))
@@ -73,7 +77,7 @@ export class EngineExecutor implements Executor {
       await api.post(`/containers/${Id}/start`, undefined, patience);
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
-      throw docker === undefined ? withAdviceForPodman(error) : error;
+      throw error;
     }
   }
 
@@ -151,36 +155,29 @@ export class EngineExecutor implements Executor {
   }
 }
 
-/** Podman's socket answers also if nobody has added Podman to weft. Then Podman knows none of weft's networks. */
-function withAdviceForPodman(error: unknown): unknown {
-  if (!messageOf(error).includes("network not found")) return error;
-  return new WeftError("ENGINE", `${messageOf(error)}: run weft engine add podman on the node`, {
-    cause: error,
-  });
-}
-
 /** Podman 4 tells of an image's health check only in its own API. */
-function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
-  if (api.name === "Podman") return api.get(`/v4.0.0/libpod/images/${image}/json`, ImageHealth);
-  return api.get(
-    `/images/${image}/json`,
-    z.object({ Config: ImageHealth.nullish() }).transform(({ Config }) => Config ?? undefined),
-  );
+async function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
+  const config = z.object({ Healthcheck: ImageHealth });
+  if (api.name === "Podman")
+    return (await api.get(`/v4.0.0/libpod/images/${image}/json`, config)).Healthcheck;
+  return (await api.get(`/images/${image}/json`, z.object({ Config: config.nullish() }))).Config?.Healthcheck;
 }
 
-/** Throws ENGINE if the engine cannot get the image. */
-async function pullIfMissing(api: EngineApi, image: string, signal: AbortSignal): Promise<void> {
-  if ((await api.open(`/images/${image}/json`))?.resume() !== undefined) return;
-  const tagged = /[:@][^/]*$/.test(image) ? image : `${image}:latest`; // without a tag, the engine would pull all tags
-  const failure = (reason: unknown) => new WeftError("ENGINE", `cannot pull image ${image}: ${reason}`);
-  const progress = await api
-    .post(`/images/create?fromImage=${encodeURIComponent(tagged)}`, undefined, signal)
-    .catch((error: unknown) => {
-      throw isWeftError(error) && "reason" in error.details ? failure(error.details.reason) : error;
-    });
-  // An error that comes after the first bytes is the last line of the answer.
-  const { error } = z
-    .object({ error: z.string().optional() })
-    .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
-  if (error !== undefined) throw failure(error);
+/** Gives a named volume its options and labels. An engine keeps a volume that it has, and says nothing about other options. */
+async function createVolume(api: EngineApi, { Source: Name, Volume }: Mount): Promise<void> {
+  if (Volume === undefined) return;
+  const answer = await api.post("/volumes/create", {
+    Name,
+    DriverOpts: Volume.Options,
+    Labels: Volume.Labels,
+  });
+  const { Options } = z
+    .object({ Options: z.record(z.string(), z.string()).nullish() })
+    .parse(JSON.parse(answer));
+  const { type, device, o } = Options ?? {}; // Podman adds options of its own
+  if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
+    throw new WeftError(
+      "VOLUME_EXISTS",
+      `volume ${Name} exists with other options: choose another name, or run ${api.name.toLowerCase()} volume rm ${Name} on the node`,
+    );
 }

@@ -1,12 +1,12 @@
 // The messages about containers in the API of a Docker Engine (docs.docker.com/reference/api/engine). Podman serves the same API.
 
 import { z } from "zod";
-import { HealthCheck, type TaskImage } from "../../api/index.ts";
+import type { Mount, TaskSandbox } from "../../api/index.ts";
 import type { TaskRecord } from "../records.ts";
 import type { OutputLine } from "./executor.ts";
 
 /** Returns the body of POST /containers/create. The container gets only its first network: Docker 24 and older take no more. */
-export function containerConfig({ sandbox, ports }: TaskRecord, image: TaskImage) {
+export function containerConfig({ sandbox, ports }: TaskRecord) {
   const {
     Command,
     Networks,
@@ -19,51 +19,92 @@ export function containerConfig({ sandbox, ports }: TaskRecord, image: TaskImage
     StopTimeout,
     ...names
   } = sandbox;
-  const { Args, Env, WorkingDir, User, Tty, OpenStdin, Mounts, Rootfs: _, ...limits } = Command;
+  const {
+    Image,
+    Entrypoint,
+    Args,
+    Env,
+    WorkingDir,
+    User,
+    Tty,
+    OpenStdin,
+    Mounts,
+    Devices = [],
+    Rootfs: _,
+    ...limits
+  } = Command;
   const PortBindings: Record<string, { HostPort: string }[]> = {};
   for (const { Published, Target, Protocol } of ports) {
     const key = `${Target}/${Protocol}`;
     PortBindings[key] = [...(PortBindings[key] ?? []), { HostPort: String(Published) }];
   }
-  const binds = Mounts.filter(({ Type }) => Type === "bind");
-  const { MaxSize = 10 * 1024 * 1024, MaxFile = 3 } = LogConfig;
+  const isAnonymous = ({ Type, Source }: Mount) => Type === "volume" && Source === "";
   return {
-    Image: image.Name,
-    Entrypoint: image.Entrypoint,
+    ...{
+      Image,
+      Labels,
+      Hostname,
+      Domainname,
+      StopSignal,
+      StopTimeout,
+      Env,
+      WorkingDir,
+      User,
+      Tty,
+      OpenStdin,
+    },
+    Entrypoint: Entrypoint?.length === 0 ? [""] : Entrypoint, // an empty list would mean the image's
     ...(Args.length > 0 && { Cmd: Args }),
-    ...(StopSignal !== "SIGTERM" && { StopSignal }), // the image may name another default
-    ...{ Labels, Hostname, Domainname, StopTimeout, Env, WorkingDir, User, Tty, OpenStdin },
     Healthcheck: { Test: ["NONE"] }, // weft runs the check itself
     ExposedPorts: Object.fromEntries(Object.keys(PortBindings).map((key) => [key, {}])),
-    Volumes: Object.fromEntries(
-      image.Volumes.filter(({ Source }) => Source === "").map(({ Target }) => [Target, {}]),
-    ),
+    Volumes: Object.fromEntries(Mounts.filter(isAnonymous).map(({ Target }) => [Target, {}])),
     HostConfig: {
       ...names,
       ...limits,
       NetworkMode: Networks[0]?.Network ?? NetworkMode,
       PortBindings,
-      // The engine creates a missing source of `Binds`, but not of `Mounts`.
-      Binds: [
-        ...binds.filter(({ CreateSource }) => CreateSource),
-        ...image.Volumes.filter(({ Source }) => Source !== ""),
-      ].map(({ Source, Target, ReadOnly }) => `${Source}:${Target}:${ReadOnly ? "ro" : "rw"}`),
-      Mounts: binds
-        .filter(({ CreateSource }) => !CreateSource)
-        .map(({ Type, Source, Target, ReadOnly }) => ({ Type, Source, Target, ReadOnly })),
-      Tmpfs: Object.fromEntries(
-        Mounts.filter(({ Type }) => Type === "tmpfs").map(({ Target, Options, ReadOnly }) => [
-          Target,
-          [...Options, ...(ReadOnly ? ["ro"] : [])].join(),
-        ]),
-      ),
-      ...(Object.keys(LogConfig).length > 0 && {
-        LogConfig: {
-          Type: "json-file",
-          Config: { "max-size": String(MaxSize), "max-file": String(MaxFile) },
-        },
-      }),
+      ...mountsOf(Mounts.filter((mount) => !isAnonymous(mount))),
+      Devices: Devices.map(({ Source, Target, Permissions }) => ({
+        PathOnHost: Source,
+        PathInContainer: Target,
+        CgroupPermissions: Permissions,
+      })),
+      ...(Object.keys(LogConfig).length > 0 && { LogConfig: logConfigOf(LogConfig) }),
     },
+  };
+}
+
+/** The engine creates a missing source of `Binds`, but not of `Mounts`. And only `Binds` take the options z and Z. */
+function mountsOf(mounts: readonly Mount[]) {
+  const isStrict = ({ Type, CreateSource, Options }: Mount) =>
+    Type === "bind" && !CreateSource && !Options.some((option) => option.toLowerCase() === "z");
+  return {
+    Binds: mounts
+      .filter((mount) => mount.Type !== "tmpfs" && !isStrict(mount))
+      .map(
+        ({ Source, Target, ReadOnly, Options }) =>
+          `${Source}:${Target}:${[ReadOnly ? "ro" : "rw", ...Options].join()}`,
+      ),
+    Mounts: mounts.filter(isStrict).map(({ Type, Source, Target, ReadOnly, Options }) => ({
+      ...{ Type, Source, Target, ReadOnly },
+      ...(Options.length > 0 && { BindOptions: { Propagation: Options.at(-1) } }),
+    })),
+    Tmpfs: Object.fromEntries(
+      mounts
+        .filter(({ Type }) => Type === "tmpfs")
+        .map(({ Target, Options, ReadOnly }) => [Target, [...Options, ...(ReadOnly ? ["ro"] : [])].join()]),
+    ),
+  };
+}
+
+/** Only the drivers that write files take limits for them. They get weft's defaults. */
+function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskSandbox["LogConfig"]) {
+  const [size, files] = ["json-file", "local"].includes(Driver)
+    ? [MaxSize ?? 10 * 1024 * 1024, MaxFile ?? 3]
+    : [MaxSize, MaxFile];
+  return {
+    Type: Driver,
+    Config: { ...Options, "max-size": size?.toString(), "max-file": files?.toString() },
   };
 }
 
@@ -75,36 +116,6 @@ export const InspectedContainer = z.object({
   Config: z.object({ Tty: z.boolean() }),
 });
 export type InspectedContainer = z.infer<typeof InspectedContainer>;
-
-/** A time in ns, as seconds. 0 means the default. */
-const Duration = z
-  .number()
-  .optional()
-  .transform((ns) => (ns ? Math.min(Math.max(ns / 1e9, 0.01), 86_400) : undefined));
-
-/** Reads the health check in an image's configuration. */
-export const ImageHealth = z
-  .object({
-    Healthcheck: z
-      .object({
-        Test: z.array(z.string()).default([]),
-        Interval: Duration,
-        Timeout: Duration,
-        StartPeriod: Duration,
-        Retries: z.number().optional(),
-      })
-      .nullish(),
-  })
-  .transform(({ Healthcheck }) => {
-    if (!Healthcheck) return undefined;
-    const {
-      Test: [form, ...words],
-      Retries,
-      ...times
-    } = Healthcheck;
-    const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...words] : words;
-    return HealthCheck.parse({ Args, Retries: Retries || undefined, ...times });
-  });
 
 /** A frame of output begins with the number of its stream, three zeros, and its length in four bytes. */
 const headerBytes = 8;

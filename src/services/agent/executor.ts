@@ -2,6 +2,7 @@ import type { HealthCheck } from "../../api/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
 import type { LogBatch } from "../protocol.ts";
 import type { LogRequest, TaskRecord } from "../records.ts";
+import type { PreparedTask } from "./task-secrets.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
 export interface Executor {
@@ -10,7 +11,7 @@ export interface Executor {
   /** Returns a task's container, whether it runs or has ended. */
   find(task: string): Promise<TaskContainer | undefined>;
   /** Creates a task's container and starts it. After an error, there is no container. `signal` ends a long preparation. */
-  start(task: TaskRecord, signal: AbortSignal): Promise<void>;
+  start(task: PreparedTask, signal: AbortSignal): Promise<void>;
 }
 
 /** The container of a task. */
@@ -34,10 +35,13 @@ export interface TaskContainer {
 /** A line of a container's output. */
 export type OutputLine = LogBatch["Lines"][number];
 
-/** A host's executors: `runtime` runs programs as `weft run` does, and `engine` runs images. */
-export type Executors = Readonly<Record<"runtime" | "engine", Executor>>;
+/** A host's executors: `runtime` runs tasks as `weft run` does, and `engine` gives them to Docker or Podman. */
+export interface Executors {
+  readonly runtime: Executor & { has(task: string): boolean };
+  readonly engine: Executor & { readonly isAdded: boolean };
+}
 
-/** Returns the executor that runs a task. */
-export function executorFor({ runtime, engine }: Executors, { image }: TaskRecord): Executor {
-  return image === undefined ? runtime : engine;
+/** Returns the executor that runs a task. An engine gets the tasks with images, except those that ran before it was added. */
+export function executorFor({ runtime, engine }: Executors, { id, sandbox }: TaskRecord): Executor {
+  return sandbox.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }

@@ -1,10 +1,13 @@
 import { type HostOperations, logLinesOf, SandboxCreate } from "../../api/index.ts";
+import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
-import { type ContainerRecord, requireProcess } from "../../containers/index.ts";
-import { isWeftError, WeftError } from "../../core/index.ts";
+import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
+import { compact, WeftError } from "../../core/index.ts";
+import type { Images } from "../../images/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
-import { type TaskRecord, taskLabel } from "../records.ts";
+import { type TaskRecord, taskLabel, virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
+import type { PreparedTask } from "./task-secrets.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */
 export interface RuntimeExecutorInit {
@@ -12,7 +15,13 @@ export interface RuntimeExecutorInit {
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs">;
+  readonly images: Pick<Images, "find" | "pull">;
+  readonly records: Pick<NodeRecords, "all">;
 }
+
+/** Why weft's own containers with NET_ADMIN cannot have a port of the routing mesh. */
+export const noMeshWithNetAdmin =
+  "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host";
 
 /** Runs tasks as `weft run` runs commands. */
 export class RuntimeExecutor implements Executor {
@@ -26,27 +35,43 @@ export class RuntimeExecutor implements Executor {
     return this.#containers().flatMap(({ config }) => config.Labels[taskLabel] ?? []);
   }
 
+  /** Whether a task has a container of this executor. */
+  has(task: string): boolean {
+    return this.#containerOf(task) !== undefined;
+  }
+
+  #containerOf(task: string): ContainerRecord | undefined {
+    return this.#containers().find(({ config }) => config.Labels[taskLabel] === task);
+  }
+
   /** The sandbox of an engine's task has the task's label too, but no command. */
   #containers(): readonly ContainerRecord[] {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
 
-  async start(task: TaskRecord): Promise<void> {
-    try {
-      await this.#init.manager.createSandbox(sandboxRequest(task), { start: true });
-    } catch (cause) {
-      if (!isWeftError(cause, "COMMAND_NOT_FOUND")) throw cause;
-      throw new WeftError(cause.code, `${cause.message}; to run an image, use --image`, { cause });
-    }
+  async start(task: PreparedTask, signal: AbortSignal): Promise<void> {
+    const { manager, images, records } = this.#init;
+    const request = sandboxRequest(task);
+    const virtuals = [...records.all(virtualTable).values()];
+    const needsMesh = virtuals.some(
+      ({ id, network, ports }) => id === virtualIdOf(task.service, network) && ports.length > 0,
+    );
+    if (needsMesh && namespacesOf(request).userNamespace === true)
+      throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
+    const { Image } = task.sandbox.Command;
+    if (Image !== undefined)
+      await images.pull({ Name: Image, IfMissing: true, ...compact({ Login: task.login }) }, signal);
+    await manager.createSandbox(request, { start: true });
   }
 
   async find(task: string): Promise<TaskContainer | undefined> {
-    const { manager, launcher, host } = this.#init;
-    const record = this.#containers().find(({ config }) => config.Labels[taskLabel] === task);
+    const { manager, launcher, host, images } = this.#init;
+    const record = this.#containerOf(task);
     if (record === undefined) return undefined;
     const { id } = record;
     return {
       pid: record.process?.identity.pid,
+      health: record.process && record.image && images.find(record.image).config.Health,
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
       exec: async (command, signal) =>
@@ -81,5 +106,6 @@ export function sandboxRequest({
 }: Pick<TaskRecord, "name" | "sandbox" | "ports">): SandboxCreate {
   const Ports = ports.map(({ Published, Target, Protocol }) => `${Published}:${Target}/${Protocol}`);
   const NetworkMode = sandbox.NetworkMode === "bridge" ? "" : sandbox.NetworkMode; // a sandbox is on `bridge` by default
-  return SandboxCreate.parse({ ...sandbox, Name: name, NetworkMode, Ports });
+  const Health = { Args: [] }; // the task's life runs the check, and acts on it
+  return SandboxCreate.parse({ ...sandbox, Name: name, NetworkMode, Ports, Health });
 }

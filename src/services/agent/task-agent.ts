@@ -8,17 +8,20 @@ import {
   KeyedLock,
   messageOf,
 } from "../../core/index.ts";
+import type { SecretFiles } from "../../secrets/index.ts";
 import { mostReports, type TaskReport } from "../protocol.ts";
 import { hasEnded, mayReturn, taskTable } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { LogSender } from "./log-sender.ts";
-import { liveTask, ownTask } from "./task-life.ts";
+import { liveTask, ownTask, type TaskContext } from "./task-life.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
   readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp">;
   readonly executors: Executors;
+  readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
+  readonly onRun?: TaskContext["onRun"];
   readonly clock: Clock;
   readonly jobs: Jobs;
 }
@@ -51,7 +54,7 @@ export class TaskAgent {
 
   /** Follows the managers' records until {@link close}. */
   start(): void {
-    const { node, executors } = this.#init;
+    const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
     const logs = new LogSender(this.#init, signal);
     const update = () => {
@@ -63,7 +66,11 @@ export class TaskAgent {
     signal.addEventListener("abort", node.records.changes.subscribe(update));
     update();
     // Records may have gone just before the last daemon ended. A host without a cluster leaves the engines alone.
-    for (const executor of node.records.member === undefined ? [executors.runtime] : Object.values(executors))
+    for (const id of secretFiles.tasks()) if (ownTask(node.records, id) === undefined) secretFiles.remove(id);
+    const { runtime, engine } = executors;
+    for (const executor of node.records.member !== undefined && engine.isAdded
+      ? [runtime, engine]
+      : [runtime])
       void this.#jobs.add("containers of former tasks").retry(pace, async () => {
         for (const id of await executor.tasks()) this.#follow(id, executor);
       });

@@ -1,7 +1,9 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
+import { Health, wholeCheck } from "../../containers/index.ts";
 import { type Clock, type ConcurrencyLimit, isWeftError, messageOf, waitUntil } from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
+import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
 import type { TaskReport } from "../protocol.ts";
 import {
@@ -14,18 +16,22 @@ import {
   virtualTable,
 } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-import { Health, isListening } from "./health.ts";
+import { isListening } from "./listening.ts";
+import { withSecrets } from "./task-secrets.ts";
 
 /** How a task is. */
 type Status = Omit<TaskReport, "Task">;
 
 /** What the life of one task needs. */
 export interface TaskContext {
-  readonly node: Pick<ClusterNode, "records" | "catchUp">;
+  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp">;
+  readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
   readonly executor: Executor;
   readonly clock: Clock;
   /** Limits how many tasks of the host start at a time. */
   readonly starts: ConcurrencyLimit;
+  /** Called with the process of a running task, also if an earlier daemon has started it. */
+  readonly onRun?: ((task: TaskRecord, pid: number) => void) | undefined;
   /** Tells the managers, as soon as a manager answers. */
   readonly report: (status: Status) => void;
   /** Fires when the daemon ends. The container goes on then. */
@@ -75,6 +81,7 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
     await drain(context, container);
     await container.stop(signal);
   }
+  context.secretFiles.remove(id);
   context.report(end);
 
   await until(context, () => record() === undefined, signal); // until then, users can read the container's output
@@ -91,7 +98,7 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
         signal.throwIfAborted();
         if ((await executor.find(task.id)) !== undefined) return;
         await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
-        await executor.start(task, signal);
+        await executor.start(await withSecrets(task, node.managers, context.secretFiles), signal);
       });
     } catch (error) {
       // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.
@@ -111,6 +118,7 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
     }),
   );
   if (container.pid === undefined) return exited;
+  context.onRun?.(task, container.pid);
   const broken = whileHealthy(context, task, container, signal).then(
     (Message): Status => ({ State: "failed", Message }),
   );
@@ -124,8 +132,8 @@ async function whileHealthy(
   container: TaskContainer,
   signal: AbortSignal,
 ): Promise<string> {
-  const check = task.health ?? container.health;
-  const health = check?.Args.length ? new Health(container, check, context.clock) : undefined;
+  const check = wholeCheck(task.health, container.health);
+  const health = check && new Health(container, check, context.clock);
   if (task.state !== "running" && !mayReturn(task)) {
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>

@@ -1,12 +1,11 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { checkHostname, checkName } from "../../cnm/index.ts";
 import { WeftError } from "../../core/index.ts";
+import { parseImageName } from "../../images/index.ts";
 import { parseConstraint } from "./constraints.ts";
 
 /** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
-/** An image with a tag or a digest. No program has such a name. */
-const imageName = /^[a-z0-9][\w./:-]*(:[\w.-]+|@sha256:\w+)$/;
 
 /** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME and INVALID_REQUEST. */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
@@ -23,6 +22,10 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
     refuse("the name and the mode of a service cannot change: remove the service and create it again");
   if (Mode === "global" && spec.Replicas !== 1)
     refuse("a number of replicas has no effect with mode global: such a service has one task on each node");
+  if (Mode === "global" && spec.MaxReplicasPerNode > 0)
+    refuse(
+      "a limit of replicas per node has no effect with mode global: such a service has one task on each node",
+    );
   checkCommand(spec);
   checkNetworks(spec);
 }
@@ -31,20 +34,18 @@ function refuse(why: string): never {
   throw new WeftError("INVALID_REQUEST", why);
 }
 
-function checkCommand({ Image, Sandbox: { Command, Networks } }: ServiceSpec): void {
-  const [program] = Command.Args;
-  if (Image === undefined) {
-    if (program === undefined)
-      refuse("a service needs a command or an image: name a program, or use --image");
-    if (imageName.test(program))
-      refuse(
-        `${program} looks like an image, but stands in the place of the command: use --image ${program}`,
-      );
+function checkCommand({ Health, Sandbox: { Command, Networks } }: ServiceSpec): void {
+  if (Command.Image === undefined) {
+    if (Command.Args.length + (Command.Entrypoint?.length ?? 0) === 0)
+      refuse("a service needs an image, or a rootfs and a command");
+    if (Health !== undefined && Health.Args === undefined)
+      refuse("a health check needs a command, because the service has no image");
     return;
   }
-  if (Command.Rootfs !== "") refuse("conflicting options: --rootfs has no effect with --image");
+  parseImageName(Command.Image);
+  // An engine could not follow them, and any node may have one.
   if (Networks.some(({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined))
-    refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with --image");
+    refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
 }
 
 function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {

@@ -1,5 +1,5 @@
 import type { NodeRecord } from "../../cluster/index.ts";
-import { isId, shortId, WeftError } from "../../core/index.ts";
+import { architectureOf, isId, shortId, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../records.ts";
 
 /** A condition for the nodes of a service, such as `node.labels.zone==a`. */
@@ -14,25 +14,36 @@ const fields = new Map<string, Constraint["read"]>([
   // A host that joins with the name of another node must not get the tasks that are meant for that node.
   ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
   ["node.role", ({ role }) => role],
+  ["node.platform.os", () => "linux"],
+  ["node.platform.arch", ({ machine }) => machine?.architecture],
 ]);
 const labelPrefix = "node.labels.";
+/** Docker's engines have labels in their configuration. weft's nodes have none, so only `!=` holds. */
+const engineLabelPrefix = "engine.labels.";
 
 /** Reads a constraint. Throws INVALID_REQUEST. */
 export function parseConstraint(text: string): Constraint {
   const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
-  const label = key.startsWith(labelPrefix) ? key.slice(labelPrefix.length) : "";
-  const read = label === "" ? fields.get(key) : ({ labels }: NodeRecord) => labels[label];
+  const field = key.toLowerCase();
+  const read = readerOf(key);
   if (operator === undefined || read === undefined)
     throw new WeftError(
       "INVALID_REQUEST",
-      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with node.id, node.hostname, node.role or node.labels.KEY, and == or !=`,
+      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with ${[...fields.keys()].join(", ")} or node.labels.KEY, and == or !=`,
     );
-  // `weft node ls` prints short ids.
-  return {
-    read,
-    isEqual: operator === "==",
-    value: key === "node.id" && isId(value) ? shortId(value) : value,
-  };
+  return { read, isEqual: operator === "==", value: usualSpelling(field, value) };
+}
+
+function readerOf(key: string): Constraint["read"] | undefined {
+  const has = (prefix: string) => key.toLowerCase().startsWith(prefix) && key.length > prefix.length;
+  if (has(labelPrefix)) return ({ labels }) => labels[key.slice(labelPrefix.length)];
+  return has(engineLabelPrefix) ? () => undefined : fields.get(key.toLowerCase());
+}
+
+function usualSpelling(field: string, value: string): string {
+  if (field === "node.id") return isId(value) ? shortId(value) : value; // `weft node ls` prints short ids
+  if (field === "node.platform.arch") return architectureOf(value.toLowerCase());
+  return field === "node.role" || field === "node.platform.os" ? value.toLowerCase() : value;
 }
 
 /** Whether a node fulfils a service's constraints, and takes or keeps tasks. */

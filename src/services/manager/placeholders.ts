@@ -1,14 +1,14 @@
 import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { checkHostname } from "../../cnm/index.ts";
-import { type Id, shortId, WeftError } from "../../core/index.ts";
-import { type ServiceRecord, type TaskRecord, taskName } from "../records.ts";
+import { type Id, shortId, stackLabel, WeftError } from "../../core/index.ts";
+import { type ServiceRecord, type TaskRecord, taskLabel, taskName } from "../records.ts";
 
 /** A task that has got its node. */
 interface PlacedTask {
   readonly service: Pick<ServiceRecord, "id" | "spec">;
   readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "sandbox">;
-  readonly node: Pick<NodeRecord, "id" | "hostname">;
+  readonly node: Pick<NodeRecord, "id" | "hostname" | "machine">;
 }
 
 /**
@@ -20,38 +20,84 @@ const values = new Map<string, (placed: PlacedTask) => string>([
   [".Service.Name", ({ service }) => service.spec.Name],
   [".Node.ID", ({ node }) => shortId(node.id)],
   [".Node.Hostname", ({ node }) => node.hostname],
+  [".Node.Platform.OS", () => "linux"],
+  [".Node.Platform.Architecture", ({ node }) => node.machine?.architecture ?? ""],
   [".Task.ID", ({ task }) => shortId(task.id)],
   [".Task.Name", ({ task }) => task.name],
   [".Task.Slot", ({ task, node }) => (task.slot === 0 ? shortId(node.id) : String(task.slot))], // a global service has no slots
 ]);
 const placeholder = /\{\{([^{}]*)\}\}/g;
+/** Go's templates have two forms for a member of a map. */
+const labelPlaceholder = /^(?:index\s+\.Service\.Labels\s+["`](.*)["`]|\.Service\.Labels\.(\w+))$/;
+
+/** The label by which Docker's tools know a stack's services and containers. */
+export const dockerStackLabel = "com.docker.stack.namespace";
+
+/** Returns the value of what stands between the braces of a placeholder. Undefined if weft does not know it. */
+function valueFor(expression: string, placed: PlacedTask): string | undefined {
+  const [isLabel, quoted, plain = ""] = labelPlaceholder.exec(expression.trim()) ?? [];
+  if (isLabel === undefined) return values.get(expression.trim())?.(placed);
+  return new Map(Object.entries(placed.service.spec.Labels)).get(quoted ?? plain) ?? "";
+}
 
 /**
- * Throws INVALID_REQUEST if a service's host name has an unknown placeholder, and INVALID_NAME if its last task could have the name on
- * none of `nodes`.
+ * Returns the sandbox that a service's last task would have on a node with this name. Throws INVALID_REQUEST for an unknown placeholder.
+ * A variable may have a template for the task's own program, so there only those about a service, a node or a task count.
  */
-export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {
-  for (const [whole, name = ""] of spec.Sandbox.Hostname.matchAll(placeholder))
-    if (!values.has(name.trim()))
-      throw new WeftError(
-        "INVALID_REQUEST",
-        `unknown placeholder ${whole}: use one of ${[...values.keys()].join(", ")}`,
-      );
+export function exampleSandbox(spec: ServiceSpec, hostname = "n"): TaskSandbox {
   const id = "0".repeat(64) as Id; // only its length matters
   const slot = spec.Mode === "global" ? 0 : spec.Replicas;
   const task = { id, slot, name: taskName(spec.Name, slot, id), sandbox: spec.Sandbox };
-  const [hostname = "n"] = nodes.map((node) => node.hostname).sort((a, b) => a.length - b.length);
-  checkHostname("hostname", filledSandbox({ service: { id, spec }, task, node: { id, hostname } }).Hostname);
+  const sandbox = filledSandbox({ service: { id, spec }, task, node: { id, hostname } });
+  const left = (text: string) => text.match(placeholder) ?? [];
+  const [unknown] = [
+    ...[sandbox.Hostname, ...sandbox.Command.Mounts.map(({ Source }) => Source)].flatMap(left),
+    ...sandbox.Command.Env.flatMap(left).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
+  ];
+  if (unknown === undefined) return sandbox;
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `unknown placeholder ${unknown}: use one of ${[...values.keys()].join(", ")}, index .Service.Labels "KEY"`,
+  );
 }
 
-/** Returns a task's sandbox with values for the placeholders in its host name and its variables. Other braces stay. */
+/** Throws as {@link exampleSandbox} does, and INVALID_NAME if a service's last task could have its host name on none of `nodes`. */
+export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {
+  const [shortest] = nodes.map((node) => node.hostname).sort((a, b) => a.length - b.length);
+  checkHostname("hostname", exampleSandbox(spec, shortest).Hostname);
+}
+
+/** Returns a task's sandbox with its labels, and with values for the placeholders in its host name, its variables and its mounts. */
 export function filledSandbox(placed: PlacedTask): TaskSandbox {
-  const { sandbox } = placed.task;
+  const { service, task, node } = placed;
+  const { Hostname, Labels, Command } = task.sandbox;
   const fill = (text: string) =>
-    text.replace(placeholder, (whole, name: string) => values.get(name.trim())?.(placed) ?? whole);
+    text.replace(placeholder, (whole, name: string) => valueFor(name, placed) ?? whole);
+  const Mounts = Command.Mounts.map(({ Volume, ...mount }) => ({
+    ...mount,
+    Source: fill(mount.Source),
+    ...(Volume && {
+      Volume: {
+        ...Volume,
+        Options: Object.fromEntries(Object.entries(Volume.Options).map(([key, text]) => [key, fill(text)])),
+      },
+    }),
+  }));
   return {
-    ...sandbox,
-    Hostname: fill(sandbox.Hostname),
-    Command: { ...sandbox.Command, Env: sandbox.Command.Env.map(fill) },
+    ...task.sandbox,
+    Hostname: fill(Hostname),
+    Labels: {
+      ...Labels,
+      "weft.service": service.spec.Name,
+      [taskLabel]: task.id,
+      // Dashboards and log collectors find a swarm's containers by these.
+      ...(Labels[stackLabel] !== undefined && { [dockerStackLabel]: Labels[stackLabel] }),
+      "com.docker.swarm.service.name": service.spec.Name,
+      "com.docker.swarm.service.id": service.id,
+      "com.docker.swarm.task.name": task.name,
+      "com.docker.swarm.task.id": task.id,
+      "com.docker.swarm.node.id": node.id,
+    },
+    Command: { ...Command, Env: Command.Env.map(fill), Mounts },
   };
 }

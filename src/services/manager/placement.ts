@@ -1,5 +1,6 @@
+import type { Reservations } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
-import type { Id } from "../../core/index.ts";
+import { byteSizeText, type Id } from "../../core/index.ts";
 import { hasEnded, mayReturn, type ServiceRecord, type TaskRecord } from "../records.ts";
 import { takesTasks } from "./constraints.ts";
 import { filledSandbox } from "./placeholders.ts";
@@ -36,7 +37,7 @@ export function place(
       (node) => (task.onlyNode ?? node.id) === node.id && takesTasks(service, node),
     );
     const ready = fitting.filter(({ id }) => isReady(id));
-    const free = ready.filter(({ id }) => load.hasPortsFor(id, task));
+    const free = ready.filter((node) => load.lackOf(node, task, service) === undefined);
     const [best] = free.toSorted(
       (a, b) =>
         Number(load.isAvoided(a.id, task)) - Number(load.isAvoided(b.id, task)) ||
@@ -46,7 +47,8 @@ export function place(
         a.number - b.number,
     );
     if (best === undefined) {
-      board.change(task, { message: whyUnplaced(board, task, fitting, ready) });
+      const lacks = new Set(ready.flatMap((node) => load.lackOf(node, task, service) ?? []));
+      board.change(task, { message: whyUnplaced(board, task, fitting, ready, lacks) });
       continue;
     }
     board.change(task, {
@@ -54,6 +56,7 @@ export function place(
       state: "assigned",
       message: "",
       sandbox: filledSandbox({ service, task, node: best }),
+      ...(board.hasLogin(service.id) && { hasLogin: true }),
     });
     load.add(best.id, task);
   }
@@ -64,6 +67,7 @@ function whyUnplaced(
   task: TaskRecord,
   [first]: readonly NodeRecord[],
   ready: readonly NodeRecord[],
+  lacks: ReadonlySet<string>,
 ): string {
   if (first === undefined) return "no node that takes tasks fulfils its constraints";
   const isInTheWay = (other: TaskRecord) =>
@@ -74,7 +78,7 @@ function whyUnplaced(
   const remedy = board.of(task.service).some(isInTheWay)
     ? ", and the task that it replaces still runs: use --update-order stop-first"
     : "";
-  if (ready.length > 0) return `no node that takes tasks has its published ports free${remedy}`;
+  if (ready.length > 0) return `no node that takes tasks ${[...lacks].sort().join(" and ")}${remedy}`;
   const { state, reason } = board.statusOf(first.id);
   return `no node that fulfils its constraints is ready: node ${first.hostname} is ${state}: ${reason}`;
 }
@@ -105,6 +109,7 @@ function forgetOutdated(rejections: Map<Id | undefined, number>, running: readon
 class NodeLoad {
   readonly #counts = new Map<string, number>();
   readonly #ports = new Set<string>();
+  readonly #reserved = new Map<Id, Reservations>();
   /** When each node has last rejected a task, by {@link kindOf} and node. */
   readonly #rejections = new Map<string, Map<Id | undefined, number>>();
   /** Whether a node has got a task to run, by node and {@link kindOf}. Absent while it has none. */
@@ -154,6 +159,7 @@ class NodeLoad {
       if (task.serviceVersion === this.#versions.get(slotOf(task))) count(`${node} ${service}`);
     }
     for (const { Published, Protocol } of ports) this.#ports.add(`${node} ${Published} ${Protocol}`);
+    if (task.reserved !== undefined) this.#reserved.set(node, this.#reservedWith(node, task.reserved));
     const key = `${node} ${kindOf(task)}`;
     this.#hasStarted.set(key, this.#hasStarted.get(key) === true || state === "running");
   }
@@ -163,7 +169,25 @@ class NodeLoad {
     return this.#counts.get(service === undefined ? node : `${node} ${service}`) ?? 0;
   }
 
-  hasPortsFor(node: Id, { ports }: TaskRecord): boolean {
-    return ports.every(({ Published, Protocol }) => !this.#ports.has(`${node} ${Published} ${Protocol}`));
+  /** Returns what a node would need for a task, as the end of a sentence about a node. Undefined if the task fits. */
+  lackOf(
+    { id, machine }: NodeRecord,
+    { ports, reserved }: TaskRecord,
+    service: ServiceRecord,
+  ): string | undefined {
+    if (ports.some(({ Published, Protocol }) => this.#ports.has(`${id} ${Published} ${Protocol}`)))
+      return "has its published ports free";
+    const most = service.spec.MaxReplicasPerNode;
+    if (most > 0 && this.count(id, service.id) >= most)
+      return `is below the limit of ${most} replicas per node`;
+    if (reserved === undefined || machine === undefined) return undefined;
+    const { Memory, NanoCpus } = this.#reservedWith(id, reserved);
+    if (Memory > machine.memory) return `has ${byteSizeText(reserved.Memory)} of memory left to reserve`;
+    return NanoCpus > machine.cpus * 1e9 ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve` : undefined;
+  }
+
+  #reservedWith(node: Id, more: Reservations): Reservations {
+    const { Memory = 0, NanoCpus = 0 } = this.#reserved.get(node) ?? {};
+    return { Memory: Memory + more.Memory, NanoCpus: NanoCpus + more.NanoCpus };
   }
 }

@@ -9,8 +9,9 @@ import {
   type OverlayRequest,
   overlayTable,
 } from "../../cluster/index.ts";
-import { type Clock, compact, deepEqual, type Id, stackLabel, WeftError } from "../../core/index.ts";
+import { type Clock, compact, deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import { overlayOption } from "../../drivers/index.ts";
+import { loginTable, type SecretParts } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import {
   type ServiceRecord,
@@ -23,12 +24,12 @@ import {
 } from "../records.ts";
 import { checkSpec } from "./check-spec.ts";
 import { checkTaskHostname } from "./placeholders.ts";
+import { withSecretVersions } from "./service-secrets.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** What a change of a service needs besides the records. */
-export interface ServiceParts {
+export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
-  readonly newId: () => Id;
   readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
 }
 
@@ -50,7 +51,7 @@ const chosenPorts = { first: 30_000, last: 32_767 } as const;
 
 /**
  * Creates a service, or gives the service `previous` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
- * NETWORK_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec} and
+ * NETWORK_NOT_FOUND, SECRET_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec} and
  * {@link checkTaskHostname}.
  */
 export function putService(
@@ -66,7 +67,7 @@ export function putService(
     throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);
   const networks = networksOf(transaction, parts, desired);
   const spec: ServiceSpec = {
-    ...desired,
+    ...withSecretVersions(transaction, desired),
     Ports: allocatePorts(
       desired.Ports,
       previous?.spec.Ports ?? [],
@@ -116,6 +117,7 @@ export function rollBackService(
 export function deleteService(transaction: Transaction, service: ServiceRecord): void {
   putVirtuals(transaction, service, []);
   serviceTable.delete(transaction, service.id);
+  loginTable.delete(transaction, service.id);
 }
 
 /** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
@@ -142,6 +144,7 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
   const keepsTasks =
     spec.ForceUpdate === service.spec.ForceUpdate &&
     deepEqual(spec.Constraints, service.spec.Constraints) &&
+    spec.MaxReplicasPerNode === service.spec.MaxReplicasPerNode &&
     deepEqual(taskTemplate(spec), taskTemplate(service.spec));
   if (!keepsTasks) return { ...next, previous, taskVersion: version, update };
   const triesAnotherWay = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);

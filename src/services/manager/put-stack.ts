@@ -1,25 +1,32 @@
-import type { ServiceSpec, StackChange } from "../../api/index.ts";
+import type { Login, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
 import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
+import { putSecret } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
+import { dockerStackLabel } from "./placeholders.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
+import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 
-/** The networks and services that a stack should have. */
+/** The parts that a stack should have. */
 export interface StackRequest {
   readonly name: string;
   readonly networks: readonly OverlayRequest[];
+  readonly secrets?: readonly SecretCreate[];
+  readonly configs?: readonly SecretCreate[];
   readonly services: readonly ServiceSpec[];
+  /** The logins with which the nodes may pull the services' images. */
+  readonly logins?: readonly Login[];
   /** Whether the stack's other services are removed. */
   readonly prune: boolean;
 }
 
 /**
- * Creates or changes the networks and services of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, and the errors of
- * createOverlay() and {@link putService}; the transaction then writes nothing.
+ * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, and the errors of
+ * createOverlay(), putSecret() and {@link putService}; the transaction then writes nothing.
  */
 export function putStack(
   transaction: Transaction,
@@ -45,6 +52,13 @@ export function putStack(
       changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
     );
 
+  // A service names the latest version of each secret, so a new version changes the service.
+  const secrets = (["secret", "config"] as const).flatMap((kind) =>
+    (stack[`${kind}s`] ?? []).map((secret) =>
+      changeOf(kind, secret.Name, () => putSecret(transaction, parts, kind, secret, stack.name).action),
+    ),
+  );
+
   // A port can move to a service that comes earlier in the list. So the port's holder is out of the records until its own turn.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
   for (const { id } of holders) serviceTable.delete(transaction, id);
@@ -52,6 +66,7 @@ export function putStack(
     changeOf("service", spec.Name, () => {
       const previous = deployed.find((service) => service.spec.Name === spec.Name);
       const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
+      shareLogin(transaction, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
       if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
       return "unchanged";
@@ -60,6 +75,7 @@ export function putStack(
   return [
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
+    ...secrets,
     ...services.map((change) => withWarnings(transaction, change)),
   ];
 }
@@ -78,7 +94,7 @@ function withWarnings(reader: StoreReader, change: StackChange): StackChange {
 function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {
   return {
     ...spec,
-    Labels: { ...spec.Labels, [stackLabel]: stack },
+    Labels: { ...spec.Labels, [stackLabel]: stack, [dockerStackLabel]: stack },
     Sandbox: { ...spec.Sandbox, Labels: { ...spec.Sandbox.Labels, [stackLabel]: stack } },
     // A return to 0 after `weft service update --force` would replace the tasks again.
     ForceUpdate: spec.ForceUpdate || (previous?.spec.ForceUpdate ?? 0),

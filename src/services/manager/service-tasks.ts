@@ -1,12 +1,5 @@
 import type { Id } from "../../core/index.ts";
-import {
-  mayReturn,
-  type ServiceRecord,
-  type TaskRecord,
-  taskLabel,
-  taskName,
-  taskTemplate,
-} from "../records.ts";
+import { mayReturn, type ServiceRecord, type TaskRecord, taskName, taskTemplate } from "../records.ts";
 import type { TaskBoard } from "./task-board.ts";
 
 /** What the manager has to know besides its records. */
@@ -51,9 +44,7 @@ export class ServiceTasks {
   ): void {
     const { board, service } = this;
     const { Name, Constraints } = service.spec;
-    const { sandbox, ...template } = taskTemplate(service.spec);
     const id = this.#facts.newId();
-    const label = { "weft.service": Name, [taskLabel]: id };
     board.add({
       id,
       name: taskName(Name, place.slot, id),
@@ -63,8 +54,7 @@ export class ServiceTasks {
       version: service.taskVersion,
       ...(Constraints.length > 0 && { constraints: Constraints }),
       serviceVersion: service.version,
-      ...template,
-      sandbox: { ...sandbox, Labels: { ...sandbox.Labels, ...label } },
+      ...taskTemplate(service.spec),
       desiredState: "running",
       state: "pending",
       message: "",

@@ -1,8 +1,9 @@
-import type { ServiceSpec } from "../../api/index.ts";
-import { mtuProblemIn, overlayTable } from "../../cluster/index.ts";
-import { stackLabel } from "../../core/index.ts";
+import type { Mount, ServiceSpec } from "../../api/index.ts";
+import { mtuProblemIn, nodeTable, overlayTable } from "../../cluster/index.ts";
+import { defaultFolders, discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, virtualTable } from "../records.ts";
+import { mayRunOn } from "./constraints.ts";
 
 /** Returns what a user should know about a service that is in the records. */
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
@@ -11,6 +12,54 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
     ...namesOfOtherStacks(reader, service),
     ...unreadyPeers(service.spec),
     ...narrowNetworks(reader, service),
+    ...strandedVolumes(reader, service),
+    ...unusedLogDriver(service.spec),
+    ...blindSockets(reader, service),
+  ];
+}
+
+/** Each node has its own volumes. A user who chooses nodes by name or by label knows that, and one manager is one node too. */
+function strandedVolumes(reader: StoreReader, service: ServiceRecord): readonly string[] {
+  const { Name, Mode, Replicas, Constraints, Sandbox } = service.spec;
+  const selects = (field: RegExp) =>
+    Constraints.some((text) => field.test(/^\s*node\.([^!=]+)==/i.exec(text)?.[1] ?? ""));
+  const hasOneNode = () => nodeTable.list(reader).filter((node) => mayRunOn(service, node)).length <= 1;
+  if (
+    Mode === "global" ||
+    Replicas === 0 ||
+    selects(/^(id|hostname|labels)/i) ||
+    (selects(/^role/i) && hasOneNode())
+  )
+    return [];
+  const isOnNode = ({ Type, Source, Volume }: Mount) =>
+    Type === "volume" && Source !== "" && !/^(nfs4?|cifs|smb3|ceph|tmpfs)$/.test(Volume?.Options.type ?? "");
+  const names = new Set(Sandbox.Command.Mounts.filter(isOnNode).map(({ Source }) => Source));
+  if (names.size === 0) return [];
+  return [
+    `the data in ${names.size === 1 ? "volume" : "the volumes"} ${[...names].join(", ")} does not move with service ${Name}, and a task on another node starts without it: choose its nodes by a constraint on node.hostname or node.labels`,
+  ];
+}
+
+/** Docker knows nothing of weft's services, and neither does the discovery socket of a worker. */
+function blindSockets(reader: StoreReader, service: ServiceRecord): readonly string[] {
+  const { Name, Sandbox } = service.spec;
+  const sources = Sandbox.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
+  if (sources.some(isDockerSocket))
+    return [
+      `service ${Name} mounts Docker's socket, which only nodes with Docker have, and which tells nothing of weft's services: if it runs Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultFolders.run)} in its place`,
+    ];
+  const mayRunOnWorker = () =>
+    nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node));
+  if (!sources.some((path) => path.endsWith(discoverySocketPath("/"))) || !mayRunOnWorker()) return [];
+  return [
+    `the discovery socket of service ${Name} answers only on managers: add the constraint node.role==manager`,
+  ];
+}
+
+function unusedLogDriver({ Name, Sandbox: { LogConfig } }: ServiceSpec): readonly string[] {
+  if (["json-file", "local", undefined].includes(LogConfig.Driver)) return [];
+  return [
+    `service ${Name} has the log driver ${LogConfig.Driver} only on nodes with Docker or Podman: other nodes keep its output for weft service logs`,
   ];
 }
 
@@ -78,9 +127,9 @@ function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): r
 }
 
 /** Tasks that wait for each other under the name of the ready ones would wait for ever. */
-function unreadyPeers({ Name, Sandbox, Health, Ports, Image }: ServiceSpec): readonly string[] {
-  if (!Health?.Args.length && Ports.length === 0 && Image === undefined) return []; // an image may have a health check
-  const { Args = [], Env = [] } = Sandbox.Command ?? {};
+function unreadyPeers({ Name, Sandbox, Health, Ports }: ServiceSpec): readonly string[] {
+  const { Image, Args, Env } = Sandbox.Command;
+  if (!Health?.Args?.length && Ports.length === 0 && Image === undefined) return []; // an image may have a health check
   const words = [...Args, ...Env].flatMap((text) => text.toLowerCase().match(/[\w.-]+/g) ?? []);
   return [Name, ...Sandbox.Networks.flatMap(({ Aliases = [] }) => Aliases)]
     .filter((name, at, names) => names.indexOf(name) === at)

@@ -1,4 +1,4 @@
-import { type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
+import { type Login, type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
 import {
   addOverlay,
   type LeaderJob,
@@ -33,6 +33,7 @@ import { orchestrate } from "./orchestrate.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { ServiceLogs } from "./service-logs.ts";
+import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
@@ -95,37 +96,46 @@ export class Services {
     return statusOfServices(this.#store, services);
   }
 
-  /** Creates a service. Its tasks start soon after. Throws the errors of {@link putService}. */
-  create(spec: ServiceSpec): Promise<ServiceRecord> {
-    return this.#transactWithVips((transaction) => putService(transaction, this.#partsFor([spec]), spec));
+  /** Creates a service. Its tasks start soon after, and may pull with one of `logins`. Throws the errors of {@link putService}. */
+  create(spec: ServiceSpec, logins: readonly Login[] = []): Promise<ServiceRecord> {
+    return this.#change((transaction) => {
+      const service = putService(transaction, this.#partsFor([spec]), spec);
+      shareLogin(transaction, service, logins);
+      return service;
+    });
   }
 
   /**
    * Changes a service. If the change concerns its tasks, they are replaced as `spec.Update` says. Throws SERVICE_NOT_FOUND,
    * SERVICE_CHANGED if its version is no longer `version`, and the errors of {@link putService}.
    */
-  update(reference: string, spec: ServiceSpec, version: number): Promise<void> {
-    return this.#transactWithVips((transaction) => {
+  update(
+    reference: string,
+    spec: ServiceSpec,
+    version: number,
+    logins: readonly Login[] = [],
+  ): Promise<void> {
+    return this.#change((transaction) => {
       const service = findIn(transaction, reference);
       if (service.version !== version)
         throw new WeftError(
           "SERVICE_CHANGED",
           `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
         );
-      putService(transaction, this.#partsFor([spec]), spec, service);
+      shareLogin(transaction, putService(transaction, this.#partsFor([spec]), spec, service), logins);
     });
   }
 
   /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollBackService}. */
   rollBack(reference: string): Promise<void> {
-    return this.#transactWithVips((transaction) =>
+    return this.#change((transaction) =>
       rollBackService(transaction, this.#parts, findIn(transaction, reference), ""),
     );
   }
 
   /** Removes a service. Its tasks end soon after. Throws SERVICE_NOT_FOUND. */
   remove(reference: string): Promise<void> {
-    return this.#store.transact((transaction) => {
+    return this.#change((transaction) => {
       const service = findIn(transaction, reference);
       refuseShortId("service", reference, service.spec.Name);
       deleteService(transaction, service);
@@ -134,9 +144,7 @@ export class Services {
 
   /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
   deploy(stack: StackRequest): Promise<readonly StackChange[]> {
-    return this.#transactWithVips((transaction) =>
-      putStack(transaction, this.#partsFor(stack.services), stack),
-    );
+    return this.#change((transaction) => putStack(transaction, this.#partsFor(stack.services), stack));
   }
 
   /** Records what a node says about its tasks and ports. An ended task stays ended. */
@@ -202,9 +210,15 @@ export class Services {
     };
   }
 
-  /** Runs a transaction that may give a service VIPs. */
-  #transactWithVips<T>(work: (transaction: Transaction) => T): Promise<T> {
-    return withFreeAddresses(this.#manager, () => this.#store.transact(work));
+  /** Runs a transaction that changes services. It may give them VIPs, and may leave versions of secrets without a use. */
+  #change<T>(work: (transaction: Transaction) => T): Promise<T> {
+    return withFreeAddresses(this.#manager, () =>
+      this.#store.transact((transaction) => {
+        const result = work(transaction);
+        forgetUnusedVersions(transaction);
+        return result;
+      }),
+    );
   }
 
   #decide(reader: StoreReader): TaskBoard {

@@ -1,5 +1,6 @@
 // The steps of orchestrate() for the tasks of nodes that are not ready.
 import type { NodeRecord } from "../../cluster/index.ts";
+import { wholeCheck } from "../../containers/index.ts";
 import type { Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../records.ts";
 import { mayRunOn } from "./constraints.ts";
@@ -102,9 +103,13 @@ export function rejectUnstarted(
 }
 
 /** Returns how long a task's health check may keep it from running, in ms. */
-function healthCheckMs({ health, image, state }: TaskRecord): number {
-  if (health === undefined) return image !== undefined && state === "starting" ? imageCheckMs : 0;
-  return (health.StartPeriod + (health.Interval + health.Timeout) * health.Retries) * 1000;
+function healthCheckMs({ health, sandbox, state }: TaskRecord): number {
+  const check = wholeCheck(health);
+  if (sandbox.Command.Image === undefined || health?.Args?.length === 0)
+    return check === undefined
+      ? 0
+      : (check.StartPeriod + (check.Interval + check.Timeout) * check.Retries) * 1000;
+  return state === "starting" ? imageCheckMs : 0; // the image's times count for those that the service leaves out
 }
 
 /** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */

@@ -1,5 +1,6 @@
 import { type NodeStatus, statusOf } from "../../cluster/index.ts";
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
+import { loginTable } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import {
   backendKey,
@@ -50,6 +51,11 @@ export class TaskBoard {
     const status = this.#statuses.get(node) ?? statusOf(this.#reader, node);
     this.#statuses.set(node, status);
     return status;
+  }
+
+  /** Whether the managers have a login for a service's images. */
+  hasLogin(service: Id): boolean {
+    return loginTable.has(this.#reader, service);
   }
 
   get(id: Id): TaskRecord | undefined {

@@ -251,7 +251,10 @@ describe("a client", () => {
       if (loaded.has(file)) return;
       loaded.add(file);
       assert.ok(existsSync(file), file);
-      for (const [, target = ""] of readFileSync(file, "utf8").matchAll(/(?:from|import)\s*\(?\s*"([^"]+)"/g))
+      // After a slash, the word is the end of a route's path.
+      for (const [, target = ""] of readFileSync(file, "utf8").matchAll(
+        /(?<!\/)(?:from|import)\s*\(?\s*"([^"]+)"/g,
+      ))
         if (target.startsWith(".")) visit(path.resolve(path.dirname(file), target));
         else outside.add(target);
     };

@@ -61,7 +61,7 @@ describe("the OpenAPI description", () => {
     assert.equal(schemas.SandboxCreate?.additionalProperties, false);
     assert.equal(schemas.SandboxCreate?.required, undefined);
     assert.equal(schemas.SandboxCreateOutput?.additionalProperties, undefined);
-    assert.ok(schemas.SandboxCreateOutput?.required?.includes("StopSignal"));
+    assert.ok(schemas.SandboxCreateOutput?.required?.includes("StopTimeout"));
   });
 
   it("describes boolean parameters", () => {

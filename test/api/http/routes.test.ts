@@ -16,6 +16,8 @@ import {
   ExecCall,
   ExecCreate,
   Finding,
+  Image,
+  ImageRemoval,
   Info,
   JoinToken,
   Network,
@@ -24,6 +26,7 @@ import {
   OpenApiDocument,
   Plan,
   PruneReport,
+  PullProgress,
   RepairReport,
   Sandbox,
   SandboxConsole,
@@ -31,11 +34,14 @@ import {
   SandboxEndpoint,
   SandboxProcess,
   SandboxSummary,
+  Secret,
   Service,
   StackChange,
   Task,
   TaskOutput,
   Version,
+  Volume,
+  VolumeRemoval,
   WaitResult,
 } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
@@ -55,6 +61,8 @@ interface Case {
   readonly call?: Call;
   readonly answer?: z.ZodType;
 }
+
+const login = { Registry: "docker.io", Username: "me", Password: "mine" };
 
 const networkDefaults = {
   Driver: "bridge",
@@ -380,7 +388,7 @@ const cases: readonly Case[] = [
   {
     operation: "deployStack",
     ask: (client) => client.deployStack("app", { Services: [] }),
-    call: ["deployStack", "app", { Networks: [], Services: [], Prune: false }],
+    call: ["deployStack", "app", { Networks: [], Secrets: [], Configs: [], Services: [], Prune: false }],
     answer: StackChange.array(),
   },
   {
@@ -389,6 +397,111 @@ const cases: readonly Case[] = [
     call: ["removeStack", "app"],
     answer: StackChange.array(),
   },
+  {
+    operation: "images",
+    ask: (client) => client.images({ filters: { label: ["a"] } }),
+    call: ["images", { label: ["a"] }],
+    answer: Image.array(),
+  },
+  {
+    operation: "image",
+    ask: (client) => client.image("org/app:1"),
+    call: ["image", "org/app:1"],
+    answer: Image,
+  },
+  {
+    operation: "pullImage",
+    ask: (client) => everythingOf(client.pullImage({ Name: "nginx" })),
+    call: ["pullImage", { Name: "nginx", IfMissing: false }],
+    answer: PullProgress.array(),
+  },
+  {
+    operation: "importImage",
+    ask: (client) => client.importImage({ Path: "/box.tar", Name: "box" }),
+    call: ["importImage", { Path: "/box.tar", Name: "box" }],
+    answer: Image,
+  },
+  {
+    operation: "loadImages",
+    ask: (client) => client.loadImages({ Path: "/box.tar" }),
+    call: ["loadImages", { Path: "/box.tar" }],
+    answer: Image.array(),
+  },
+  {
+    operation: "tagImage",
+    ask: (client) => client.tagImage("org/app:1", { name: "app:2" }),
+    call: ["tagImage", "org/app:1", "app:2"],
+  },
+  {
+    operation: "removeImage",
+    ask: (client) => client.removeImage("org/app:1", { force: true }),
+    call: ["removeImage", "org/app:1", { force: true }],
+    answer: ImageRemoval,
+  },
+  {
+    operation: "pruneImages",
+    ask: (client) => client.pruneImages({ all: true }),
+    call: ["pruneImages", { all: true }],
+    answer: ImageRemoval,
+  },
+  { operation: "checkLogin", ask: (client) => client.checkLogin(login), call: ["checkLogin", login] },
+  {
+    operation: "createVolume",
+    ask: (client) => client.createVolume({ Name: "data" }),
+    call: ["createVolume", { Name: "data", Labels: {}, Options: {} }],
+    answer: Volume,
+  },
+  {
+    operation: "volumes",
+    ask: (client) => client.volumes({ filters: { label: ["a"] } }),
+    call: ["volumes", { label: ["a"] }],
+    answer: Volume.array(),
+  },
+  { operation: "volume", ask: (client) => client.volume("data"), call: ["volume", "data"], answer: Volume },
+  { operation: "removeVolume", ask: (client) => client.removeVolume("data"), call: ["removeVolume", "data"] },
+  {
+    operation: "pruneVolumes",
+    ask: (client) => client.pruneVolumes({ filters: { label: ["a"] } }),
+    call: ["pruneVolumes", { label: ["a"] }],
+    answer: VolumeRemoval,
+  },
+  {
+    operation: "createSecret",
+    ask: (client) => client.createSecret({ Name: "password", Data: "AA==" }),
+    call: ["createSecret", { Name: "password", Labels: {}, Data: "AA==" }],
+    answer: Created,
+  },
+  {
+    operation: "secrets",
+    ask: (client) => client.secrets({ filters: { label: ["a"] } }),
+    call: ["secrets", { label: ["a"] }],
+    answer: Secret.array(),
+  },
+  {
+    operation: "secret",
+    ask: (client) => client.secret("password"),
+    call: ["secret", "password"],
+    answer: Secret,
+  },
+  {
+    operation: "removeSecret",
+    ask: (client) => client.removeSecret("password"),
+    call: ["removeSecret", "password"],
+  },
+  {
+    operation: "createConfig",
+    ask: (client) => client.createConfig({ Name: "site", Data: "AA==" }),
+    call: ["createConfig", { Name: "site", Labels: {}, Data: "AA==" }],
+    answer: Created,
+  },
+  {
+    operation: "configs",
+    ask: (client) => client.configs({ filters: { label: ["a"] } }),
+    call: ["configs", { label: ["a"] }],
+    answer: Secret.array(),
+  },
+  { operation: "config", ask: (client) => client.config("site"), call: ["config", "site"], answer: Secret },
+  { operation: "removeConfig", ask: (client) => client.removeConfig("site"), call: ["removeConfig", "site"] },
 ];
 
 describe("the routes", () => {

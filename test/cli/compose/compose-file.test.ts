@@ -5,14 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import { readComposeFile } from "../../../src/cli/compose/index.ts";
+import { readComposeFiles } from "../../../src/cli/compose/index.ts";
 
 const environment = (text = "") => ({
   cwd: () => "/srv",
   env: { SET: "3", EMPTY: "" },
   stdin: Readable.from([text]),
 });
-const read = (text: string) => readComposeFile("-", "app", environment(text));
+const read = (text: string) => readComposeFiles("app", { composeFile: ["-"] }, environment(text));
 /** A file whose fourth line is `line`. */
 const withLine = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
 /** Returns a part of what the daemon gets. */
@@ -32,7 +32,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
     "Sandbox.Command.Args",
     ["sh", "-c", 'a "b"', 'c"d', "e f", ""],
   ],
-  ["entrypoint: [sleep, 1]", "Image.Entrypoint", ["sleep", "1"]],
+  ["entrypoint: [sleep, 1]", "Sandbox.Command.Entrypoint", ["sleep", "1"]],
   ["environment: { B: 1.10, A: true, SET: , UNSET: }", "Sandbox.Command.Env", ["A=true", "B=1.10", "SET=3"]],
   ["environment: [A=b=c, SET]", "Sandbox.Command.Env", ["A=b=c", "SET=3"]],
   ["user: $SET ${SET}x $$SET 5$", "Sandbox.Command.User", "3 3x $SET 5$"],
@@ -44,8 +44,12 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
     "Sandbox.Command.Mounts",
     [{ Type: "bind", Source: "/srv/a", Target: "/b", ReadOnly: true }],
   ],
-  ["volumes: [data:/b]\nvolumes: { data: }", "Image.Volumes.0.Source", "app_data"],
-  ["volumes: [/b]", "Image.Volumes", [{ Source: "", Target: "/b", ReadOnly: false }]],
+  ["volumes: [data:/b]\nvolumes: { data: }", "Sandbox.Command.Mounts.0.Source", "app_data"],
+  [
+    "volumes: [/b]",
+    "Sandbox.Command.Mounts",
+    [{ Type: "volume", Source: "", Target: "/b", ReadOnly: false }],
+  ],
   [
     "volumes: [{ type: tmpfs, target: /b, tmpfs: { size: 1k } }]",
     "Sandbox.Command.Mounts.0.Options",
@@ -53,6 +57,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
   ],
   ["healthcheck: { test: a b, interval: 1m30s }", "Health", { Args: ["/bin/sh", "-c", "a b"], Interval: 90 }],
   ["healthcheck: { test: [CMD, a], retries: 2 }", "Health", { Args: ["a"], Retries: 2 }],
+  ["healthcheck: { retries: 1 }", "Health", { Retries: 1 }],
   ["healthcheck: { disable: true }", "Health", { Args: [] }],
   ["extra_hosts: [a:10.0.0.1, b=::1]", "Sandbox.ExtraHosts", ["a:10.0.0.1", "b:::1"]],
   [
@@ -83,20 +88,25 @@ const remarks = {
   warnings: [
     ["build: .", "4: services.web.build: weft ignores this key"],
     [
-      "deploy:\n      resources:\n        reservations: {}",
-      "6: services.web.deploy.resources.reservations: weft ignores",
+      "deploy:\n      resources:\n        reservations: { devices: [] }",
+      "6: services.web.deploy.resources.reservations.devices: weft ignores",
+    ],
+    [
+      "\nnetworks: { default: { driver: bridge } }",
+      "5: networks.default.driver: weft makes an overlay network",
     ],
     ["user: $UNSET", "4: services.web.user: variable UNSET is not set"],
     ["\nnetworks: { idle: }", "5: networks.idle: weft does not create this network"],
   ],
   errors: [
-    ["secrets: [key]", "4: services.web.secrets: weft does not support this key: mount a file"],
+    ["secrets: [key]", "4: services.web.secrets: undefined secret key"],
     ["x-a: &a { imgae: box }\n    <<: *a", "4: services.web.imgae: weft does not support"],
     [
       "ports:\n    - target: 80\n      host_ip: 127.0.0.1",
-      "6: services.web.ports.host_ip: weft does not support",
+      "5: services.web.ports: a service's port is open on all addresses",
     ],
-    ["ports: [127.0.0.1:80:80]", "4: services.web.ports: It should be"],
+    ["ports: [127.0.0.1:80:80]", "4: services.web.ports: a service's port is open on all addresses"],
+    ["ports: [80:http]", "4: services.web.ports: It should be"],
     ["deploy: { replicas: -1 }", '4: services.web.deploy.replicas: "-1" should be a whole number'],
     ["deploy: { replicas: 1000000 }", "2: services.web: Replicas: a service can have at most"],
     ["deploy: 3", "4: services.web.deploy: it should have keys"],
@@ -107,13 +117,15 @@ const remarks = {
     ["networks: [far]", "4: services.web.networks: undefined network far"],
     ["volumes: [data:/b]", "4: services.web.volumes: undefined volume data"],
     ["env_file: /none/such", "4: services.web.env_file: cannot read /none/such: no such file or directory"],
-    ["healthcheck: { retries: 1 }", "4: services.web.healthcheck: it needs a test"],
-    ["\n  other:", "5: services.other: it needs an image or a command"],
+    ["\n  other:", "5: services.other: it needs an image, or x-weft-rootfs"],
     ["\n  other: { build: ., command: a }", "5: services.other.build: weft builds no images"],
-    ["\nnetworks: { default: { driver: bridge } }", '5: networks.default.driver: "bridge" should be overlay'],
+    [
+      "\nnetworks: { default: { driver: macvlan } }",
+      '5: networks.default.driver: "macvlan" should be overlay',
+    ],
     ["image: twice", "4: invalid YAML"],
     ["user: *none", "4: invalid YAML"],
-    ["deploy: &a { <<: *a }", "1: invalid YAML"],
+    ["deploy: &a { <<: *a }", "4: invalid YAML"],
   ],
 } as const;
 for (const level of ["warnings", "errors"] as const)
@@ -149,6 +161,10 @@ test("an env_file is beside the Compose file, and environment replaces its value
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "web.env"), "# comment\nA=file\n\nB=file\n");
   writeFileSync(join(folder, "compose.yaml"), withLine("environment: [B=own]\n    env_file: web.env"));
-  const { spec } = await readComposeFile(join(folder, "compose.yaml"), "app", environment());
+  const { spec } = await readComposeFiles(
+    "app",
+    { composeFile: [join(folder, "compose.yaml")] },
+    environment(),
+  );
   assert.deepEqual(sent(spec.Services[0], "Sandbox.Command.Env"), ["A=file", "B=own"]);
 });

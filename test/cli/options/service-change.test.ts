@@ -54,10 +54,5 @@ test("an update keeps what it does not name", () => {
 
 test("options without an effect are refused", () => {
   assert.throws(() => changed({ RemovedEnv: ["D"] }), /has no variable D/);
-  assert.throws(() => changed({ HealthRetries: 2 }), /without --health-cmd/);
-  assert.throws(() => changed({ Entrypoint: ["sh"] }), /without --image/);
-  assert.throws(
-    () => changed({ Mounts: [{ Source: "data", Target: "/data", ReadOnly: false }] }),
-    /needs --image/,
-  );
+  assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /either --image or --rootfs/);
 });

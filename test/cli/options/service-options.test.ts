@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ServiceSpec } from "../../../src/api/index.ts";
+import { Mount, ServiceSpec } from "../../../src/api/index.ts";
 import { publishedPorts } from "../../../src/cli/options/service-options.ts";
 import { shellWords } from "../../../src/cli/options/shell-words.ts";
 import { sampleWebService } from "../../api/fake-service.ts";
@@ -8,7 +8,6 @@ import { weft } from "../cli-fixture.ts";
 
 const former = ServiceSpec.parse({
   Name: "web",
-  Image: { Name: "nginx" },
   Constraints: ["node.role == worker"],
   Ports: ["8080:80", "53:53/udp", "81:82", "82:83"].flatMap(publishedPorts),
   Sandbox: {
@@ -20,6 +19,7 @@ const former = ServiceSpec.parse({
     ExtraHosts: ["db:192.0.2.1", "db:2001:db8::1"],
     Sysctls: { "net.a": "1" },
     Command: {
+      Image: "nginx",
       Args: ["serve"],
       Env: ["A=1"],
       Init: true,
@@ -37,7 +37,7 @@ async function updated(line: string): Promise<ServiceSpec | string> {
   const { stderr } = await weft(["service", "update", "-d", ...(shellWords(line) ?? []), "web"], {
     service: {
       service: async () => ({ ...sampleWebService, Spec: former }),
-      updateService: async (_name, changed) => {
+      updateService: async (_name, { Registries: _, ...changed }) => {
         spec = changed;
         return { Id: sampleWebService.Id, Warnings: [] };
       },
@@ -51,7 +51,7 @@ function changes(before: object, after: object): Record<string, unknown> {
   const earlier = new Map(Object.entries(before));
   const changed = Object.entries(after).flatMap(([key, value]) => {
     if (JSON.stringify(value) === JSON.stringify(earlier.get(key))) return [];
-    const isNested = ["Sandbox", "Command", "Image"].includes(key);
+    const isNested = ["Sandbox", "Command"].includes(key);
     return isNested ? Object.entries(changes(earlier.get(key), value)) : [[key, value] as const];
   });
   return Object.fromEntries(changed);
@@ -69,7 +69,10 @@ for (const [line, expected] of [
   ["--publish-rm 80 --publish-rm 53/udp", ports("81:82", "82:83")],
   ["--publish-rm 8080 --publish-rm 81:82 --publish-rm target=83", ports("53:53/udp")],
   ["--network-add b --network-rm a", { Networks: [{ Network: "b" }] }],
-  ["--mount-add source=v,target=/v,ro", { Volumes: [{ Source: "v", Target: "/v", ReadOnly: true }] }],
+  [
+    "--mount-add source=v,target=/v,ro",
+    { Mounts: [Mount.parse({ Type: "volume", Source: "v", Target: "/v", ReadOnly: true })] },
+  ],
   ["--dns-add 2001:db8::53", { Dns: ["192.0.2.53", "2001:db8::53"] }],
   [
     "--dns-rm 192.0.2.53 --dns-search-rm a.test --dns-option-rm ndots:1",
@@ -88,8 +91,8 @@ for (const [line, expected] of [
   ["--init=false -t=false --read-only", { Init: false, Tty: false, ReadonlyRootfs: true }],
   [`--args 'sh -c "a b"' --entrypoint 'env -i'`, { Args: ["sh", "-c", "a b"], Entrypoint: ["env", "-i"] }],
   ["--args ''", { Args: [] }],
-  ["--no-healthcheck", { Health: { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 } }],
-  ["--image httpd --no-resolve-image", { Name: "httpd" }],
+  ["--no-healthcheck", { Health: { Args: [] } }],
+  ["--image httpd --no-resolve-image", { Image: "httpd" }],
 ] as const)
   test(`service update ${line} changes only what it names`, async () => {
     const spec = await updated(line);

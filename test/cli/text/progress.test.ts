@@ -21,7 +21,7 @@ async function progressOf(line: string, use: Use = {}): Promise<string> {
   let looks = 0;
   const { status, stderr } = await weft(line.split(" "), {
     ...use,
-    input: "services: { web: { command: serve } }",
+    input: "services: { web: { x-weft-rootfs: /, command: serve } }",
     service: {
       service: async () => ({
         ...sampleWebService,
@@ -44,7 +44,7 @@ service web: 2 of 2 tasks run
 `;
 
 for (const line of [
-  "service create --name web serve",
+  "service create --name web --rootfs / serve",
   "service update --force web",
   "service scale web=2",
   "service rollback web",

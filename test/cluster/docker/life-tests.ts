@@ -23,11 +23,14 @@ export const lifeTests: DockerTests = {
     await sh(`${run} --name client ${wait}`, two);
     await eventually(page("client"), /^root:/, two);
     await eventually("docker exec client ping -6 -c 1 -W 1 web", /1 packets received/, two);
-    assert.match(await sh("weft run --rm --network app busybox wget -qO- http://web/passwd"), /^root:/);
+    assert.match(
+      await sh("weft run --rm --network app --rootfs / busybox wget -qO- http://web/passwd"),
+      /^root:/,
+    );
     const shortId = await sh("docker ps --quiet");
     for (const name of ["www", "myhost", shortId])
       assert.match(
-        await sh(`weft run --rm --network app busybox wget -qO- http://${name}/passwd`, three),
+        await sh(`weft run --rm --network app --rootfs / busybox wget -qO- http://${name}/passwd`, three),
         /^root:/,
       );
     assert.match(await three.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:8080/passwd`), /^root:/);
@@ -58,7 +61,7 @@ export const lifeTests: DockerTests = {
     await sh(`docker run -d --name web --network app ${serve}`);
     const fetch = "wget -qO- http://web/passwd";
     await eventually(`podman run --rm --network app box ${fetch}`, /^root:/, two);
-    assert.match(await sh(`weft run --rm --network app busybox ${fetch}`, three), /^root:/);
+    assert.match(await sh(`weft run --rm --network app --rootfs / busybox ${fetch}`, three), /^root:/);
     assert.match(await sh("docker exec web nslookup -type=a www.example.com"), /192\.0\.2\.80/);
     await two.ok("engine", "rm", "podman");
   },
@@ -108,7 +111,10 @@ export const lifeTests: DockerTests = {
     );
     await sh(restartDocker("TERM", "--live-restore"));
     await eventually(`busybox wget -qO- http://${one.ipv4}:8080/passwd`, /^root:/);
-    assert.match(await sh("weft run --rm --network back busybox wget -qO- http://web/passwd"), /^root:/);
+    assert.match(
+      await sh("weft run --rm --network back --rootfs / busybox wget -qO- http://web/passwd"),
+      /^root:/,
+    );
     // Docker 28 crashes here if two interfaces have the same name on the host.
     await sh("docker stop web; docker start web; docker rm --force web; docker version");
   },
@@ -138,7 +144,11 @@ export const crashTests: DockerTests = {
         ["front", one],
         ["back", one],
       ] as const)
-        await eventually(`weft run --rm --network ${network} busybox sh -c '${all}'`, /^20$/, node);
+        await eventually(
+          `weft run --rm --network ${network} --rootfs / busybox sh -c '${all}'`,
+          /^20$/,
+          node,
+        );
     };
     await areBack();
     await lab.ok("kill", one.name);

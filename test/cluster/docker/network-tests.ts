@@ -53,7 +53,10 @@ export const networkTests: DockerTests = {
     await sh(`docker run --detach --name web --network mine --ip 10.66.0.9 ${serve}`);
     await sh(`docker run --detach --name client --network inner ${wait}; docker network connect mine client`);
     await sh(`docker run --detach --name third --network foreign ${serve}`);
-    await eventually("weft run --rm --network foreign busybox wget -qO- http://third/passwd", /^root:/);
+    await eventually(
+      "weft run --rm --network foreign --rootfs / busybox wget -qO- http://third/passwd",
+      /^root:/,
+    );
     assert.match(await sh("docker exec client wget -qO- http://web/passwd"), /^root:/);
     assert.equal((await one.client.network("inner")).Internal, true);
     const { IPAM, Labels } = await one.client.network("mine");
@@ -107,11 +110,9 @@ export const networkTests: DockerTests = {
       "node.hostname==node1",
       "--stop-grace-period",
       "0s",
-      "--image",
-      "box",
     ];
-    await one.ok(...service, "--name", "good", "--network", "app", "sleep", "100000");
-    await one.ok(...service, "--detach", "--name", "bad", "--network", "alike", "sleep", "100000");
+    await one.ok(...service, "--name", "good", "--network", "app", "box", "sleep", "100000");
+    await one.ok(...service, "--detach", "--name", "bad", "--network", "alike", "box", "sleep", "100000");
     await eventually("weft service ps --no-trunc bad", /Docker refuses the network alike/);
     await sh("docker network rm alike");
     await eventually("weft service ls", /bad .* 1\/1/);
@@ -125,7 +126,7 @@ export const networkTests: DockerTests = {
     await createNetwork("front", "--subnet", "10.67.0.0/24");
     await createNetwork("back", "--subnet", "10.68.0.0/24");
     const isFound = (network: string, name: string, address: RegExp) =>
-      eventually(`weft run --rm --network ${network} busybox nslookup ${name}.`, address);
+      eventually(`weft run --rm --network ${network} --rootfs / busybox nslookup ${name}.`, address);
     await sh(`docker run --detach --name web --network front --network-alias www --ip 10.67.0.9 ${wait}`);
     await isFound("front", "www", /10\.67\.0\.9/);
     await sh("docker network connect --alias shop --ip 10.68.0.9 back web");
@@ -170,7 +171,10 @@ export const networkTests: DockerTests = {
     // A taken port fails the start, also between Docker and weft.
     const taken = /already (allocated|in use)/;
     await assert.rejects(sh(`docker run -d --network app -p 9100:80 -p 9150:80 ${serve}`), taken);
-    assert.match(await one.refusal("run", "--rm", "-p", "9100:80", "busybox", "true"), /9100/);
+    assert.match(
+      await one.refusal("run", "--rm", "-p", "9100:80", "--rootfs", "/", "busybox", "true"),
+      /9100/,
+    );
     await one.run("first", "-p", "9200:80");
     await assert.rejects(sh(`docker run -d --network app -p 9200:80 ${serve}`), taken);
     await one.remove();
@@ -312,7 +316,11 @@ echo $! > /run/other/pid`);
         await two.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:${published}/passwd`),
         /^root:/,
       );
-    await eventually("weft run --rm --network app busybox wget -qO- http://web/passwd", /^root:/, two);
+    await eventually(
+      "weft run --rm --network app --rootfs / busybox wget -qO- http://web/passwd",
+      /^root:/,
+      two,
+    );
 
     await sh(`${compose} down`);
     assert.deepEqual((await one.client.networks()).map(({ Name }) => Name).sort(), [

@@ -30,6 +30,8 @@ const noProcess = 4_194_304;
  * check, writes nothing, and opens no port. So a service with published TCP ports needs a health check to start quickly.
  */
 export class MemoryExecutor implements Executor {
+  /** A host in memory has no engine, so its runtime gets all tasks. */
+  readonly isAdded = false;
   readonly #init: MemoryExecutorInit;
 
   constructor(init: MemoryExecutorInit) {
@@ -47,6 +49,10 @@ export class MemoryExecutor implements Executor {
     life.atEnd(containers.ends.subscribe(({ name }) => void close(name)));
     const running = new Set(containers.running().map(({ name }) => name));
     for (const name of [...containers.sandboxes]) if (!running.has(name)) await close(name);
+  }
+
+  has(task: string): boolean {
+    return this.#init.containers.all().some((container) => container.task === task);
   }
 
   async tasks(): Promise<readonly string[]> {

@@ -18,6 +18,7 @@ import { FolderStore, type Store } from "../../../src/store/index.ts";
 import { HeldLedger } from "../../cnm/held-ledger.ts";
 import { TwinFacts, TwinKernel } from "../../cnm/twin/twin-host.ts";
 import { type OpenParts, twinBase, type WorldBase } from "../../cnm/world.ts";
+import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { DiskStore, diskFolder } from "./disk-store.ts";
 import type { MemoryCluster } from "./memory-cluster.ts";
@@ -212,7 +213,7 @@ export class MemoryHost {
     const executor = new MemoryExecutor({ containers: this.containers, controller, life, onError });
     await executor.restore();
     const executors = { runtime: executor, engine: executor };
-    const agent = new TaskAgent({ node, executors, clock: life.clock, jobs });
+    const agent = new TaskAgent({ node, executors, secretFiles: noSecretFiles, clock: life.clock, jobs });
     agent.start();
     return agent;
   }

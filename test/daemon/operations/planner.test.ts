@@ -4,7 +4,12 @@ import { defaultConfig } from "../../../src/daemon/config.ts";
 import { type PlannerInit, planRequest } from "../../../src/daemon/operations/planner.ts";
 import { Launcher } from "../../../src/runtime/index.ts";
 import { seededRandom, TestClock } from "../../cnm/deterministic.ts";
-import { type ContainerFixture, containerTest, withCommand } from "../../containers/container-fixture.ts";
+import {
+  type ContainerFixture,
+  containerTest,
+  noImage,
+  withCommand,
+} from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 
 /** A clock on which every wait ends at once. */
@@ -24,6 +29,8 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     version: "test",
     config: defaultConfig,
     launcher: new Launcher({ root: "/weft-twin" }),
+    images: { find: noImage, layersOf: noImage },
+    health: { statusOf: () => undefined },
     engines: async () => [],
     metrics: async () => "",
     jobs: testJobs(),

@@ -41,7 +41,19 @@ suite("addresses", () => {
     withDaemon(async (daemon) => {
       await daemon.ok("network", "create", "--subnet", "10.9.0.0/29", "net"); // .2 to .6 are for sandboxes
       const run = (name: string, ...options: readonly string[]) =>
-        daemon.ok("run", "-d", "--name", name, "--network", "net", ...options, "sleep", "1000");
+        daemon.ok(
+          "run",
+          "-d",
+          "--name",
+          name,
+          "--network",
+          "net",
+          ...options,
+          "--rootfs",
+          "/",
+          "sleep",
+          "1000",
+        );
       const addressOf = async (name: string) => (await daemon.client.sandbox(name)).Networks.net?.IPAddress;
       await run("fixed", "--ip", "10.9.0.2");
       await daemon.ok("stop", "-t", "0", "fixed");
@@ -72,7 +84,7 @@ suite("addresses", () => {
         ["bare", ["--gateway", "10.9.0.2", "-o", "com.docker.network.bridge.inhibit_ipv4=true"], []],
       ] as const) {
         await daemon.ok("network", "create", "--subnet", "10.9.0.0/24", ...options, name);
-        const run = ["run", "-d", "--network", name, "--cap-add", "NET_ADMIN"];
+        const run = ["run", "-d", "--network", name, "--cap-add", "NET_ADMIN", "--rootfs", "/"];
         const router = [...run, "--ip", "10.9.0.2", "busybox", "sh", "-c", serve];
         await daemon.ok(...run, "--name", "client", "sleep", "1000");
         const id = await daemon.ok(...router);

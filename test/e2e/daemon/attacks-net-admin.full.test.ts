@@ -69,27 +69,44 @@ suite("a container with NET_ADMIN", () => {
 
   test("cannot join a sandbox without a user namespace, and does not lend its capability to a guest", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "--name", "plain", "sleep", "1000");
-      await daemon.ok("run", "-d", "--name", "router", ...netAdmin, "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "plain", "--rootfs", "/", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "router", ...netAdmin, "--rootfs", "/", "sleep", "1000");
       const userNamespace = await daemon.ok("exec", "plain", "readlink", "/proc/self/ns/user");
       assert.equal(userNamespace, readlinkSync("/proc/self/ns/user"));
-      const joining = await daemon.weft("run", "--network", "container:plain", ...netAdmin, "true");
+      const joining = await daemon.weft(
+        "run",
+        "--network",
+        "container:plain",
+        ...netAdmin,
+        "--rootfs",
+        "/",
+        "true",
+      );
       assert.match(
         joining.stderr,
         /cannot give CAP_NET_ADMIN in a network namespace that was not created for it/,
       );
-      const guest = ["run", "--rm", "--network", "container:router"];
+      const guest = ["run", "--rm", "--network", "container:router", "--rootfs", "/"];
       const change = ["ip", "address", "add", "198.51.100.9/32", "dev", "eth0"];
       assert.match((await daemon.weft(...guest, ...change)).stderr, /Operation not permitted/);
       await daemon.ok(...guest, "--privileged", ...change);
-      const { stderr } = await daemon.weft("run", "--rm", ...netAdmin, "--cap-add", "MKNOD", "true");
+      const { stderr } = await daemon.weft(
+        "run",
+        "--rm",
+        ...netAdmin,
+        "--cap-add",
+        "MKNOD",
+        "--rootfs",
+        "/",
+        "true",
+      );
       assert.match(stderr, /MKNOD will have no effect/);
     }));
 
   test("sees no hidden folder, and cannot change the host's device files", () =>
     withDaemon(async (daemon) => {
       // The working directory gets a layer of its own, and contains weft's root folder.
-      const run = ["run", "--rm", ...netAdmin, "-w", daemon.folder];
+      const run = ["run", "--rm", ...netAdmin, "-w", daemon.folder, "--rootfs", "/"];
       assert.match(await daemon.ok(...run, "ls"), /daemon\.log/);
       assert.equal(await daemon.ok(...run, "ls", "-A", daemon.root), "");
       const files = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"];
@@ -107,7 +124,7 @@ suite("a container with NET_ADMIN", () => {
       mkdirSync(dirname(page));
       writeFileSync(page, "hello");
       await daemon.ok("network", "create", "net");
-      const run = ["run", "--network", "net", ...netAdmin];
+      const run = ["run", "--network", "net", ...netAdmin, "--rootfs", "/"];
       await daemon.ok(
         ...[...run, "-d", "--name", "web", "-p", "8080:80", "-v", `${dirname(page)}:/srv:ro`],
         ...[

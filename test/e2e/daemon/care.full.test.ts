@@ -38,7 +38,19 @@ suite("the care of a host", () => {
         const config = join(daemon.folder, "config.json");
         writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
         await daemon.start("--config", config);
-        await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", "busybox", "sleep", "1000");
+        await daemon.ok(
+          "run",
+          "-d",
+          "--name",
+          "web",
+          "-p",
+          "8080:80",
+          "--rootfs",
+          "/",
+          "busybox",
+          "sleep",
+          "1000",
+        );
         assert.equal(await daemon.ok("drift"), "");
         const rules = daemon.netns.exec("nft", "list", "ruleset");
         daemon.netns.exec("nft", "flush", "ruleset");
@@ -65,7 +77,19 @@ suite("the care of a host", () => {
     withDaemon(async (daemon) => {
       const backup = join(daemon.folder, "backup");
       await daemon.ok("network", "create", "before");
-      await daemon.ok("run", "-d", "--name", "web", "--network", "before", "busybox", "sleep", "1000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "web",
+        "--network",
+        "before",
+        "--rootfs",
+        "/",
+        "busybox",
+        "sleep",
+        "1000",
+      );
       await daemon.ok("store", "backup", backup);
       await daemon.ok("network", "create", "after");
       const checked = JSON.parse(await daemon.ok("store", "check", ...daemon.folders, "--format", "json"));
@@ -119,7 +143,7 @@ suite("the care of a host", () => {
   test("on a full disk, changes are refused, nothing is lost, and running commands continue", () =>
     withDaemon(
       async (daemon) => {
-        await daemon.ok("run", "-d", "--name", "web", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--name", "web", "--rootfs", "/", "busybox", "sleep", "1000");
         fill(daemon.root);
         let made = 0;
         for (; ; made++) {
@@ -140,6 +164,8 @@ suite("the care of a host", () => {
           "more",
           "-l",
           `l=${"x".repeat(20_000)}`,
+          "--rootfs",
+          "/",
           "true",
         );
         assert.equal(refused.status, 125);

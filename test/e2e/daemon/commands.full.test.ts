@@ -11,28 +11,39 @@ suite("commands by the command line", () => {
   test("run and exec return the command's exit status, and report their own errors", () =>
     withDaemon(async (daemon) => {
       const status = async (...args: readonly string[]) => (await daemon.weft(...args)).status;
-      assert.equal(await status("run", "--rm", ...shell("exit 7")), 7);
-      assert.equal(await status("run", "--rm", "/etc/passwd"), 126);
-      assert.equal(await status("run", "--rm", "no-such-program"), 127);
-      assert.equal(await status("run", "-d", "/etc/passwd"), 126);
-      assert.equal(await status("run", "-d", "no-such-program"), 127);
-      assert.equal(await status("run", "--name", "one", "no-such-program"), 127);
-      assert.equal(await status("run", "--name", "two", "--restart", "always", "/etc/passwd"), 126);
-      assert.equal(await status("run", "--rm", "--network", "no-such-network", "true"), 125);
-      assert.equal(await status("run", "--no-such-option", "true"), 125);
+      assert.equal(await status("run", "--rm", "--rootfs", "/", ...shell("exit 7")), 7);
+      assert.equal(await status("run", "--rm", "--rootfs", "/", "/etc/passwd"), 126);
+      assert.equal(await status("run", "--rm", "--rootfs", "/", "no-such-program"), 127);
+      assert.equal(await status("run", "-d", "--rootfs", "/", "/etc/passwd"), 126);
+      assert.equal(await status("run", "-d", "--rootfs", "/", "no-such-program"), 127);
+      assert.equal(await status("run", "--name", "one", "--rootfs", "/", "no-such-program"), 127);
+      assert.equal(
+        await status("run", "--name", "two", "--restart", "always", "--rootfs", "/", "/etc/passwd"),
+        126,
+      );
+      assert.equal(await status("run", "--rm", "--network", "no-such-network", "--rootfs", "/", "true"), 125);
+      assert.equal(await status("run", "--no-such-option", "--rootfs", "/", "true"), 125);
       assert.equal(await daemon.ok("ps", "-aq"), "", "no sandbox is left");
-      await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       assert.equal(await status("exec", "box", ...shell("exit 9")), 9);
       assert.equal(await status("exec", "box", "no-such-program"), 127);
       const typed = daemon.open("exec", "-i", "box", "cat");
       assert.equal((await typed.end("what was typed")).stdout, "what was typed");
-      const piped = daemon.open("run", "-i", "--rm", "cat");
+      const piped = daemon.open("run", "-i", "--rm", "--rootfs", "/", "cat");
       assert.equal((await piped.end("more of it")).stdout, "more of it");
     }));
 
   test("logs, wait, stop, kill, restart, attach, a terminal in the background, and --rm", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "--name", "talker", ...shell("echo one; echo two >&2; sleep 1000"));
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "talker",
+        "--rootfs",
+        "/",
+        ...shell("echo one; echo two >&2; sleep 1000"),
+      );
       await until(
         "the command has written output",
         async () => (await daemon.weft("logs", "talker")).stderr === "two\n",
@@ -53,17 +64,25 @@ suite("commands by the command line", () => {
       assert.match(await daemon.ok("ps", "-a"), /Exited \(137\).* talker/);
       await daemon.ok("rm", "talker");
 
-      await daemon.ok("run", "-d", "--name", "ticker", ...shell("while sleep 0.1; do echo tick; done"));
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "ticker",
+        "--rootfs",
+        "/",
+        ...shell("while sleep 0.1; do echo tick; done"),
+      );
       const attached = daemon.open("attach", "--no-stdin", "ticker");
       await once(attached.child.stdout ?? assert.fail("no output"), "data");
       await daemon.ok("kill", "-s", "TERM", "ticker");
       assert.equal((await attached.end()).status, 143);
       await daemon.ok("rm", "ticker");
 
-      await daemon.ok("run", "-d", "-t", "--name", "screen", ...shell("tty; echo hello"));
+      await daemon.ok("run", "-d", "-t", "--name", "screen", "--rootfs", "/", ...shell("tty; echo hello"));
       assert.equal(await daemon.ok("wait", "screen"), "0");
       assert.match(await daemon.ok("logs", "screen"), /^\/dev\/.*\r?\nhello$/);
-      await daemon.ok("run", "-d", "--rm", "--name", "brief", ...shell("exit 3"));
+      await daemon.ok("run", "-d", "--rm", "--name", "brief", "--rootfs", "/", ...shell("exit 3"));
       await until(
         "the sandbox is gone",
         async () => !(await daemon.ok("ps", "-aq", "--filter", "name=brief")),
@@ -79,12 +98,26 @@ suite("commands by the command line", () => {
         "flaky",
         "--restart",
         "on-failure:2",
+        "--rootfs",
+        "/",
         ...shell("echo x; exit 1"),
       );
       assert.equal(await daemon.ok("wait", "flaky"), "1");
       assert.equal((await stateOf(daemon, "flaky")).RestartCount, 2);
       assert.equal(await daemon.ok("logs", "flaky"), "x\nx\nx");
-      await daemon.ok("run", "-d", "--name", "lasting", "--restart", "always", "busybox", "sleep", "1000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "lasting",
+        "--restart",
+        "always",
+        "--rootfs",
+        "/",
+        "busybox",
+        "sleep",
+        "1000",
+      );
       const { Pid } = await stateOf(daemon, "lasting");
       process.kill(Pid, "SIGKILL");
       await until("the command runs again", async () => {

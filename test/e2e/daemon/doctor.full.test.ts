@@ -43,7 +43,19 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
       writeFileSync(config, JSON.stringify({ dns: [outsideAddresses.ipv4] }));
       await daemon.start("--config", config);
       await daemon.ok("network", "create", "front");
-      await daemon.ok("run", "-d", "--name", "web", "--network", "front", "busybox", "sleep", "1000000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "web",
+        "--network",
+        "front",
+        "--rootfs",
+        "/",
+        "busybox",
+        "sleep",
+        "1000000",
+      );
       assert.deepEqual(await complaints(daemon), []);
 
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "0");
@@ -89,7 +101,7 @@ test("a lost route and a VPN's rule before it are named, and the advice mends bo
       "front",
     );
     assert.match(stderr, /warning: network front: the host also has a route to 10\.7\.9\.0\/24 by tun0/);
-    await daemon.ok("run", "-d", "--network", "front", "sleep", "1000");
+    await daemon.ok("run", "-d", "--network", "front", "--rootfs", "/", "sleep", "1000");
     assert.deepEqual(await ways(), []);
     run("ip route del 10.7.0.0/16");
     assert.match((await ways()).join(), /^way into front: the host /);

@@ -9,11 +9,35 @@ const most = 256;
 
 test("a request that needs too many descriptors is refused with a message, leaves nothing behind, and harms nobody", () =>
   withDaemon(async (daemon) => {
-    await daemon.ok("run", "-d", "--name", "before", "-p", "19999:80", "busybox", "sleep", "1000");
+    await daemon.ok(
+      "run",
+      "-d",
+      "--name",
+      "before",
+      "-p",
+      "19999:80",
+      "--rootfs",
+      "/",
+      "busybox",
+      "sleep",
+      "1000",
+    );
     execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${most}:${most}`]);
     const descriptors = () => readdirSync(`/proc/${daemon.pid}/fd`).length;
     const held = descriptors();
-    const many = ["run", "-d", "--name", "many", "-p", "20000-20299:20000-20299", "busybox", "sleep", "1000"];
+    const many = [
+      "run",
+      "-d",
+      "--name",
+      "many",
+      "-p",
+      "20000-20299:20000-20299",
+      "--rootfs",
+      "/",
+      "busybox",
+      "sleep",
+      "1000",
+    ];
     for (let round = 0; round < 3; round++) {
       const { status, stderr } = await daemon.weft(...many);
       assert.equal(status, 125);
@@ -29,6 +53,8 @@ test("a request that needs too many descriptors is refused with a message, leave
       "few",
       "-p",
       "20000-20009:20000-20009",
+      "--rootfs",
+      "/",
       "busybox",
       "sleep",
       "1000",

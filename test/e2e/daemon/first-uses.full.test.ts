@@ -33,11 +33,35 @@ suite("first steps", () => {
         assert.match(await daemon.ok("network", "ls"), /brnet +bridge +local/);
         assert.match(daemon.netns.exec("ip", "-br", "link", "show", "brnet"), /^brnet/);
 
-        const printed = await daemon.ok("run", "--net=brnet", "busybox", "ifconfig");
+        const printed = await daemon.ok("run", "--net=brnet", "--rootfs", "/", "busybox", "ifconfig");
         assert.match(printed, /eth0 .*\n +inet addr:172\.18\.0\.2 /);
 
-        await daemon.ok("run", "-d", "--name", "web", "--network", "brnet", "-p", "8080:80", ...server);
-        await daemon.ok("run", "-d", "--name", "asker", "--network", "brnet", "busybox", "sleep", "1000");
+        await daemon.ok(
+          "run",
+          "-d",
+          "--name",
+          "web",
+          "--network",
+          "brnet",
+          "-p",
+          "8080:80",
+          "--rootfs",
+          "/",
+          ...server,
+        );
+        await daemon.ok(
+          "run",
+          "-d",
+          "--name",
+          "asker",
+          "--network",
+          "brnet",
+          "--rootfs",
+          "/",
+          "busybox",
+          "sleep",
+          "1000",
+        );
         const text = await fetched(daemon, "asker", "web");
         assert.notEqual(text, "");
         const address = `${hostAddresses.ipv4}:8080`;
@@ -67,12 +91,12 @@ suite("first steps", () => {
     withDaemon(async (daemon) => {
       const { outside } = daemon;
       const links = async (...args: readonly string[]) =>
-        (await daemon.ok("run", "--rm", ...args, "busybox", "ip", "-o", "link"))
+        (await daemon.ok("run", "--rm", ...args, "--rootfs", "/", "busybox", "ip", "-o", "link"))
           .split("\n")
           .map((line) => /^\d+: ([^:@]+)/.exec(line)?.[1]);
       assert.deepEqual(await links("--network", "host"), ["lo", "weft0"]);
       assert.deepEqual(await links("--network", "none"), ["lo"]);
-      await daemon.ok("run", "-d", "--name", "web", ...server);
+      await daemon.ok("run", "-d", "--name", "web", "--rootfs", "/", ...server);
       assert.deepEqual(await links("--network", "container:web"), ["lo", "eth0"]);
       assert.notEqual(await fetchedBeside(daemon, "web"), "");
 
@@ -122,13 +146,21 @@ suite("first steps", () => {
       renameSync(`${file}.new`, file);
       assert.equal(await daemon.ok("exec", "web", "cat", "/etc/resolv.conf"), before);
       // A folder that is mounted without a copy cannot keep them.
-      const { stderr } = await daemon.weft("run", "--rm", "-v", `${rootfs}/etc:/etc/`, "true");
+      const { stderr } = await daemon.weft(
+        "run",
+        "--rm",
+        "-v",
+        `${rootfs}/etc:/etc/`,
+        "--rootfs",
+        "/",
+        "true",
+      );
       assert.match(stderr, /^weft: warning: when a program on the host replaces resolv\.conf/);
     }));
 });
 
 /** Requests the file from a sandbox that shares the client's network. */
 async function fetchedBeside(daemon: TestDaemon, box: string): Promise<string> {
-  const args = ["run", "--rm", "--network", `container:${box}`, ...fetch("127.0.0.1")];
+  const args = ["run", "--rm", "--network", `container:${box}`, "--rootfs", "/", ...fetch("127.0.0.1")];
   return daemon.ok(...args);
 }

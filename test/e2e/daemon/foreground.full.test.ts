@@ -34,7 +34,7 @@ suite("commands in the foreground", () => {
       const folder = join(daemon.folder, "work");
       mkdirSync(folder);
       writeFileSync(join(folder, "here"), "a file of the caller's\n");
-      const argv = ["run", "--rm", "-h", "box", "-e", "A=b c", ...shell(script)];
+      const argv = ["run", "--rm", "-h", "box", "-e", "A=b c", "--rootfs", "/", ...shell(script)];
       const ended = await new WeftProcess(daemon.socketPath, argv, { cwd: folder }).end("not read");
       assert.deepEqual(ended, {
         status: 3,
@@ -48,7 +48,7 @@ suite("commands in the foreground", () => {
       // 16 MB, which is more than all buffers on the way can take
       const perl = "$b = join '', map { chr } 0..255, 2, 3, 10, 2, 2; print $b x 64 for 1..1000";
       const env = { PATH: process.env.PATH, WEFT_HOST: daemon.socketPath };
-      const argv = [weftProgram, "run", "--rm", "perl", "-e", perl];
+      const argv = [weftProgram, "run", "--rm", "--rootfs", "/", "perl", "-e", perl];
       const weft = spawn(process.execPath, argv, { cwd: "/", env, stdio: ["ignore", "pipe", "inherit"] });
       const ended = once(weft, "close");
       await once(weft.stdout, "readable");
@@ -65,11 +65,18 @@ suite("commands in the foreground", () => {
   test("signals reach the command, which may handle them; otherwise the exit status is 128 plus the signal's number", () =>
     withDaemon(async (daemon) => {
       const script = "trap 'echo caught; exit 9' HUP; echo ready; while :; do sleep 0.05; done";
-      const catching = daemon.open("run", "--rm", ...shell(script));
+      const catching = daemon.open("run", "--rm", "--rootfs", "/", ...shell(script));
       await spoken(catching);
       catching.child.kill("SIGHUP");
       assert.deepEqual(await catching.end(), { status: 9, stdout: "ready\ncaught\n", stderr: "" });
-      const plain = daemon.open("run", "--rm", "--init", ...shell("echo ready; exec sleep 1000"));
+      const plain = daemon.open(
+        "run",
+        "--rm",
+        "--init",
+        "--rootfs",
+        "/",
+        ...shell("echo ready; exec sleep 1000"),
+      );
       await spoken(plain);
       plain.child.kill("SIGINT");
       assert.equal((await plain.end()).status, 128 + os.constants.signals.SIGINT);
@@ -86,7 +93,7 @@ suite("commands in the foreground", () => {
         "the command runs": async () => (await daemon.client.sandboxes())[0]?.State === "running",
       };
       for (const [stage, isReached] of Object.entries(stages)) {
-        const weft = daemon.open("run", "--rm", "sleep", "1000");
+        const weft = daemon.open("run", "--rm", "--rootfs", "/", "sleep", "1000");
         await until(stage, isReached);
         weft.child.kill("SIGTERM");
         assert.ok([null, 143].includes((await weft.end()).status), stage);
@@ -97,7 +104,7 @@ suite("commands in the foreground", () => {
   test("killing the daemon affects neither the command nor its caller", () =>
     withDaemon(async (daemon) => {
       const script = "echo ready; read line; echo $line; exit 5";
-      const weft = daemon.open("run", "-i", "--name", "lasting", ...shell(script));
+      const weft = daemon.open("run", "-i", "--name", "lasting", "--rootfs", "/", ...shell(script));
       await spoken(weft);
       await daemon.kill();
       const ended = await weft.end("typed\n");
@@ -110,7 +117,7 @@ suite("commands in the foreground", () => {
   test("exec uses the command's environment and folder, or the given ones", () =>
     withDaemon(async (daemon) => {
       const own = ["-e", "A=1", "-e", "B=2", "-w", "/etc", "-h", "box"];
-      await daemon.ok("run", "-d", "--name", "db", ...own, "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "db", ...own, "--rootfs", "/", "sleep", "1000");
       const script = "hostname; pwd; echo $A$B; exit 4";
       const beside = await daemon.weft("exec", "-e", "B=3", "db", ...shell(script));
       assert.deepEqual(beside, { status: 4, stdout: "box\n/etc\n13\n", stderr: "" });
@@ -124,13 +131,13 @@ suite("commands in the foreground", () => {
 
   test("attach passes on input and signals, and ends when the command no longer reads", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "-i", "--name", "cat", "--init", "cat");
+      await daemon.ok("run", "-d", "-i", "--name", "cat", "--init", "--rootfs", "/", "cat");
       const cat = daemon.open("attach", "cat");
       cat.child.stdin?.write("one\n");
       await spoken(cat);
       cat.child.kill("SIGINT");
       assert.deepEqual(await cat.end(), { status: 130, stdout: "one\n", stderr: "" });
-      await daemon.ok("run", "-d", "-i", "--name", "head", ...shell("head -n1; exit 6"));
+      await daemon.ok("run", "-d", "-i", "--name", "head", "--rootfs", "/", ...shell("head -n1; exit 6"));
       const head = await daemon.open("attach", "head").end("y\n".repeat(500_000)); // more than a pipe can take
       assert.deepEqual(head, { status: 6, stdout: "y\n", stderr: "" });
       const refused = await daemon.weft("attach", "head");
@@ -142,7 +149,7 @@ suite("commands in the foreground", () => {
 
   test("the command's terminal has the size of the caller's, and the detach keys leave the command running", () =>
     withDaemon(async (daemon) => {
-      const run = `weft run -it --name box --detach-keys ctrl-x busybox sh -c 'stty size; cat'`;
+      const run = `weft run -it --name box --detach-keys ctrl-x --rootfs / busybox sh -c 'stty size; cat'`;
       const terminal = new Terminal(
         daemon,
         `stty rows 30 cols 100; ${run}; echo "left: $?"; weft attach box`,

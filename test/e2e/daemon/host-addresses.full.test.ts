@@ -10,7 +10,19 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Starts a server with a published port, and waits until it listens. */
 async function publish(daemon: TestDaemon, port: string): Promise<void> {
-  await daemon.ok("run", "-d", "--name", "echo", "--restart", "always", "-p", port, ...echoServer(7000));
+  await daemon.ok(
+    "run",
+    "-d",
+    "--name",
+    "echo",
+    "--restart",
+    "always",
+    "-p",
+    port,
+    "--rootfs",
+    "/",
+    ...echoServer(7000),
+  );
   const ask = ["exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000"];
   await until("the server listens", async () => (await daemon.weft(...ask)).status === 0);
 }

@@ -9,7 +9,7 @@ const limit = (second: string, first: string) => [
 ];
 
 async function inSandbox(daemon: TestDaemon, options: readonly string[], command: readonly string[]) {
-  return daemon.weft("run", "--rm", ...options, ...command);
+  return daemon.weft("run", "--rm", ...options, "--rootfs", "/", ...command);
 }
 
 suite("limits of a sandbox", () => {

@@ -56,7 +56,19 @@ suite("plugins for Docker", () => {
         IPv6Data: [],
       });
 
-      await daemon.ok("run", "-d", "--name", "web", "--network", "net", "-p", "8080:80", ...sleeper);
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "web",
+        "--network",
+        "net",
+        "-p",
+        "8080:80",
+        "--rootfs",
+        "/",
+        ...sleeper,
+      );
       const program = plugin.calls().find(({ method }) => method.endsWith("ProgramExternalConnectivity"));
       const port = { Proto: 6, IP: "", Port: 80, HostIP: "", HostPort: 8080, HostPortEnd: 8080 };
       assert.deepEqual(program?.message.Options, {
@@ -69,11 +81,31 @@ suite("plugins for Docker", () => {
         await inWeb("ip", "route"),
         /^default via 10\.77\.0\.1 .*10\.99\.0\.0\/16 via 10\.77\.0\.1/s,
       );
-      const pinged = await daemon.ok("run", "--rm", "--network", "net", "busybox", "ping", "-c1", "web");
+      const pinged = await daemon.ok(
+        "run",
+        "--rm",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        "busybox",
+        "ping",
+        "-c1",
+        "web",
+      );
       assert.match(pinged, /^PING web \(10\.77\.0\.2\)/);
       assert.deepEqual(await daemon.client.drift(), []);
       assert.match(await daemon.ok("plan", "network", "create", "other"), /other/);
-      const unplanned = await daemon.weft("plan", "run", "--network", "net", "busybox", "true");
+      const unplanned = await daemon.weft(
+        "plan",
+        "run",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        "busybox",
+        "true",
+      );
       assert.match(unplanned.stderr, /a dry run cannot call IPAM driver weft-test-/);
 
       await daemon.ok("network", "disconnect", "net", "web");
@@ -88,7 +120,7 @@ suite("plugins for Docker", () => {
   test("weft's own addresses work too, and the plugin chooses the MAC address", () =>
     withPlugin(async (daemon, plugin) => {
       await daemon.ok("network", "create", "-d", plugin.name, "--subnet", "10.5.0.0/24", "net");
-      await daemon.ok("run", "-d", "--name", "web", "--network", "net", ...sleeper);
+      await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
       const [endpoint = ""] = Object.keys(plugin.state.endpoints);
       const mac = `02${endpoint.slice(0, 10).replace(/../g, ":$&")}`;
       const { net } = (await daemon.client.sandbox("web")).Networks;
@@ -109,13 +141,23 @@ suite("plugins for Docker", () => {
           StaticRoutes: [{ Destination: "169.254.1.1/32", RouteType: 1, NextHop: "" }],
         },
       });
-      const routes = await daemon.ok("run", "--rm", "--network", "net", "busybox", "ip", "route");
+      const routes = await daemon.ok(
+        "run",
+        "--rm",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        "busybox",
+        "ip",
+        "route",
+      );
       assert.match(routes, /^default via 169\.254\.1\.1 dev plug0 *\n.*169\.254\.1\.1 dev plug0/s);
 
       // Other plugins name no gateway. Then another network is the way out.
       plugin.misbehave({ method: "NetworkDriver.Join", answer: { Gateway: "" } });
       const both = ["--network", "net", "--network", "bridge"];
-      await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", ...both, ...sleeper);
+      await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", ...both, "--rootfs", "/", ...sleeper);
       assert.match(await daemon.ok("exec", "web", "busybox", "ip", "route"), /^default via 172\.17\.0\.1 /);
       assert.match(await daemon.ok("port", "web"), /^80\/tcp -> 0\.0\.0\.0:8080/);
       await daemon.ok("rm", "-f", "web");
@@ -140,11 +182,20 @@ suite("plugins for Docker", () => {
   test("networks survive restarts of the daemon and of the plugin, whoever comes first", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
-      await daemon.ok("run", "-d", "--name", "web", "--network", "net", ...sleeper);
+      await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
       await daemon.kill();
       await plugin.kill();
       await daemon.start();
-      const refused = await daemon.weft("run", "--rm", "--network", "net", "busybox", "true");
+      const refused = await daemon.weft(
+        "run",
+        "--rm",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        "busybox",
+        "true",
+      );
       assert.match(refused.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
       // What has to be removed meanwhile, the plugin learns when it is back.
       await daemon.ok("rm", "-f", "web");
@@ -159,6 +210,8 @@ suite("plugins for Docker", () => {
         "--rm",
         "--network",
         "net",
+        "--rootfs",
+        "/",
         "busybox",
         "ping",
         "-c1",
@@ -173,14 +226,24 @@ suite("plugins for Docker", () => {
       await plugin.kill();
       await plugin.start("forgets");
       await create(daemon, plugin);
-      await daemon.ok("run", "-d", "--name", "web", "--network", "net", ...sleeper);
+      await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
       const { pools } = plugin.state;
       await daemon.kill();
       await plugin.kill();
       await plugin.start("forgets");
       assert.deepEqual(plugin.state.pools, {});
       await daemon.start();
-      const text = await daemon.ok("run", "--rm", "--network", "net", "busybox", "ip", "address");
+      const text = await daemon.ok(
+        "run",
+        "--rm",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        "busybox",
+        "ip",
+        "address",
+      );
       assert.match(text, /inet 10\.77\.0\.3\/24/);
       // The address of the command that has ended is free again.
       await until("the pools are as before", () => isDeepStrictEqual(plugin.state.pools, pools));
@@ -191,7 +254,19 @@ suite("plugins for Docker", () => {
   test("after a reboot, containers get new endpoints as soon as the plugin is there", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
-      await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "--network", "net", ...sleeper);
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "web",
+        "--restart",
+        "always",
+        "--network",
+        "net",
+        "--rootfs",
+        "/",
+        ...sleeper,
+      );
       const [former = ""] = Object.keys(plugin.state.endpoints);
       await daemon.kill();
       await plugin.kill();
@@ -223,7 +298,7 @@ suite("plugins for Docker", () => {
       try {
         await plugin.start();
         await create(daemon, plugin);
-        await daemon.ok("run", "-d", "--name", "web", "--network", "net", ...sleeper);
+        await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
         const { networks, endpoints } = plugin.state;
         await plugin.discard();
         await daemon.ok("rm", "-f", "web");

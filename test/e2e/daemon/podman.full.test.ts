@@ -140,9 +140,12 @@ for (const [name, version] of Object.entries(versions)) {
       for (const network of ["app", "back"]) {
         const run = ["run", "--rm", "--network", network];
         assert.equal(await podman(...run, "box", "wget", "-qO-", "http://web/"), "hello");
-        assert.equal(await daemon.ok(...run, "busybox", "wget", "-qO-", "http://web/"), "hello");
+        assert.equal(
+          await daemon.ok(...run, "--rootfs", "/", "busybox", "wget", "-qO-", "http://web/"),
+          "hello",
+        );
       }
-      await daemon.ok("run", "-d", "--name", "native", "--network", "app", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "native", "--network", "app", "--rootfs", "/", "sleep", "1000");
       assert.match(
         await podman("run", "--rm", "--network", "app", ...ping, "-c1", "native"),
         /1 packets received/,
@@ -152,7 +155,18 @@ for (const [name, version] of Object.entries(versions)) {
       await podman("restart", "--time", "0", "web");
       await until("the port is open again", () => fetch("http://127.0.0.1:8080/").then(Boolean, () => false));
       assert.equal(
-        await daemon.ok("run", "--rm", "--network", "app", "busybox", "wget", "-qO-", "http://shop/"),
+        await daemon.ok(
+          "run",
+          "--rm",
+          "--network",
+          "app",
+          "--rootfs",
+          "/",
+          "busybox",
+          "wget",
+          "-qO-",
+          "http://shop/",
+        ),
         "hello",
       );
       await podman("rm", "--force", "--time", "0", "web");
@@ -186,7 +200,7 @@ test("Podman 5 creates networks of weft, and keeps its own", () =>
     await podman(...create);
     const run = ["run", "--rm", "--network", "app"];
     assert.match(await podman(...run, "box", "ip", "address"), /inet 10\.9\.0\./);
-    assert.match(await daemon.ok(...run, "busybox", "ip", "address"), /inet 10\.9\.0\./);
+    assert.match(await daemon.ok(...run, "--rootfs", "/", "busybox", "ip", "address"), /inet 10\.9\.0\./);
     await podman("network", "rm", "app");
     await podman(...create);
 

@@ -30,7 +30,7 @@ suite("weft down --purge does not remove", () => {
 
   test("the folders of a running daemon, unless its own socket is used", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       // Names the daemon's root folder with another run folder, where no daemon answers.
       const other = join(daemon.folder, "other");
       const refused = await new WeftProcess(join(other, "weft.sock"), [
@@ -63,7 +63,7 @@ suite("weft down --purge does not remove", () => {
   test("a disk that is mounted as the root folder", () =>
     withDaemon(
       async (daemon) => {
-        await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
         await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
         assert.deepEqual(readdirSync(daemon.root), ["lost+found"]);
       },
@@ -79,7 +79,7 @@ suite("weft down --purge does not remove", () => {
   test("a symbolic link to the root folder, whose sandboxes also survive a restart of the daemon", () =>
     withDaemon(
       async (daemon) => {
-        await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
         const { SandboxKey } = await daemon.client.sandbox("box");
         const namespace = statSync(SandboxKey).ino;
         await daemon.kill();
@@ -148,8 +148,8 @@ suite("weft down --purge removes everything", () => {
         );
         await daemon.start("--config", config);
         await daemon.ok("network", "create", "front");
-        await daemon.ok("run", "-d", "--network", "front", "busybox", "sleep", "1000");
-        await daemon.ok("run", "-d", "--restart", "always", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--network", "front", "--rootfs", "/", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--restart", "always", "--rootfs", "/", "busybox", "sleep", "1000");
         await daemon.ok("down", "--purge", "-f");
       },
       { started: false },

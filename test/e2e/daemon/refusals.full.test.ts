@@ -194,6 +194,7 @@ const sandboxes: readonly (readonly [SandboxCreateInput, ...Refused])[] = [
   ],
   [command({ CapAdd: ["FOO"] }), "INVALID_CAPABILITY", 'invalid CapAdd: unknown capability: "CAP_FOO"'],
   [command({ CapDrop: ["FOO"] }), "INVALID_CAPABILITY", 'invalid CapDrop: unknown capability: "CAP_FOO"'],
+  [{ Command: { Args: [] } }, "INVALID_COMMAND", "no command: it should be a program and its arguments"],
   [{ Command: { Args: [""] } }, "INVALID_COMMAND", "no command: it should be a program and its arguments"],
   [{ Command: { Args: ["a\0b"] } }, "INVALID_COMMAND", 'a NUL character in "a\\u0000b"'],
   [
@@ -296,7 +297,7 @@ suite("invalid requests to a daemon", () => {
     withDaemon(async (daemon) => {
       const { client } = daemon;
       await daemon.ok("network", "create", "net");
-      await daemon.ok("run", "-d", "--name", "other", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "other", "--rootfs", "/", "busybox", "sleep", "1000");
       const before = await stateOf(daemon);
       const refusals = new Refusals();
       for (const [request, code, words] of sandboxes) {

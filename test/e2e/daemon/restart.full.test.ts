@@ -48,9 +48,23 @@ suite("a restart of the daemon", () => {
             "back",
             "-p",
             "7000:7000",
+            "--rootfs",
+            "/",
             ...echoServer(7000),
           );
-          await daemon.ok("run", "-d", "--name", "other", "-p", "53/udp", "busybox", "sleep", "1000");
+          await daemon.ok(
+            "run",
+            "-d",
+            "--name",
+            "other",
+            "-p",
+            "53/udp",
+            "--rootfs",
+            "/",
+            "busybox",
+            "sleep",
+            "1000",
+          );
           await daemon.ok("network", "connect", "back", "other");
           await until(
             "the server listens",
@@ -82,7 +96,18 @@ suite("a restart of the daemon", () => {
 
   test("a command in the foreground continues and returns its exit status", () =>
     withDaemon(async (daemon) => {
-      const running = daemon.open("run", "-i", "--name", "front", "busybox", "sh", "-c", "read x; exit 5");
+      const running = daemon.open(
+        "run",
+        "-i",
+        "--name",
+        "front",
+        "--rootfs",
+        "/",
+        "busybox",
+        "sh",
+        "-c",
+        "read x; exit 5",
+      );
       await until("the command runs", async () => {
         const listed = await daemon.client.sandboxes();
         return listed.some(({ Name, State }) => Name === "front" && State === "running");
@@ -96,9 +121,21 @@ suite("a restart of the daemon", () => {
 
   test("commands that ended in the meantime are reported, and restarted if their policy says so", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "--name", "once", "busybox", "sleep", "1000");
-      await daemon.ok("run", "-d", "--name", "gone", "--rm", "busybox", "sleep", "1000");
-      await daemon.ok("run", "-d", "--name", "lasting", "--restart", "always", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "once", "--rootfs", "/", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "gone", "--rm", "--rootfs", "/", "busybox", "sleep", "1000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "lasting",
+        "--restart",
+        "always",
+        "--rootfs",
+        "/",
+        "busybox",
+        "sleep",
+        "1000",
+      );
       const pids = (await facts(daemon)).map(({ Pid }) => Pid);
       await daemon.kill();
       for (const pid of pids) process.kill(pid, "SIGKILL");

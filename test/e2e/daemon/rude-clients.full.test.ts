@@ -20,7 +20,7 @@ const create = (name: string) => {
  * Runs `work`. Afterwards no connection may be left, and the host may have nothing that the daemon does not describe.
  */
 async function leavingNothing(daemon: TestDaemon, work: () => Promise<void>): Promise<void> {
-  await daemon.ok("run", "--rm", "busybox", "true"); // the first request loads code that stays loaded
+  await daemon.ok("run", "--rm", "--rootfs", "/", "busybox", "true"); // the first request loads code that stays loaded
   const before = descriptors(daemon);
   await work();
   await until(
@@ -147,13 +147,13 @@ suite("a daemon with badly behaved clients", () => {
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         const writer = ["busybox", "sh", "-c", "while :; do echo line; sleep 0.05; done"];
-        await daemon.ok("run", "-d", "--name", "writer", ...writer);
+        await daemon.ok("run", "-d", "--name", "writer", "--rootfs", "/", ...writer);
         const readers = Array.from({ length: 5 }, () => daemon.open("logs", "-f", "writer"));
         for (const { child } of readers) if (child.stdout !== null) await once(child.stdout, "data");
         // At different moments of the start.
         const starters = [0, 60, 90, 120, 150].map((ms, i) => ({
           ms,
-          process: daemon.open("run", "-d", "--name", `box${i}`, "busybox", "sleep", "1000"),
+          process: daemon.open("run", "-d", "--name", `box${i}`, "--rootfs", "/", "busybox", "sleep", "1000"),
         }));
         const begun = Date.now();
         for (const { ms, process } of starters) {

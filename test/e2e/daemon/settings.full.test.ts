@@ -7,7 +7,7 @@ const settings = ["net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_ra
 const files = settings.map((name) => `/proc/sys/${name.replaceAll(".", "/")}`);
 /** A command that prints the two sysctls that Docker sets in containers. */
 const seen = async (daemon: TestDaemon, ...args: readonly string[]) =>
-  (await daemon.ok("run", "--rm", ...args, "cat", ...files)).replaceAll(/\s+/g, " ");
+  (await daemon.ok("run", "--rm", ...args, "--rootfs", "/", "cat", ...files)).replaceAll(/\s+/g, " ");
 
 suite("settings of a sandbox", () => {
   test("every user may listen on low ports, but only in namespaces that weft created", () =>
@@ -20,8 +20,8 @@ suite("settings of a sandbox", () => {
         .replaceAll(/\s+/g, " ")
         .trim();
       assert.equal(await seen(daemon, "--network", "host"), host);
-      await daemon.ok(...typed("run -d --name low -u 1000 busybox nc -l -p 80 -e id -u"));
-      const ask = typed("run --rm busybox nc -w 5 low 80");
+      await daemon.ok(...typed("run -d --name low -u 1000 --rootfs / busybox nc -l -p 80 -e id -u"));
+      const ask = typed("run --rm --rootfs / busybox nc -w 5 low 80");
       let heard = await daemon.weft(...ask);
       await until("the server listens", async () => {
         if (heard.stdout !== "") return true;
@@ -40,7 +40,9 @@ suite("settings of a sandbox", () => {
     withDaemon(async (daemon) => {
       const value = ["cat", "/proc/sys/net/ipv4/tcp_fin_timeout"] as const;
       const before = daemon.netns.exec(...value);
-      await daemon.ok(...typed("run -d --name box --sysctl net.ipv4.tcp_fin_timeout=7 sleep 1000"));
+      await daemon.ok(
+        ...typed("run -d --name box --sysctl net.ipv4.tcp_fin_timeout=7 --rootfs / sleep 1000"),
+      );
       assert.equal(await daemon.ok("exec", "box", ...value), "7");
       await daemon.kill();
       await daemon.start();
@@ -63,7 +65,7 @@ suite("settings of a sandbox", () => {
         ],
       ] as const) {
         for (const way of [["-d"], []]) {
-          const { status, stderr } = await daemon.weft("run", ...way, ...args, "true");
+          const { status, stderr } = await daemon.weft("run", ...way, ...args, "--rootfs", "/", "true");
           assert.deepEqual([status, stderr], [125, `weft: ${words}\n`]);
         }
       }
@@ -76,7 +78,19 @@ suite("settings of a sandbox", () => {
       await daemon.ok("network", "create", "--ipv6", "--subnet", "fd77::/64", "net");
       const local = ["--link-local-ip", "169.254.7.7", "--link-local-ip", "fe80::77"];
       const names = ["-h", "box", "--domainname", "example.test"];
-      const args = ["--name", "one", "--network", "net", ...local, ...names, "busybox", "sleep", "1000"];
+      const args = [
+        "--name",
+        "one",
+        "--network",
+        "net",
+        ...local,
+        ...names,
+        "--rootfs",
+        "/",
+        "busybox",
+        "sleep",
+        "1000",
+      ];
       await daemon.ok("run", "-d", ...args);
       const addressesOf = async () =>
         (await daemon.ok(...typed("exec one busybox ip -o address show eth0"))).match(/ inet6? \S+ /g);
@@ -88,7 +102,7 @@ suite("settings of a sandbox", () => {
       assert.match(await daemon.ok("exec", "one", "cat", "/etc/hosts"), /\tbox\.example\.test box$/m);
       // In the foreground, the command line starts the command and must use the same settings.
       const files = typed("cat /proc/sys/kernel/hostname /proc/sys/kernel/domainname");
-      assert.equal(await daemon.ok("run", "--rm", ...names, ...files), "box\nexample.test");
+      assert.equal(await daemon.ok("run", "--rm", ...names, "--rootfs", "/", ...files), "box\nexample.test");
       for (const [options, words] of [
         [
           ["--link-local-ip", "10.0.0.1"],
@@ -100,7 +114,16 @@ suite("settings of a sandbox", () => {
           'invalid domain name "a b": it should be at most 64 letters, digits, hyphens and dots',
         ],
       ] as const) {
-        const { status, stderr } = await daemon.weft("run", "-d", "--network", "net", ...options, "true");
+        const { status, stderr } = await daemon.weft(
+          "run",
+          "-d",
+          "--network",
+          "net",
+          ...options,
+          "--rootfs",
+          "/",
+          "true",
+        );
         assert.deepEqual([status, stderr], [125, `weft: ${words}\n`]);
       }
       await daemon.kill();
@@ -113,7 +136,20 @@ suite("settings of a sandbox", () => {
     withDaemon(async (daemon) => {
       const listed = async (...filters: readonly string[]) =>
         daemon.ok("ps", "-a", "--format", "{{.Names}}", ...filters.flatMap((one) => ["--filter", one]));
-      await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", "--expose", "443", "sleep", "1000");
+      await daemon.ok(
+        "run",
+        "-d",
+        "--name",
+        "web",
+        "-p",
+        "8080:80",
+        "--expose",
+        "443",
+        "--rootfs",
+        "/",
+        "sleep",
+        "1000",
+      );
       await daemon.ok(
         "run",
         "-d",
@@ -123,6 +159,8 @@ suite("settings of a sandbox", () => {
         "5353:53/udp",
         "-l",
         "weft.task=1",
+        "--rootfs",
+        "/",
         "sleep",
         "1000",
       );

@@ -5,9 +5,21 @@ import { withDaemon } from "./test-daemon.ts";
 
 test("weft down --shutdown ends all commands, and the next daemon follows their restart policies", () =>
   withDaemon(async (daemon) => {
-    await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "sleep", "1d");
+    await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "--rootfs", "/", "sleep", "1d");
     const tidy = 'trap "echo saved; exit 0" USR1; echo ready; sleep 1d & wait';
-    await daemon.ok("run", "-d", "--name", "db", "--stop-signal", "SIGUSR1", "sh", "-c", tidy);
+    await daemon.ok(
+      "run",
+      "-d",
+      "--name",
+      "db",
+      "--stop-signal",
+      "SIGUSR1",
+      "--rootfs",
+      "/",
+      "sh",
+      "-c",
+      tidy,
+    );
     await until("db has its handler", async () => (await daemon.ok("logs", "db")).includes("ready"));
     await daemon.ok("down", "--shutdown", ...daemon.folders);
 

@@ -38,7 +38,7 @@ suite("the daemon's signals", () => {
             const { Pid } = await daemon.client.info(); // the socket must answer by then
             assert.equal(Pid === child.pid, born === "there");
             // Processes that the daemon starts must not notify the service manager.
-            const told = await daemon.ok("run", "--rm", "env");
+            const told = await daemon.ok("run", "--rm", "--rootfs", "/", "env");
             assert.doesNotMatch(told, /NOTIFY_SOCKET/);
             const ended = once(child, "exit");
             child.kill("SIGTERM");
@@ -55,7 +55,7 @@ suite("the daemon's signals", () => {
 
   test("SIGTERM, SIGINT and SIGHUP stop the daemon in order, and commands continue", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+      await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       const { Pid } = (await daemon.client.sandbox("box")).State;
       for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
         assert.deepEqual(await daemon.end(signal), [0, null], signal);
@@ -69,7 +69,7 @@ suite("the daemon's signals", () => {
     withDaemon(async (daemon) => {
       // The daemon waits for its running request: to stop a command that ignores SIGTERM.
       const deaf = "trap 'echo heard' TERM; echo up; while :; do sleep 1000 & wait; done";
-      await daemon.ok("run", "-d", "--name", "deaf", "busybox", "sh", "-c", deaf);
+      await daemon.ok("run", "-d", "--name", "deaf", "--rootfs", "/", "busybox", "sh", "-c", deaf);
       await until("the command ignores SIGTERM", async () => (await daemon.ok("logs", "deaf")) === "up");
       const stopping = daemon.open("stop", "-t", "600", "deaf");
       await until(
@@ -102,7 +102,7 @@ suite("the daemon's signals", () => {
             () => false,
           ),
         );
-        await daemon.ok("run", "-d", "--name", "box", "busybox", "sleep", "1000");
+        await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
         const { Pid } = (await daemon.client.sandbox("box")).State;
         assert.notEqual(Pid, 0);
         const ended = once(child, "exit");

@@ -38,7 +38,19 @@ suite("a macvlan network, by the daemon and the command line", () => {
       assert.equal(await daemon.ok("network", "ls", "--filter", "driver=macvlan", "-q"), "");
       await daemon.ok(...create);
       assert.deepEqual(await inspected(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 1500 });
-      const run = ["run", "-d", "--name", "box", "--network", "lan", "--ip", "192.0.2.130", ...sleep];
+      const run = [
+        "run",
+        "-d",
+        "--name",
+        "box",
+        "--network",
+        "lan",
+        "--ip",
+        "192.0.2.130",
+        "--rootfs",
+        "/",
+        ...sleep,
+      ];
       assert.match(await daemon.ok("plan", ...run), /create +link .* eth0/);
       await daemon.ok(...run);
       await daemon.ok("exec", "box", "busybox", "ping", "-c", "1", "-W", "5", outsideAddresses.ipv4);
@@ -72,7 +84,7 @@ suite("a macvlan network, by the daemon and the command line", () => {
       writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
       await daemon.start("--config", config);
       await daemon.ok("network", "create", "-d", "macvlan", ...subnet, "-o", `parent=${uplink}`, "lan");
-      await daemon.ok("run", "-d", "--name", "box", "--network", "lan", ...sleep);
+      await daemon.ok("run", "-d", "--name", "box", "--network", "lan", "--rootfs", "/", ...sleep);
       daemon.netns.exec("ip", "link", "set", uplink, "mtu", "4000");
       const { status, stdout } = await daemon.weft("drift");
       assert.equal(status, 1);

@@ -1,13 +1,15 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import type { Backend, MeshPort } from "../../../src/balancer/index.ts";
 import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import type { Endpoint } from "../../../src/cnm/index.ts";
 import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { ownTask } from "../../../src/services/agent/task-life.ts";
+import type { PreparedTask } from "../../../src/services/agent/task-secrets.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
 import { LogBatch, TaskReports } from "../../../src/services/protocol.ts";
 import {
@@ -19,7 +21,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../../../src/services/records.ts";
-import { sendLogs } from "../../../src/services/routes.ts";
+import { fetchLogin, fetchSecret, sendLogs } from "../../../src/services/routes.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { DaemonLife } from "../../cluster/node/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
@@ -133,6 +135,10 @@ export class AgentScene {
   readonly batches: LogBatch[] = [];
   /** The errors of the next calls. */
   readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
+  /** The data of each task's secrets. */
+  readonly secretFiles = new Map<string, readonly string[]>();
+  /** The tasks as the executor got them. */
+  readonly started: PreparedTask[] = [];
   isReaderBehind = false;
   /** Prepares each new container. */
   onStart = async (_container: ScriptedContainer) => {};
@@ -150,7 +156,11 @@ export class AgentScene {
     const unused = { ...executor, tasks: async () => [], start: () => assert.fail("the task has no image") };
     this.agent = new TaskAgent({
       node,
-      executors: { runtime: executor, engine: unused },
+      executors: {
+        runtime: { ...executor, has: (task) => this.containers.has(task) },
+        engine: { ...unused, isAdded: true },
+      },
+      secretFiles: this.#secretFiles(),
       clock: this.clock,
       jobs: this.jobs,
     });
@@ -209,6 +219,20 @@ export class AgentScene {
     if (error !== undefined) throw error;
   }
 
+  #secretFiles(): TaskAgentInit["secretFiles"] {
+    return {
+      tasks: () => [...this.secretFiles.keys()],
+      write: async (task, files, fetch) => {
+        this.secretFiles.set(
+          task,
+          await Promise.all(files.map(async ({ secret }) => String(await fetch(secret)))),
+        );
+        return files.map(({ target }) => Mount.parse({ Type: "bind", Source: "/memory", Target: target }));
+      },
+      remove: (task) => void this.secretFiles.delete(task),
+    };
+  }
+
   #executor(): Executor {
     const remove = (id: string) => {
       this.#note("remove");
@@ -223,8 +247,10 @@ export class AgentScene {
           () => remove(id),
         );
       },
-      start: async ({ id }) => {
+      start: async (task) => {
+        const { id } = task;
         this.#throw(this.faults.start);
+        this.started.push(task);
         this.#note("start");
         await this.onStart(this.addContainer(id));
       },
@@ -234,6 +260,9 @@ export class AgentScene {
   /** Records reports as a manager does. */
   async #answer(route: unknown, body: unknown): Promise<unknown> {
     this.#throw(this.faults.manager);
+    if (route === fetchSecret) return { Data: btoa("password") };
+    if (route === fetchLogin)
+      return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };
     if (route === sendLogs) {
       if (!this.isReaderBehind) this.batches.push(LogBatch.parse(body));
       return { Taken: !this.isReaderBehind };

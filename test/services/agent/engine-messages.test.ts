@@ -3,17 +3,16 @@ import { Readable } from "node:stream";
 import { test } from "node:test";
 import type { z } from "zod";
 import type { CommandConfig, ServiceSpecInput } from "../../../src/api/index.ts";
-import { containerConfig, ImageHealth, outputLines } from "../../../src/services/agent/engine-messages.ts";
+import { containerConfig, outputLines } from "../../../src/services/agent/engine-messages.ts";
 import { taskRecord } from "./agent-scene.ts";
 
 function configOf(spec: Partial<ServiceSpecInput>) {
-  const task = taskRecord({}, { Image: { Name: "box" }, ...spec });
-  return JSON.parse(JSON.stringify(containerConfig(task, task.image ?? assert.fail())));
+  return JSON.parse(JSON.stringify(containerConfig(taskRecord({}, spec))));
 }
 
 test("a task that chooses nothing keeps the image's command and stop signal, and the engine's log", () => {
   const { Cmd, StopSignal, Entrypoint, Healthcheck, HostConfig } = configOf({
-    Sandbox: { NetworkMode: "host" },
+    Sandbox: { Command: { Image: "box" }, NetworkMode: "host" },
   });
   assert.deepEqual(
     [Cmd, StopSignal, Entrypoint, HostConfig.LogConfig],
@@ -27,18 +26,13 @@ test("a task's ports, mounts, volumes and limits reach the engine", () => {
     { Type: "bind", Source: "/a", Target: "/1", CreateSource: true, ReadOnly: true },
     { Type: "bind", Source: "/b", Target: "/2" },
     { Type: "tmpfs", Target: "/3", Options: ["size=1m"], ReadOnly: true },
+    { Type: "volume", Source: "data", Target: "/4" },
+    { Type: "volume", Source: "", Target: "/5" },
   ] satisfies z.input<typeof CommandConfig>["Mounts"];
   const config = configOf({
-    Image: {
-      Name: "box",
-      Volumes: [
-        { Source: "data", Target: "/4" },
-        { Source: "", Target: "/5" },
-      ],
-    },
     Ports: [8080, 8081].map((Published) => ({ Published, Target: 80, Mode: "host" })),
     Sandbox: {
-      Command: { Args: ["serve"], Mounts, Memory: 7 },
+      Command: { Image: "box", Args: ["serve"], Mounts, Memory: 7 },
       Networks: [{ Network: "front" }, { Network: "back" }],
       StopSignal: "SIGINT",
       LogConfig: { MaxFile: 2 },
@@ -60,23 +54,6 @@ test("a task's ports, mounts, volumes and limits reach the engine", () => {
   });
 });
 
-test("an image's health check is read in seconds, with Docker's defaults", () => {
-  const defaults = { Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 };
-  for (const [Healthcheck, expected] of [
-    [null, undefined],
-    [{ Test: ["NONE"] }, { ...defaults, Args: [] }],
-    [
-      { Test: ["CMD", "check", "-q"], Interval: 0, Retries: 0 },
-      { ...defaults, Args: ["check", "-q"] },
-    ],
-    [
-      { Test: ["CMD-SHELL", "a || b"], Interval: 2e9, Timeout: 1, StartPeriod: 1e18, Retries: 5 },
-      { Args: ["/bin/sh", "-c", "a || b"], Interval: 2, Timeout: 0.01, StartPeriod: 86_400, Retries: 5 },
-    ],
-  ])
-    assert.deepEqual(ImageHealth.parse({ Healthcheck }), expected);
-});
-
 test("output is read alike however it is cut into chunks", async () => {
   const frame = (stream: number, text: string) =>
     Buffer.concat([Buffer.of(stream, 0, 0, 0, 0, 0, 0, Buffer.byteLength(text)), Buffer.from(text)]);
@@ -91,4 +68,31 @@ test("output is read alike however it is cut into chunks", async () => {
         { Time: "T2", Stream: second, Text: "" },
       ]);
     }
+});
+
+test("a task's entry point, devices, options of mounts and log driver reach the engine", () => {
+  const { Entrypoint, HostConfig } = configOf({
+    Sandbox: {
+      Command: {
+        Image: "box",
+        Entrypoint: [],
+        Devices: [{ Source: "/dev/a", Target: "/dev/b", Permissions: "r" }],
+        Mounts: [
+          { Type: "bind", Source: "/a", Target: "/1", Options: ["Z"] },
+          { Type: "bind", Source: "/b", Target: "/2", Options: ["rslave"] },
+        ],
+      },
+      LogConfig: { Driver: "syslog", Options: { tag: "web" } },
+    },
+  });
+  assert.deepEqual(Entrypoint, [""]);
+  assert.deepEqual(HostConfig, {
+    ...HostConfig,
+    Devices: [{ PathOnHost: "/dev/a", PathInContainer: "/dev/b", CgroupPermissions: "r" }],
+    Binds: ["/a:/1:rw,Z"],
+    Mounts: [
+      { Type: "bind", Source: "/b", Target: "/2", ReadOnly: false, BindOptions: { Propagation: "rslave" } },
+    ],
+    LogConfig: { Type: "syslog", Config: { tag: "web" } },
+  });
 });

@@ -14,7 +14,8 @@ import { temporaryFolder } from "../../store/temporary-folder.ts";
 import { taskRecord } from "./agent-scene.ts";
 
 const { signal } = new AbortController();
-const task = taskRecord({}, { Image: { Name: "box" } });
+const withImage = (Image: string) => ({ Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
+const task = taskRecord({}, withImage("box"));
 const listed = [{ Id: "c1", Names: [`/web.1.${shortId(task.id)}`], Labels: { [taskLabel]: task.id } }];
 const inspected = (State: object) => ({
   Id: "c1",
@@ -23,15 +24,13 @@ const inspected = (State: object) => ({
   State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, ...State },
 });
 
-/** Returns an executor whose Podman gives these answers, by method and path. A number or an error is a failure. Other requests get `{}`. */
+/** Returns an executor whose Podman gives these answers, by method and path. A number is a failure. Other requests get `{}`. */
 async function podmanWith(t: TestContext, answers: Readonly<Record<string, unknown>>) {
   const requests: string[] = [];
   const server = createServer(({ method, url = "" }, response) => {
     requests.push(`${method} ${decodeURIComponent(url)}`);
     const answer = answers[`${method} ${url.split("?")[0]}`] ?? {};
     if (typeof answer === "number") response.writeHead(answer).end('{"message":"no"}');
-    else if (answer instanceof Error)
-      response.writeHead(500).end(JSON.stringify({ message: answer.message }));
     else response.end(typeof answer === "string" ? answer : JSON.stringify(answer));
   });
   const podmanSocket = join(temporaryFolder(t), "podman.sock");
@@ -61,7 +60,7 @@ for (const [Name, pulled] of [
       [`GET /images/${Name}/json`]: 404,
       "POST /containers/create": { Id: "c1" },
     });
-    await executor.start(taskRecord({}, { Image: { Name } }), signal);
+    await executor.start(taskRecord({}, withImage(Name)), signal);
     assert.deepEqual(requests.slice(1), [
       `POST /images/create?fromImage=${pulled}`,
       "POST /containers/create?name=web.1",
@@ -87,16 +86,6 @@ test("a container that does not start is removed", async (t) => {
   await assert.rejects(executor.start(task, signal), /Podman refused POST \/containers\/c1\/start: no/);
   assert.deepEqual([requests.length, requests.at(-1)], [4, "DELETE /containers/c1?force=1&v=1"]);
 });
-
-for (const request of ["POST /containers/create", "POST /containers/c1/start"])
-  test(`a Podman that lacks a network at ${request} has to be added to weft`, async (t) => {
-    const answers = {
-      "POST /containers/create": { Id: "c1" },
-      [request]: new Error("app: network not found"),
-    };
-    const { executor } = await podmanWith(t, answers);
-    await assert.rejects(executor.start(task, signal), /network not found: run weft engine add podman/);
-  });
 
 test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
   const { executor, requests } = await podmanWith(t, {
@@ -152,5 +141,21 @@ test("a container that has ended has its status at once, and one that never ran 
       [container.pid, await container.wait(signal), requests.length],
       [undefined, expected, 2],
     );
+  }
+});
+
+test("a volume that the engine has with other options is refused before the container exists", async (t) => {
+  const Options = { type: "tmpfs", device: "tmpfs" };
+  const Mounts = [{ Type: "volume", Source: "data", Target: "/data", Volume: { Options } }] as const;
+  const withVolume = taskRecord({}, { Sandbox: { Command: { Image: "box", Mounts: [...Mounts] } } });
+  for (const [found, expected] of [
+    [{ ...Options, SIZE: "0" }, /^started$/],
+    [null, /other options: choose another name, or run podman volume rm data/],
+  ] as const) {
+    const { executor } = await podmanWith(t, {
+      "POST /volumes/create": { Options: found },
+      "POST /containers/create": { Id: "c1" },
+    });
+    assert.match(await executor.start(withVolume, signal).then(() => "started", String), expected);
   }
 });

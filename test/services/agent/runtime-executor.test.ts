@@ -4,7 +4,7 @@ import type { LogQuery } from "../../../src/api/index.ts";
 import { Launcher } from "../../../src/runtime/index.ts";
 import { RuntimeExecutor } from "../../../src/services/index.ts";
 import { taskLabel } from "../../../src/services/records.ts";
-import { containerTest, withCommand } from "../../containers/container-fixture.ts";
+import { containerTest, noImage, withCommand } from "../../containers/container-fixture.ts";
 import { taskRecord } from "./agent-scene.ts";
 
 const { signal } = new AbortController();
@@ -24,11 +24,13 @@ containerTest(
       registry,
       manager,
       host,
+      images: { find: noImage, pull: noImage },
+      records: { all: () => new Map() },
       launcher: new Launcher({ root: "/not/there" }),
     });
     const Sandbox = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
     const task = taskRecord({}, { Sandbox, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
-    await executor.start(task);
+    await executor.start(task, signal);
     await manager.createSandbox(withCommand("other"), { start: true });
     assert.deepEqual(
       [await executor.tasks(), await executor.find("t2"), fixture.record("web.1").config.Ports],

@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { ttlSeconds } from "../../../src/dns/index.ts";
+import { executorFor } from "../../../src/services/agent/executor.ts";
+import type { TaskRecord } from "../../../src/services/records.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
 import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
 
@@ -195,5 +197,41 @@ test("a running task survives short outages of its engine, however many they are
     assert.equal(scene.jobs.failing().length, 1);
     delete scene.faults.find;
     assert.match((await scene.after(30_000)).join(), /^\d+ weight 1$/);
+  }
+});
+
+test("a task's secrets come before its start and go with its end, and those of forgotten tasks go at once", async () => {
+  const scene = await AgentScene.create();
+  const secrets = [{ secret: ids.service, target: "/run/secrets/key", uid: 0, gid: 0, mode: 0o444 }];
+  const [task, other] = [taskRecord({ secrets, hasLogin: true }), taskRecord()];
+  scene.secretFiles.set("forgotten", []);
+  for (const one of [task, other]) await scene.putTask(one);
+  scene.agent.start();
+  await scene.after(0);
+  assert.deepEqual(Object.fromEntries(scene.secretFiles), { [task.id]: ["password"], [other.id]: [] });
+  const got = ({ id }: TaskRecord) => {
+    const { sandbox, login } = scene.started.find((one) => one.id === id) ?? assert.fail();
+    return [sandbox.Command.Mounts.map(({ Target }) => Target), login?.Username];
+  };
+  assert.deepEqual([task, other].map(got), [
+    [["/run/secrets/key"], "ann"],
+    [[], undefined],
+  ]);
+  scene.containers.get(task.id)?.exit(1);
+  await scene.after(10_000);
+  assert.deepEqual([...scene.secretFiles.keys()], [other.id]);
+});
+
+test("an engine runs only tasks with an image, only if it was added, and none that weft has begun", async () => {
+  for (const [Command, isAdded, isBegun, expected] of [
+    [{ Image: "box" }, true, false, "engine"],
+    [{ Image: "box" }, false, false, "runtime"],
+    [{ Image: "box" }, true, true, "runtime"],
+    [{ Args: ["serve"], Rootfs: "/" }, true, false, "runtime"],
+  ] satisfies [object, boolean, boolean, string][]) {
+    const unused = { tasks: assert.fail, find: assert.fail, start: () => assert.fail() };
+    const executors = { runtime: { ...unused, has: () => isBegun }, engine: { ...unused, isAdded } };
+    const chosen = executorFor(executors, taskRecord({}, { Sandbox: { Command } }));
+    assert.equal(chosen === executors.engine ? "engine" : "runtime", expected);
   }
 });

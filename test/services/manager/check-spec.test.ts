@@ -4,7 +4,7 @@ import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { checkSpec } from "../../../src/services/manager/check-spec.ts";
 
 const Command = { Args: ["serve"] };
-const Image = { Name: "box" };
+const Image = "box";
 const [mesh, host] = [
   [{ Published: 80, Target: 80 }],
   [{ Published: 80, Target: 80, Mode: "host" as const }],
@@ -22,12 +22,12 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Sandbox: { Command, Domainname: "{{.Service.Name}}" } }, /invalid domain name/],
   [{ Sandbox: { Command, Domainname: "example.org" } }],
   [{ Mode: "global", Replicas: 2 }, /replicas has no effect/],
-  [{ Sandbox: {} }, /needs a command or an image/],
-  [{ Sandbox: {}, Image }],
-  [{ Sandbox: { Command: { Args: ["nginx:1.27"] } } }, /use --image nginx:1.27/],
-  [{ Sandbox: { Command: { Rootfs: "/r" } }, Image }, /--rootfs has no effect/],
+  [{ Sandbox: {} }, /needs an image, or a rootfs and a command/],
+  [{ Sandbox: { Command: { Image } } }],
+  [{ Sandbox: { Command: { Image: "Box" } } }, /invalid image name/],
+  [{ Health: { Retries: 2 } }, /a health check needs a command/],
   [{ Sandbox: on({ GwPriority: 1 }) }],
-  [{ Sandbox: on({ GwPriority: 1 }), Image }, /have no effect with --image/],
+  [{ Sandbox: { ...on({ GwPriority: 1 }), Command: { Image } } }, /have no effect with an image/],
   [{ Sandbox: { Command, NetworkMode: "container:x" } }, /cannot use the network/],
   [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: host }],
   [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: mesh }, /does not reach the network bridge/],

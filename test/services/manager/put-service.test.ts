@@ -52,8 +52,8 @@ test("a service that cannot work is refused, and nothing changes", async () => {
       /cannot share a chosen address/,
     ],
     [{ Sandbox: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
-    [{ Sandbox: {} }, /needs a command or an image/],
-    [{ Sandbox: { Command: { Args: ["frontend_image:latest"] } } }, /use --image frontend_image:latest/],
+    [{ Sandbox: {} }, /needs an image, or a rootfs and a command/],
+    [{ Sandbox: { Command: { Image: "Frontend:latest" } } }, /invalid image name/],
   ];
   for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
   assert.equal(world.store.revision, revision);

@@ -127,8 +127,8 @@ test("the time for a start counts only while the node is ready, and allows for a
   for (const [fields, away, waitMs, expected] of [
     [{}, false, hour, "rejected"],
     [{}, true, hour, "starting"],
-    [{ Image: { Name: "box" } }, false, 24 * hour, "starting"],
-    [{ Image: { Name: "box" } }, false, 25 * hour, "rejected"],
+    [{ Sandbox: { Command: { Image: "box" } } }, false, 24 * hour, "starting"],
+    [{ Sandbox: { Command: { Image: "box" } } }, false, 25 * hour, "rejected"],
   ] as const) {
     const world = new ServiceWorld();
     const node = await world.addNode();

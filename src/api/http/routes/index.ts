@@ -5,10 +5,13 @@ import { type AnyRoute, route } from "../route.ts";
 import { clusterRoutes } from "./cluster-routes.ts";
 import { engineRoutes } from "./engine-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
+import { imageRoutes } from "./image-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
+import { secretRoutes } from "./secret-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
 import { stackRoutes } from "./stack-routes.ts";
+import { volumeRoutes } from "./volume-routes.ts";
 
 const openApiRoute = route({
   method: "GET",
@@ -25,7 +28,11 @@ export const routes: readonly AnyRoute[] = [
   ...hostRoutes,
   ...networkRoutes,
   ...sandboxRoutes,
+  ...imageRoutes,
+  ...volumeRoutes,
   ...clusterRoutes,
+  ...secretRoutes("secret"),
+  ...secretRoutes("config"),
   ...serviceRoutes,
   ...stackRoutes,
   ...engineRoutes,

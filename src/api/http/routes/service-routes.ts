@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { Created, Service, ServiceSpec, Task, TaskOutput } from "../../schema/index.ts";
+import { Created, Service, ServiceRequest, Task, TaskOutput } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, LogTime, route, Tail } from "../route.ts";
 
 /** Routes for the services of the cluster. */
@@ -9,7 +9,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services",
     operation: "createService",
     summary: "Creates a service. Its tasks start soon after.",
-    body: ServiceSpec,
+    body: ServiceRequest,
     answer: { kind: "json", status: 201, schema: Created },
     run: ({ services }, { body }) => services.createService(body),
   }),
@@ -70,7 +70,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     query: z.strictObject({
       version: z.coerce.number().int().meta({ description: "The version that the change is based on." }),
     }),
-    body: ServiceSpec,
+    body: ServiceRequest,
     answer: { kind: "json", status: 200, schema: Created },
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),

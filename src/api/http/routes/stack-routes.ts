@@ -7,8 +7,10 @@ export const stackRoutes: readonly AnyRoute[] = [
     method: "POST",
     path: "/v1/stacks/{stack}",
     operation: "deployStack",
-    summary: "Creates or changes networks and services, all or none, and gives them the label weft.stack.",
+    summary:
+      "Creates or changes networks, secrets, configs and services, all or none, and gives them the label weft.stack.",
     body: StackSpec,
+    bodyBytes: 16 * 1024 * 1024, // it has the data of secrets and configs
     answer: { kind: "list", item: StackChange },
     run: ({ services }, { reference, body }) => services.deployStack(reference, body),
   }),
@@ -16,7 +18,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     method: "DELETE",
     path: "/v1/stacks/{stack}",
     operation: "removeStack",
-    summary: "Removes a stack's services, waits until their tasks have ended, and removes its networks.",
+    summary: "Removes a stack's services, waits until their tasks have ended, and removes its other parts.",
     answer: { kind: "list", item: StackChange },
     run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
   }),

@@ -1,19 +1,32 @@
-import { createReadStream } from "node:fs";
-import { text } from "node:stream/consumers";
-import type { HealthCheck } from "../../api/index.ts";
-import { type Clock, messageOf } from "../../core/index.ts";
-import type { TaskContainer } from "./executor.ts";
+import type { HealthCheck } from "../api/index.ts";
+import { type Clock, compact, messageOf } from "../core/index.ts";
 
-/** How often a starting task is checked at least, in ms. It gets connections sooner than its interval would allow. */
+/** A health check with all its fields. */
+export type WholeCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
+
+/** Returns a check in which the image and the defaults give what a user has left out. Undefined if there is nothing to run. */
+export function wholeCheck(own: HealthCheck = {}, ofImage: HealthCheck = {}): WholeCheck | undefined {
+  const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 };
+  const check = { ...defaults, ...compact(ofImage), ...compact(own) };
+  return check.Args.length === 0 ? undefined : check;
+}
+
+/** A running container in which a check can run. */
+interface Checked {
+  /** Runs a program, and returns its exit status. */
+  exec(args: readonly string[], signal: AbortSignal): Promise<number>;
+}
+
+/** How often a starting container is checked at least, in ms. A task gets connections sooner than its interval would allow. */
 const startIntervalMs = 500;
 
 /** The health check of one running container. All methods reject when `signal` fires. */
 export class Health {
-  readonly #container: Pick<TaskContainer, "exec">;
-  readonly #check: HealthCheck;
+  readonly #container: Checked;
+  readonly #check: WholeCheck;
   readonly #clock: Clock;
 
-  constructor(container: Pick<TaskContainer, "exec">, check: HealthCheck, clock: Clock) {
+  constructor(container: Checked, check: WholeCheck, clock: Clock) {
     this.#container = container;
     this.#check = check;
     this.#clock = clock;
@@ -40,6 +53,12 @@ export class Health {
     }
   }
 
+  /** Waits for the next success of a container that is unhealthy. */
+  async untilRecovered(signal: AbortSignal): Promise<void> {
+    do await this.#clock.sleep(this.#check.Interval * 1000, signal);
+    while ((await this.#failure(signal)) !== undefined);
+  }
+
   async #failure(signal: AbortSignal): Promise<string | undefined> {
     const { Args, Timeout } = this.#check;
     const over = new AbortController();
@@ -60,18 +79,4 @@ export class Health {
       end();
     }
   }
-}
-
-/** Whether programs listen on all of these TCP ports in the network namespace of a process. False if the process has ended. */
-export async function isListening(pid: number, ports: readonly number[]): Promise<boolean> {
-  if (ports.length === 0) return true;
-  // The kernel lists listening sockets first. The sandbox decides how long the rest is, so the rest is not read.
-  const beginningOf = (file: string) =>
-    text(createReadStream(`/proc/${pid}/net/${file}`, { end: 65_535 })).catch(() => ""); // the process has ended
-  const sockets = (await beginningOf("tcp")) + (await beginningOf("tcp6"));
-  // Each line has the local address with its port, the remote address, and the state. 0A is TCP_LISTEN.
-  const open = Array.from(sockets.matchAll(/:([0-9A-F]{4}) \S+ 0A /g), ([, port = ""]) =>
-    Number.parseInt(port, 16),
-  );
-  return ports.every((port) => open.includes(port));
 }

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HealthCheck } from "../../../src/api/index.ts";
-import { Health } from "../../../src/services/agent/health.ts";
+import type { HealthCheck } from "../../src/api/index.ts";
+import { Health, wholeCheck } from "../../src/containers/health.ts";
 
 const { signal } = new AbortController();
 
 /** Returns a check whose program exits with `statuses`, and then always with 9. Pauses take no time, and no check is too slow. */
 function healthOf(statuses: number[], fields: Partial<HealthCheck>) {
-  const check = HealthCheck.parse({ Args: ["check"], Timeout: 77, ...fields });
+  const check = wholeCheck({ Args: ["check"], Timeout: 77, ...fields }) ?? assert.fail();
   let time = 0;
   const sleep = async (ms: number) => {
     if (ms === 77_000) await new Promise(() => {});

@@ -1,0 +1,46 @@
+import { z } from "zod";
+import { Created, Secret, SecretCreate } from "../../schema/index.ts";
+import { type AnyRoute, FiltersText, route } from "../route.ts";
+
+/** Returns the routes for the cluster's secrets, or those for its configs. */
+export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
+  const plural = `${kind}s` as const;
+  const capitalised = kind === "secret" ? "Secret" : "Config";
+  return [
+    route({
+      method: "POST",
+      path: `/v1/${plural}`,
+      operation: `create${capitalised}`,
+      summary: `Creates a ${kind}.`,
+      body: SecretCreate,
+      bodyBytes: 2 * 1024 * 1024,
+      answer: { kind: "json", status: 201, schema: Created },
+      run: (service, { body }) => service[plural].create(body),
+    }),
+    route({
+      method: "GET",
+      path: `/v1/${plural}`,
+      operation: plural,
+      summary: `Lists the latest version of each ${kind}.`,
+      query: z.strictObject({ filters: FiltersText }),
+      answer: { kind: "list", item: Secret },
+      run: (service, { query }) => service[plural].list(query.filters),
+    }),
+    route({
+      method: "GET",
+      path: `/v1/${plural}/{${kind}}`,
+      operation: kind,
+      summary: `Describes a ${kind}.`,
+      answer: { kind: "json", status: 200, schema: Secret },
+      run: (service, { reference }) => service[plural].inspect(reference),
+    }),
+    route({
+      method: "DELETE",
+      path: `/v1/${plural}/{${kind}}`,
+      operation: `remove${capitalised}`,
+      summary: `Removes all versions of a ${kind} that no service has.`,
+      answer: { kind: "nothing" },
+      run: (service, { reference }) => service[plural].remove(reference),
+    }),
+  ];
+}

@@ -1,0 +1,50 @@
+import { z } from "zod";
+import { Volume, VolumeCreate, VolumeRemoval } from "../../schema/index.ts";
+import { type AnyRoute, FiltersText, route } from "../route.ts";
+
+/** Routes for the host's named volumes. */
+export const volumeRoutes: readonly AnyRoute[] = [
+  route({
+    method: "POST",
+    path: "/v1/volumes",
+    operation: "createVolume",
+    summary: "Creates a volume, unless the host has it with the same options.",
+    body: VolumeCreate,
+    answer: { kind: "json", status: 201, schema: Volume },
+    run: ({ volumes }, { body }) => volumes.createVolume(body),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/volumes",
+    operation: "volumes",
+    summary: "Lists the volumes.",
+    query: z.strictObject({ filters: FiltersText }),
+    answer: { kind: "list", item: Volume },
+    run: ({ volumes }, { query }) => volumes.volumes(query.filters),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/volumes/{volume}",
+    operation: "volume",
+    summary: "Describes a volume.",
+    answer: { kind: "json", status: 200, schema: Volume },
+    run: ({ volumes }, { reference }) => volumes.volume(reference),
+  }),
+  route({
+    method: "DELETE",
+    path: "/v1/volumes/{volume}",
+    operation: "removeVolume",
+    summary: "Removes a volume with its files. The files of a volume with options stay where they are.",
+    answer: { kind: "nothing" },
+    run: ({ volumes }, { reference }) => volumes.removeVolume(reference),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/volumes/prune",
+    operation: "pruneVolumes",
+    summary: "Removes the volumes that no sandbox has.",
+    query: z.strictObject({ filters: FiltersText }),
+    answer: { kind: "json", status: 200, schema: VolumeRemoval },
+    run: ({ volumes }, { query }) => volumes.pruneVolumes(query.filters),
+  }),
+];

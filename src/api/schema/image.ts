@@ -1,0 +1,95 @@
+import { z } from "zod";
+import { StringMap, Time } from "./fields.ts";
+import { HealthCheck } from "./sandbox.ts";
+
+/** A user's name and password at a registry. */
+export const Login = z
+  .strictObject({
+    Registry: z.string().meta({ description: "Its host, perhaps with a port. Docker Hub is docker.io." }),
+    Username: z.string().max(1000),
+    Password: z.string().max(20_000),
+  })
+  .meta({ id: "Login" });
+export type Login = z.infer<typeof Login>;
+
+/** How the cluster asks the registries for the images of services. */
+export const RegistryAccess = z
+  .strictObject({
+    Logins: z.array(Login).default([]).meta({ description: "The manager uses them to ask for digests." }),
+    ShareLogins: z.boolean().default(false).meta({
+      description: "The managers keep the logins as secrets, and the nodes of the tasks pull with them.",
+    }),
+    Resolve: z.enum(["always", "changed", "never"]).default("always").meta({
+      description:
+        "When an image's tag is pinned to its digest. changed: only if the service had another image before.",
+    }),
+  })
+  .meta({ id: "RegistryAccess" });
+export type RegistryAccess = z.infer<typeof RegistryAccess>;
+
+/** The body of POST /v1/images/pull. */
+export const ImagePull = z
+  .strictObject({
+    Name: z.string(),
+    Login: Login.optional().meta({ description: "Default: the login of the daemon's user." }),
+    IfMissing: z.boolean().default(false).meta({
+      description: "Ask no registry if the host has the image, or if the host's Docker has it.",
+    }),
+  })
+  .meta({ id: "ImagePull" });
+export type ImagePull = z.infer<typeof ImagePull>;
+
+/** How far a pull is. The last item has `Id` or `Error`. */
+export const PullProgress = z
+  .strictObject({
+    Step: z.string(),
+    Bytes: z.number().int().meta({ description: "How much has been fetched." }),
+    Id: z.string().optional().meta({ description: "The image's id." }),
+    Error: z.string().optional(),
+  })
+  .meta({ id: "PullProgress" });
+export type PullProgress = z.infer<typeof PullProgress>;
+
+const ArchivePath = z.string().startsWith("/").meta({ description: "A file on the daemon's host." });
+
+/** The body of POST /v1/images/import. The archive has the files of a root directory. */
+export const ImageImport = z
+  .strictObject({ Path: ArchivePath, Name: z.string() })
+  .meta({ id: "ImageImport" });
+export type ImageImport = z.infer<typeof ImageImport>;
+
+/** The body of POST /v1/images/load. The archive is from `docker save`, or has an OCI image layout. */
+export const ImageLoad = z.strictObject({ Path: ArchivePath }).meta({ id: "ImageLoad" });
+export type ImageLoad = z.infer<typeof ImageLoad>;
+
+/** The description of an image. */
+export const Image = z
+  .strictObject({
+    Id: z.string(),
+    RepoTags: z.array(z.string()),
+    RepoDigests: z.array(z.string()),
+    Created: Time,
+    Size: z.number().int().meta({ description: "Bytes of all its layers. Other images may share them." }),
+    Architecture: z.string(),
+    Config: z.strictObject({
+      User: z.string(),
+      Env: z.array(z.string()),
+      Entrypoint: z.array(z.string()),
+      Cmd: z.array(z.string()),
+      WorkingDir: z.string(),
+      StopSignal: z.string(),
+      Volumes: z.array(z.string()),
+      ExposedPorts: z.array(z.string()),
+      Labels: StringMap,
+      Health: HealthCheck.optional(),
+    }),
+    Layers: z.array(z.string()).meta({ description: "The ids of its layers, the base first." }),
+  })
+  .meta({ id: "Image" });
+export type Image = z.infer<typeof Image>;
+
+/** What a request has removed. */
+export const ImageRemoval = z
+  .strictObject({ Untagged: z.array(z.string()), Deleted: z.array(z.string()).meta({ description: "Ids." }) })
+  .meta({ id: "ImageRemoval" });
+export type ImageRemoval = z.infer<typeof ImageRemoval>;

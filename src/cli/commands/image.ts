@@ -1,0 +1,206 @@
+import { createWriteStream } from "node:fs";
+import { resolve } from "node:path";
+import { pipeline } from "node:stream/promises";
+import type { Command } from "commander";
+import type { Image, ImageRemoval } from "../../api/index.ts";
+import { byteSizeText, durationText, UnnamedFile, WeftError } from "../../core/index.ts";
+import { findLogin, parseImageName } from "../../images/registry/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import {
+  addListingOptions,
+  idText,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+  withFilter,
+} from "../text/listing.ts";
+import { Progress } from "../text/progress.ts";
+import { addFormatOption } from "../text/template.ts";
+import { printObjects } from "./inspect.ts";
+
+/** `weft image …`. */
+export function imageCommand(command: Command, context: CliContext): void {
+  pullCommand(command.command("pull"), context);
+  listCommand(command.command("ls").alias("list"), context);
+  inspectCommand(command.command("inspect"), context);
+  importCommand(command.command("import"), context);
+  loadCommand(command.command("load"), context);
+  tagCommand(command.command("tag"), context);
+  removeCommand(command.command("rm").alias("remove"), context);
+  pruneCommand(command.command("prune"), context);
+}
+
+/** Lets the daemon pull an image with the user's login, and shows the progress. Returns the image's id. Throws IMAGE_UNAVAILABLE. */
+export async function pull(
+  { client, environment }: CliContext,
+  Name: string,
+  { IfMissing, quiet = false }: { readonly IfMissing: boolean; readonly quiet?: boolean | undefined },
+): Promise<string> {
+  const Login = findLogin(parseImageName(Name).registry, environment.env);
+  const progress = new Progress(environment);
+  const showsBytes = environment.terminals().stderr; // a log would get a line for each number
+  for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, Login, IfMissing })) {
+    if (failure !== undefined) throw new WeftError("IMAGE_UNAVAILABLE", failure);
+    if (Id !== undefined) return Id;
+    if (!quiet)
+      await progress.show(
+        [],
+        `image ${Name}: ${Step}${showsBytes && Bytes > 0 ? `, ${byteSizeText(Bytes)}` : ""}`,
+      );
+  }
+  throw new WeftError("ANSWER_LOST", `the daemon has not said how the pull of ${Name} has ended`);
+}
+
+function pullCommand(command: Command, context: CliContext): void {
+  command
+    .description("Fetch an image from its registry, and print its ID")
+    .argument("<image>", "Such as nginx:1.27 or example.org/team/app@sha256:…")
+    .option("-q, --quiet", "Show no progress")
+    .action(async (name: string, { quiet }: { readonly quiet?: boolean }) =>
+      context.print(`${await pull(context, name, { IfMissing: false, quiet })}\n`),
+    );
+}
+
+/** A line of a list: an image with one of its tags. */
+type Row = Image & { readonly Repository: string; readonly Tag: string };
+
+const listing: Listing<Row> = {
+  columns: [
+    { name: "Repository", header: "REPOSITORY", value: ({ Repository }) => Repository },
+    { name: "Tag", header: "TAG", value: ({ Tag }) => Tag },
+    {
+      name: "Digest",
+      header: "DIGEST",
+      value: ({ Repository, RepoDigests }) =>
+        RepoDigests.find((name) => name.startsWith(`${Repository}@`))?.split("@")[1] ?? "<none>",
+    },
+    { name: "ID", header: "IMAGE ID", value: ({ Id }, { whole }) => idText(Id, whole) },
+    { name: "CreatedAt", header: "CREATED AT", value: ({ Created }) => Created },
+    {
+      name: "CreatedSince",
+      header: "CREATED",
+      value: ({ Created }, { now }) => `${durationText(now - Date.parse(Created))} ago`,
+    },
+    { name: "Size", header: "SIZE", value: ({ Size }) => byteSizeText(Size) },
+  ],
+  shown: ["Repository", "Tag", "ID", "CreatedSince", "Size"],
+  id: ({ Id }, { whole }) => idText(Id, whole),
+};
+
+function rowsOf(image: Image): readonly Row[] {
+  const [Repository = "<none>"] = image.RepoDigests[0]?.split("@") ?? [];
+  if (image.RepoTags.length === 0) return [{ ...image, Repository, Tag: "<none>" }];
+  return image.RepoTags.map((name) => {
+    const colon = name.lastIndexOf(":");
+    return { ...image, Repository: name.slice(0, colon), Tag: name.slice(colon + 1) };
+  });
+}
+
+function listCommand(command: Command, context: CliContext): void {
+  addListingOptions(command, "reference, label or dangling")
+    .description("List the images")
+    .argument("[image]", "Only this repository, or this tag of it")
+    .option("--digests", "Show the digests")
+    .action(async (name: string | undefined, options: ListingOptions & { readonly digests?: boolean }) => {
+      const shown = options.digests === true ? listing.shown.toSpliced(2, 0, "Digest") : listing.shown;
+      const render = listingRenderer({ ...listing, shown }, options);
+      const images = await context.client.images({
+        filters: name === undefined ? options.filter : withFilter(options, "reference", [name]),
+      });
+      const rows = images.flatMap((image) => rowsOf(image).slice(0, options.quiet === true ? 1 : undefined));
+      await context.print(render(rows, context.environment.now()));
+    });
+}
+
+function inspectCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .description("Print details of images as JSON")
+    .argument("<image...>", "Names or IDs")
+    .action((names: readonly string[], { format }: { readonly format?: string }) =>
+      printObjects(context, names, format, (name) => context.client.image(name)),
+    );
+}
+
+function importCommand(command: Command, context: CliContext): void {
+  command
+    .description("Make an image of a tar archive with a root directory, and print its ID")
+    .argument("<file>", "Archive, or - for stdin")
+    .argument("<name>", "Name of the new image")
+    .action(async (file: string, Name: string) => {
+      const { Id } = await withArchive(context, file, (Path) => context.client.importImage({ Path, Name }));
+      await context.print(`${Id}\n`);
+    });
+}
+
+function loadCommand(command: Command, context: CliContext): void {
+  command
+    .description("Read the images in an archive of docker save or podman save")
+    .option("-i, --input <file>", "Archive (default: stdin)")
+    .action(async ({ input = "-" }: { readonly input?: string }) => {
+      const images = await withArchive(context, input, (Path) => context.client.loadImages({ Path }));
+      const lines = images.flatMap(({ Id, RepoTags }) =>
+        RepoTags.length === 0
+          ? `Loaded image ID: ${Id}\n`
+          : RepoTags.map((name) => `Loaded image: ${name}\n`),
+      );
+      await context.print(lines.join(""));
+    });
+}
+
+/** Calls `use` with a path at which the daemon finds an archive. skopeo reads an archive several times, so standard input becomes a file. */
+async function withArchive<T>(
+  { environment }: CliContext,
+  file: string,
+  use: (path: string) => Promise<T>,
+): Promise<T> {
+  if (file !== "-") return use(resolve(environment.cwd(), file));
+  if (environment.terminals().stdin)
+    throw new UsageError("the archive is missing: name its file, or pipe it to weft");
+  const copy = new UnnamedFile("");
+  try {
+    await pipeline(environment.stdin, createWriteStream(copy.path));
+    return await use(copy.path);
+  } finally {
+    copy.close();
+  }
+}
+
+function tagCommand(command: Command, context: CliContext): void {
+  command
+    .description("Give an image a further name")
+    .argument("<image>", "Name or ID")
+    .argument("<name>", "New name")
+    .action((image: string, name: string) => context.client.tagImage(image, { name }));
+}
+
+function removeCommand(command: Command, context: CliContext): void {
+  command
+    .description("Remove names of images, and each image with its last name")
+    .argument("<image...>", "Names or IDs")
+    .option("-f, --force", "Remove all names of an ID, and also names that sandboxes use")
+    .action((names: readonly string[], { force }: { readonly force?: boolean }) =>
+      context.forEach(names, async (name) =>
+        printRemoval(context, await context.client.removeImage(name, { force })),
+      ),
+    );
+}
+
+function pruneCommand(command: Command, context: CliContext): void {
+  command
+    .description("Remove the images that have no tag and no sandbox")
+    .option("-a, --all", "Also remove images with a tag")
+    .option("-f, --force", "Do not ask for confirmation")
+    .action(async ({ all = false, force = false }: { readonly all?: boolean; readonly force?: boolean }) => {
+      const warning = `This will remove all images without ${all ? "" : "a tag and without "}a sandbox.`;
+      if (!force && !(await context.confirm(warning)))
+        throw new ExitError(1, "image prune has been cancelled");
+      await printRemoval(context, await context.client.pruneImages({ all }));
+    });
+}
+
+function printRemoval(context: CliContext, { Untagged, Deleted }: ImageRemoval): Promise<void> {
+  return context.print(
+    [...Untagged.map((name) => `Untagged: ${name}\n`), ...Deleted.map((id) => `Deleted: ${id}\n`)].join(""),
+  );
+}

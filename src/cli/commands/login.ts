@@ -1,0 +1,78 @@
+import { Writable } from "node:stream";
+import { text } from "node:stream/consumers";
+import type { Command } from "commander";
+import { findLogin, forgetLogin, hub, registryOf, saveLogin } from "../../images/registry/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError, UsageError } from "../failures.ts";
+
+interface LoginOptions {
+  readonly username?: string;
+  readonly password?: string;
+  readonly passwordStdin?: boolean;
+}
+
+/** `weft login`. */
+export function loginCommand(command: Command, context: CliContext): void {
+  command
+    .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")
+    .option("-u, --username <name>", "User name")
+    .option("-p, --password <password>", "Password or token; other users can see it in the list of processes")
+    .option("--password-stdin", "Read the password or token from stdin")
+    .action(
+      async (server: string | undefined, { username, password, passwordStdin = false }: LoginOptions) => {
+        const { stdin, env } = context.environment;
+        if (passwordStdin && (username === undefined || password !== undefined))
+          throw new UsageError("--password-stdin needs --username, and cannot be combined with --password");
+        const Username = username ?? (await ask(context, "Username: ", { isHidden: false }));
+        const Password = passwordStdin
+          ? (await text(stdin)).replace(/\r?\n$/, "")
+          : (password ?? (await ask(context, "Password: ", { isHidden: true })));
+        if (Username === "" || Password === "")
+          throw new UsageError("a login needs a user name and a password");
+        const login = { Registry: registryOf(server ?? hub), Username, Password };
+        await context.client.checkLogin(login);
+        await context.print(`Login succeeded. It is in ${saveLogin(login, env)}, not encrypted.\n`);
+      },
+    );
+}
+
+async function ask(
+  { environment }: CliContext,
+  prompt: string,
+  { isHidden }: { readonly isHidden: boolean },
+): Promise<string> {
+  const { stdin, stderr, terminals } = environment;
+  if (!terminals().stdin)
+    throw new UsageError("weft cannot ask without a terminal: use --username and --password-stdin");
+  const { createInterface } = await import("node:readline"); // few commands need it
+  // readline turns the terminal's echo off, and writes the typed text to its output.
+  const output = new Writable({ write: (_chunk, _encoding, done) => done() });
+  const lines = createInterface({ input: stdin, output, terminal: isHidden });
+  stderr.write(prompt);
+  try {
+    for await (const line of lines) return line;
+    throw new ExitError(1, "the login has been cancelled");
+  } finally {
+    lines.close();
+    if (isHidden) stderr.write("\n");
+  }
+}
+
+/** `weft logout`. */
+export function logoutCommand(command: Command, context: CliContext): void {
+  command
+    .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")
+    .action(async (server: string | undefined) => {
+      const { env } = context.environment;
+      const registry = registryOf(server ?? hub);
+      await context.print(
+        forgetLogin(registry, env)
+          ? `Removed the login at ${registry}\n`
+          : `weft has no login at ${registry}\n`,
+      );
+      if (findLogin(registry, env) !== undefined)
+        await context.printWarnings([
+          `weft still uses the login of Docker or Podman: run docker logout or podman logout ${registry}`,
+        ]);
+    });
+}

@@ -1,0 +1,91 @@
+// `weft secret` and `weft config` have the same subcommands.
+
+import { resolve } from "node:path";
+import { buffer } from "node:stream/consumers";
+import type { Command } from "commander";
+import type { Secret } from "../../api/index.ts";
+import { durationText } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { readUserFile } from "../options/user-file.ts";
+import {
+  addListingOptions,
+  idText,
+  type Listing,
+  type ListingOptions,
+  labelsText,
+  listingRenderer,
+} from "../text/listing.ts";
+import { addFormatOption } from "../text/template.ts";
+import { collectWords } from "../weft-command.ts";
+import { printObjects } from "./inspect.ts";
+
+/** Returns what configures `weft secret …` or `weft config …`. */
+export function secretCommand(kind: "secret" | "config"): (command: Command, context: CliContext) => void {
+  return (command, context) => {
+    const capitalised = kind === "secret" ? "Secret" : "Config";
+    command
+      .command("create")
+      .description(`Create a ${kind} from a file`)
+      .argument("<name>", "Name")
+      .argument("<file>", "File with the data, or - for stdin")
+      .option("-l, --label <key=value>", "Add a label", collectWords)
+      .action(
+        async (
+          Name: string,
+          file: string,
+          { label: Labels }: { readonly label?: Record<string, string> },
+        ) => {
+          const { environment, client } = context;
+          const data =
+            file === "-" ? await buffer(environment.stdin) : readUserFile(resolve(environment.cwd(), file));
+          await context.printCreated(
+            await client[`create${capitalised}`]({ Name, Labels, Data: data.toString("base64") }),
+          );
+        },
+      );
+    addListingOptions(command.command("ls").alias("list"), "id, name or label")
+      .description(`List the ${kind}s`)
+      .action(async (options: ListingOptions) => {
+        const render = listingRenderer(listing, options);
+        await context.print(
+          render(await context.client[`${kind}s`]({ filters: options.filter }), context.environment.now()),
+        );
+      });
+    addFormatOption(command.command("inspect"))
+      .description(
+        `Print details of ${kind}s as JSON, ${kind === "secret" ? "without their data" : "with their data in base64"}`,
+      )
+      .argument(`<${kind}...>`, "Names or IDs")
+      .action((names: readonly string[], { format }: { readonly format?: string }) =>
+        printObjects(context, names, format, (name) => context.client[kind](name)),
+      );
+    command
+      .command("rm")
+      .alias("remove")
+      .description(`Remove ${kind}s that no service has`)
+      .argument(`<${kind}...>`, "Names or IDs")
+      .action((names: readonly string[]) =>
+        context.forEach(names, async (name) => {
+          await context.client[`remove${capitalised}`](name);
+          await context.print(`${name}\n`);
+        }),
+      );
+  };
+}
+
+const listing: Listing<Secret> = {
+  columns: [
+    { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
+    { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    { name: "Version", header: "VERSION", value: ({ Version }) => String(Version) },
+    {
+      name: "CreatedAt",
+      header: "CREATED",
+      value: ({ Created }, { now }) => `${durationText(now - Date.parse(Created))} ago`,
+    },
+    { name: "UsedBy", header: "USED BY", value: ({ UsedBy }) => UsedBy.join(",") },
+    { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
+  ],
+  shown: ["ID", "Name", "Version", "CreatedAt", "UsedBy"],
+  id: ({ Id }, { whole }) => idText(Id, whole),
+};

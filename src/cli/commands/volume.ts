@@ -1,0 +1,126 @@
+import { type Command, Option } from "commander";
+import type { Filters, Volume } from "../../api/index.ts";
+import { isWeftError } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import {
+  addListingOptions,
+  type Listing,
+  type ListingOptions,
+  labelsText,
+  listingRenderer,
+} from "../text/listing.ts";
+import { addFormatOption } from "../text/template.ts";
+import { collectFilters, collectPairs, collectWords } from "../weft-command.ts";
+import { printObjects } from "./inspect.ts";
+
+/** `weft volume …`. */
+export function volumeCommand(command: Command, context: CliContext): void {
+  createCommand(command.command("create"), context);
+  listCommand(command.command("ls").alias("list"), context);
+  inspectCommand(command.command("inspect"), context);
+  removeCommand(command.command("rm").alias("remove"), context);
+  pruneCommand(command.command("prune"), context);
+}
+
+interface CreateOptions {
+  readonly opt?: Record<string, string>;
+  readonly label?: Record<string, string>;
+}
+
+function createCommand(command: Command, context: CliContext): void {
+  command
+    .description("Create a volume on this host")
+    .argument("<name>", "Name")
+    .option("-o, --opt <key=value>", "What to mount: type, device and o", collectPairs)
+    .option("--label <key=value>", "Add a label", collectWords)
+    .addOption(new Option("-d, --driver <name>").choices(["local"]).hideHelp())
+    .addHelpText("after", examples)
+    .action(async (Name: string, { opt: Options, label: Labels }: CreateOptions) => {
+      await context.client.createVolume({ Name, Options, Labels });
+      await context.print(`${Name}\n`);
+    });
+}
+
+const examples = `
+Examples:
+  weft volume create data
+  weft volume create -o type=none -o o=bind -o device=/srv/data data
+  weft volume create -o type=tmpfs -o o=size=100m -o device=tmpfs cache
+  weft volume create -o type=nfs -o o=addr=nas,vers=4 -o device=:/export shared`;
+
+const listing: Listing<Volume> = {
+  columns: [
+    { name: "Driver", header: "DRIVER", value: ({ Driver }) => Driver },
+    { name: "Name", header: "VOLUME NAME", value: ({ Name }) => Name },
+    { name: "UsedBy", header: "USED BY", value: ({ UsedBy }) => UsedBy.join(",") },
+    { name: "Mountpoint", header: "MOUNTPOINT", value: ({ Mountpoint }) => Mountpoint },
+    { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
+  ],
+  shown: ["Driver", "Name", "UsedBy"],
+  id: ({ Name }) => Name,
+};
+
+function listCommand(command: Command, context: CliContext): void {
+  addListingOptions(command, "name, label or dangling")
+    .description("List this host's volumes")
+    .action(async (options: ListingOptions) => {
+      const render = listingRenderer(listing, options);
+      await context.print(
+        render(await context.client.volumes({ filters: options.filter }), context.environment.now()),
+      );
+    });
+}
+
+function inspectCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .description("Print details of volumes as JSON")
+    .argument("<volume...>", "Names")
+    .action((names: readonly string[], { format }: { readonly format?: string }) =>
+      printObjects(context, names, format, (name) => context.client.volume(name)),
+    );
+}
+
+function removeCommand(command: Command, context: CliContext): void {
+  command
+    .description("Remove volumes with their files")
+    .argument("<volume...>", "Names")
+    .option("-f, --force", "Do not fail if a volume does not exist")
+    .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
+      context.forEach(names, async (name) => {
+        await context.client.removeVolume(name).catch((error: unknown) => {
+          if (!force || !isWeftError(error, "VOLUME_NOT_FOUND")) throw error;
+        });
+        await context.print(`${name}\n`);
+      }),
+    );
+}
+
+interface PruneOptions {
+  readonly all?: boolean;
+  readonly force?: boolean;
+  readonly filter?: Filters;
+}
+
+function pruneCommand(command: Command, context: CliContext): void {
+  command
+    .description("Remove the volumes that no sandbox has, with their files")
+    .option("-a, --all", "Remove named volumes; as with Docker, they stay without this option")
+    .option("-f, --force", "Do not ask for confirmation")
+    .option("--filter <key=value>", "Filter by name or label", collectFilters)
+    .action(async ({ all = false, force = false, filter: filters }: PruneOptions) => {
+      // Scripts for Docker run this command and count on keeping their named volumes.
+      if (!all)
+        return context.printWarnings([
+          "nothing was removed: volumes without a name end with their sandboxes, and --all removes named ones",
+        ]);
+      if (
+        !force &&
+        !(await context.confirm("This will remove all volumes without a sandbox, with their files."))
+      )
+        throw new ExitError(1, "volume prune has been cancelled");
+      const { VolumesDeleted: names } = await context.client.pruneVolumes({ filters });
+      if (names.length > 0)
+        await context.print(`Deleted Volumes:\n${names.map((name) => `${name}\n`).join("")}`);
+    });
+}

@@ -1,0 +1,166 @@
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, stringify } from "yaml";
+import { messageOf } from "../../core/index.ts";
+import { interpolate, type Variables } from "./interpolate.ts";
+
+/** A line of a Compose file. */
+export interface Place {
+  readonly file: string;
+  readonly line: number;
+}
+
+/** What the user has to know about a place in a Compose file. */
+export interface Remark extends Place {
+  readonly level: "error" | "warning";
+  readonly text: string;
+}
+
+/** A part of a Compose file, without anchors and variables. Files are merged in this form, so each part keeps its own place. */
+export type ComposeNode = {
+  /** Of its key, if it has one. */
+  readonly place: Place;
+  /** How it replaces the value of an earlier file (compose-spec, 13-merge.md). */
+  readonly tag?: "!reset" | "!override" | undefined;
+} & (
+  | { readonly form: "nothing" }
+  | {
+      readonly form: "text";
+      /** As written, so that 1.10 is not 1.1. */
+      readonly text: string;
+      readonly isQuoted?: boolean;
+      /** About its variables. They count only if weft uses the value. */
+      readonly remarks?: readonly Pick<Remark, "level" | "text">[];
+    }
+  | { readonly form: "list"; readonly items: readonly ComposeNode[] }
+  | { readonly form: "mapping"; readonly members: ReadonlyMap<string, ComposeNode> }
+);
+
+/** The most values that a file may have when its aliases are written out. A few nested aliases can make billions. */
+const mostValues = 1_000_000;
+
+/** Reads the text of a Compose file. After a mistake in its YAML, the result is empty. */
+export function parseCompose(
+  source: string,
+  file: string,
+  variables: Variables,
+  remark: (remark: Remark) => void,
+): ComposeNode {
+  const lineCounter = new LineCounter();
+  const document = parseDocument(source, { lineCounter, merge: true, prettyErrors: false });
+  const placeAt = (offset = 0) => ({ file, line: lineCounter.linePos(offset).line || 1 });
+  const mistakes = [...document.errors, ...document.warnings]
+    .filter(({ message }) => !/^Unresolved tag: !(reset|override)$/.test(message))
+    .map(({ pos: [offset], message }) => ({ ...placeAt(offset), message }));
+  const anchors = new Map<string, { readonly node: ComposeNode; readonly values: number }>();
+  let values = 0;
+
+  const nodeOf = (yaml: unknown, place = placeAt(isNode(yaml) ? yaml.range?.[0] : 0)): ComposeNode => {
+    if (isAlias(yaml)) {
+      const anchored = anchors.get(yaml.source);
+      if (anchored === undefined)
+        mistakes.push({ ...place, message: `no anchor comes before the alias ${yaml.source}` });
+      values += anchored?.values ?? 0;
+      return { ...(anchored?.node ?? { form: "nothing" }), place };
+    }
+    const before = values++;
+    const tag = (["!reset", "!override"] as const).find((one) => isNode(yaml) && yaml.tag === one);
+    const node = { ...contentOf(yaml), place, tag };
+    if (isNode(yaml) && yaml.anchor !== undefined)
+      anchors.set(yaml.anchor, { node, values: values - before });
+    return node;
+  };
+  const contentOf = (yaml: unknown) => {
+    if (isSeq(yaml)) return { form: "list", items: yaml.items.map((item) => nodeOf(item)) } as const;
+    if (!isMap(yaml))
+      return isScalar(yaml) && yaml.value !== null
+        ? { ...withVariables(yaml.source ?? "", variables), isQuoted: yaml.type !== "PLAIN" }
+        : ({ form: "nothing" } as const);
+    const members = new Map<string, ComposeNode>();
+    for (const { key, value } of yaml.items) {
+      const name = String(isScalar(key) ? key.source : key);
+      const member = nodeOf(value, placeAt(isNode(key) ? key.range?.[0] : 0));
+      if (name !== "<<") members.set(name, member);
+      else if (!addMissing(members, member))
+        mistakes.push({ ...member.place, message: "<< should have keys with values" });
+    }
+    return { form: "mapping", members } as const;
+  };
+
+  const root = mistakes.length === 0 ? nodeOf(document.contents) : undefined;
+  if (values > mostValues)
+    mistakes.push({ ...placeAt(), message: `its aliases make more than ${mostValues} values` });
+  for (const { message, ...place } of mistakes)
+    remark({ ...place, level: "error", text: `invalid YAML: ${message}` });
+  return root !== undefined && mistakes.length === 0 ? root : { form: "nothing", place: placeAt() };
+}
+
+/** The key `<<` adds the members of other mappings, but replaces none (yaml.org/type/merge.html). Returns false for other values. */
+function addMissing(members: Map<string, ComposeNode>, others: ComposeNode): boolean {
+  if (others.form === "list") return others.items.every((other) => addMissing(members, other));
+  if (others.form !== "mapping") return others.form === "nothing";
+  for (const [name, member] of others.members) if (!members.has(name)) members.set(name, member);
+  return true;
+}
+
+function withVariables(source: string, variables: Variables) {
+  const remarks: Pick<Remark, "level" | "text">[] = [];
+  const onUnset = (name: string) =>
+    remarks.push({ level: "warning", text: `variable ${name} is not set, so it counts as empty` });
+  try {
+    return { form: "text", text: interpolate(source, variables, onUnset), remarks } as const;
+  } catch (error) {
+    return { form: "text", text: "", remarks: [{ level: "error", text: messageOf(error) }] } as const;
+  }
+}
+
+/** Returns a mapping's member. Undefined for another node. */
+export function memberOf(node: ComposeNode | undefined, key: string): ComposeNode | undefined {
+  return node?.form === "mapping" ? node.members.get(key) : undefined;
+}
+
+/** Returns a node's text. Undefined for another node. */
+export function textOf(node: ComposeNode | undefined): string | undefined {
+  return node?.form === "text" ? node.text : undefined;
+}
+
+/** Returns the items of a list. Another value counts as a list with one item. */
+export function itemsOf(node: ComposeNode | undefined): readonly ComposeNode[] {
+  if (node === undefined || node.form === "nothing") return [];
+  return node.form === "list" ? node.items : [node];
+}
+
+/**
+ * Returns a tree in which `change` has replaced the nodes at a path, or has removed them by returning undefined. In the path, `*` stands
+ * for each member of a mapping, and `[]` for each item as {@link itemsOf} has them.
+ */
+export function changeAt(
+  node: ComposeNode,
+  [step, ...rest]: readonly string[],
+  change: (node: ComposeNode, key: string) => ComposeNode | undefined,
+): ComposeNode {
+  const below = (child: ComposeNode, key: string) =>
+    rest.length === 0 ? change(child, key) : changeAt(child, rest, change);
+  if (step === "[]")
+    return node.form === "list"
+      ? { ...node, items: node.items.flatMap((item) => below(item, "") ?? []) }
+      : (below(node, "") ?? node);
+  if (node.form !== "mapping") return node;
+  const members = [...node.members].flatMap(([key, member]) => {
+    const changed = step === "*" || step === key ? below(member, key) : member;
+    return changed === undefined ? [] : [[key, changed] as const];
+  });
+  return { ...node, members: new Map(members) };
+}
+
+/** Returns a tree as a Compose file that means the same. */
+export function composeText(root: ComposeNode): string {
+  const dataOf = (node: ComposeNode): unknown => {
+    if (node.form === "nothing") return null;
+    if (node.form === "list") return node.items.map(dataOf);
+    if (node.form === "mapping")
+      return new Map(Array.from(node.members, ([key, member]) => [key, dataOf(member)]));
+    if (node.isQuoted !== true && /^(true|false|0|-?[1-9]\d{0,14})$/.test(node.text))
+      return JSON.parse(node.text);
+    return node.text.replaceAll("$", "$$$$");
+  };
+  return stringify(dataOf(root), { lineWidth: 0, compat: "yaml-1.1" }); // Docker's parser would read `no` as false
+}

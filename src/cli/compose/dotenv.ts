@@ -1,0 +1,44 @@
+import { interpolate, type Variables } from "./interpolate.ts";
+
+const assignment = String.raw`(?:export[ \t]+)?(?<name>[\w.-]+)(?:[ \t]*[=:](?:${[
+  String.raw`[ \t]*'(?<single>[^']*)'`,
+  String.raw`[ \t]*"(?<double>(?:[^"\\]|\\.)*)"`,
+  String.raw`(?![ \t]*["'])(?<plain>[^\n]*?)`,
+].join("|")}))?`;
+/** A line, or several if its value is quoted. A comment needs a space before it. */
+const entry = new RegExp(String.raw`[ \t]*(?:#[^\n]*|${assignment}(?:[ \t]+#[^\n]*)?)?[ \t]*(?:\n|$)`, "sy");
+const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", $: "$$" };
+
+/**
+ * Returns the variables of a file such as `.env` (docs.docker.com/compose/how-tos/environment-variables/variable-interpolation). Its
+ * values can use `outer` variables and earlier ones. Throws with the number of a wrong line, but without the line: it may be a password.
+ */
+export function parseDotenv(
+  source: string,
+  file: string,
+  outer: Variables,
+): Readonly<Record<string, string>> {
+  const text = source.replace(/^\uFEFF/, "").replaceAll("\r\n", "\n");
+  const own: Record<string, string> = {};
+  for (let at = 0; at < text.length; at = entry.lastIndex) {
+    const mistake = () =>
+      new Error(`${file}:${text.slice(0, at).split("\n").length}: the line should be NAME=value`);
+    entry.lastIndex = at;
+    const groups = entry.exec(text)?.groups;
+    if (groups === undefined) throw mistake();
+    const { name, single, double, plain } = groups;
+    const raw =
+      double?.replace(
+        /\\(.)/gs,
+        (whole, letter: string) => escapes[letter] ?? (/["\\]/.test(letter) ? letter : whole),
+      ) ?? plain?.trim();
+    if (name === undefined) continue;
+    try {
+      if (single !== undefined) own[name] = single;
+      else if (raw !== undefined) own[name] = interpolate(raw, { ...own, ...outer }, () => {});
+    } catch {
+      throw mistake();
+    }
+  }
+  return own;
+}

@@ -1,0 +1,79 @@
+// How a later Compose file, or a service with `extends`, changes what came before (compose-spec, 13-merge.md).
+
+import { splitAtEquals } from "../weft-command.ts";
+import { type ComposeNode, composeText, itemsOf, memberOf, textOf } from "./compose-node.ts";
+
+/** The keys of a service whose new value replaces the old one, although it is a list. */
+const replaced = ["command", "entrypoint", "healthcheck.test"];
+/** The keys whose lists are another way to write a mapping. */
+const likeMappings = ["environment", "labels", "deploy.labels", "sysctls", "networks", "depends_on"];
+/** The keys that take one text in place of a list. */
+const likeLists = ["dns", "dns_search", "env_file", "tmpfs"];
+
+/** Returns `base` with the changes of `later`. `path` has the keys that lead to both. Undefined if `later` removes the value. */
+export function merge(
+  base: ComposeNode | undefined,
+  later: ComposeNode,
+  path: readonly string[] = [],
+): ComposeNode | undefined {
+  if (later.tag === "!reset") return undefined;
+  const key = path.slice(2).join("."); // below the name of a service, a network or a volume
+  if (base === undefined || later.tag === "!override" || replaced.includes(key))
+    return later.form === "mapping" ? mergeMembers(undefined, later, path) : later;
+  if (later.form === "nothing") return /^environment\./.test(key) ? later : base; // such a variable takes the shell's value
+  if (likeMappings.includes(key)) return mergeMembers(asMapping(base), asMapping(later), path);
+  if (key === "logging" && hasOtherDriver(base, later)) return later; // the old driver's options would not fit
+  if (later.form === "mapping") return mergeMembers(base, later, path);
+  if (!likeLists.includes(key) && (base.form !== "list" || later.form !== "list")) return later;
+  const items = new Map([...itemsOf(base), ...itemsOf(later)].map((item) => [identityOf(key, item), item]));
+  return { form: "list", place: later.place, items: [...items.values()] };
+}
+
+function mergeMembers(
+  base: ComposeNode | undefined,
+  later: ComposeNode,
+  path: readonly string[],
+): ComposeNode {
+  if (later.form !== "mapping") return later;
+  const members = new Map(base?.form === "mapping" ? base.members : []);
+  for (const [key, member] of later.members) {
+    const merged = merge(members.get(key), member, [...path, key]);
+    if (merged === undefined) members.delete(key);
+    else members.set(key, merged);
+  }
+  return { ...later, members };
+}
+
+/** Returns a list of `KEY=VALUE` as a mapping. Another node stays as it is. */
+export function asMapping(node: ComposeNode): ComposeNode {
+  if (node.form !== "list" || !node.items.every(isPair)) return node;
+  const members = node.items.map((item): [string, ComposeNode] => {
+    const [key, text] = splitAtEquals(textOf(item) ?? "");
+    return [
+      key,
+      text === undefined
+        ? { form: "nothing", place: item.place }
+        : { ...item, form: "text", text, isQuoted: true },
+    ];
+  });
+  return { form: "mapping", place: node.place, members: new Map(members) };
+}
+
+/** An item with a mistake stays in its list, where the translation reports it. */
+function isPair(item: ComposeNode): boolean {
+  return item.form === "text" && (item.text.includes("=") || (item.remarks ?? []).length === 0);
+}
+
+function hasOtherDriver(base: ComposeNode, later: ComposeNode): boolean {
+  const [before, after] = [base, later].map((logging) => textOf(memberOf(logging, "driver")));
+  return before !== undefined && after !== undefined && before !== after;
+}
+
+/** Returns what an item of a list shares with the item that it replaces. A place in the container can have only one mount. */
+function identityOf(key: string, item: ComposeNode): string {
+  const text = textOf(item);
+  if (!["volumes", "devices", "secrets", "configs"].includes(key)) return text ?? composeText(item);
+  if (text === undefined) return textOf(memberOf(item, "target") ?? memberOf(item, "source")) ?? "";
+  const [source = "", target = source] = text.split(":");
+  return target;
+}

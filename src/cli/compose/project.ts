@@ -1,0 +1,167 @@
+// Makes one tree of a user's Compose files. compose-file.ts translates that tree.
+
+import { existsSync, statSync } from "node:fs";
+import { homedir } from "node:os";
+import { dirname, isAbsolute, join, resolve } from "node:path";
+import { text as readStream } from "node:stream/consumers";
+import { messageOf } from "../../core/index.ts";
+import type { CliEnvironment } from "../context.ts";
+import { readUserFile } from "../options/user-file.ts";
+import {
+  type ComposeNode,
+  changeAt,
+  itemsOf,
+  memberOf,
+  parseCompose,
+  type Remark,
+  textOf,
+} from "./compose-node.ts";
+import { parseDotenv } from "./dotenv.ts";
+import type { Variables } from "./interpolate.ts";
+import { asMapping, merge } from "./merge.ts";
+
+/** Which files make a stack. */
+export interface ProjectOptions {
+  /** Later files change earlier ones. `-` is standard input. Default: the first of the usual names that exists. */
+  readonly composeFile?: readonly string[];
+  /** Files with variables. Default: `.env` beside the first Compose file. */
+  readonly envFile?: readonly string[];
+  readonly profile?: readonly string[];
+}
+
+type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin">;
+
+/** What reading a file needs. */
+interface Reading {
+  readonly cwd: string;
+  readonly variables: Variables;
+  readonly remark: (remark: Remark) => void;
+}
+
+const usualNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
+
+/** Returns the files as one tree with absolute paths, without `extends` and without the services of other profiles. Throws if a file is unreadable. */
+export async function readProject(
+  options: ProjectOptions,
+  environment: Environment,
+  remark: Reading["remark"],
+): Promise<{ readonly root: ComposeNode; readonly variables: Variables }> {
+  const cwd = environment.cwd();
+  const [first = usualNames.find((name) => existsSync(join(cwd, name))) ?? usualNames[0], ...others] =
+    options.composeFile ?? [];
+  const folder = dirname(resolve(cwd, first)); // the paths in all files begin here
+  const variables = variablesOf(
+    options.envFile?.map((file) => resolve(cwd, file)),
+    folder,
+    environment.env,
+  );
+  let root: ComposeNode = { form: "nothing", place: { file: first, line: 1 } };
+  for (const path of [first, ...others]) {
+    const text =
+      path === "-" ? await readStream(environment.stdin) : readUserFile(resolve(cwd, path)).toString();
+    const reading = { cwd, variables, remark };
+    const file = withAbsolutePaths(
+      parseCompose(text, path === "-" ? "stdin" : path, variables, remark),
+      folder,
+    );
+    const whole = changeAt(file, ["services", "*"], (service, name) =>
+      extended(service, name, file, folder, reading),
+    );
+    root = merge(root.form === "nothing" ? undefined : root, whole) ?? root;
+  }
+  const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
+  const active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
+  return {
+    root: changeAt(active, ["services", "*", "environment"], (node) => withValues(node, variables)),
+    variables,
+  };
+}
+
+/** A variable without a value gets the user's. `weft stack config` has to print that value, because its reader may lack it. */
+function withValues(environment: ComposeNode, variables: Variables): ComposeNode {
+  return changeAt(asMapping(environment), ["*"], (node, name) => {
+    const text = variables[name];
+    return node.form === "nothing" && text !== undefined
+      ? { form: "text", text, isQuoted: true, place: node.place }
+      : node;
+  });
+}
+
+/** The shell's variables come before those of the files. */
+function variablesOf(files: readonly string[] | undefined, folder: string, shell: Variables): Variables {
+  const usual = join(folder, ".env");
+  let found: Variables = {};
+  // Python's users have a folder with this name.
+  for (const file of files ?? (statSync(usual, { throwIfNoEntry: false })?.isFile() ? [usual] : []))
+    found = { ...found, ...parseDotenv(readUserFile(file).toString(), file, { ...found, ...shell }) };
+  return { ...found, ...shell };
+}
+
+function withAbsolutePaths(file: ComposeNode, folder: string): ComposeNode {
+  const absolute = (path: string) => path && resolve(folder, path.replace(/^~(?=\/|$)/, homedir));
+  const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
+  const volume = (node: ComposeNode) => {
+    if (node.form === "text") return { ...node, text: node.text.replace(/^[.~][^:]*(?=:)/, absolute) };
+    return textOf(memberOf(node, "type")) === "bind" ? changeAt(node, ["source"], path) : node;
+  };
+  const changes = [
+    ["services * volumes []", volume],
+    ["services * env_file []", path],
+    ["services * env_file [] path", path],
+    ["secrets * file", path],
+    ["configs * file", path],
+  ] as const;
+  return changes.reduce((tree, [steps, change]) => changeAt(tree, steps.split(" "), change), file);
+}
+
+/** Returns a service of `file` with all that it inherits (compose-spec, 05-services.md, "extends"). `heirs` are on the way to it. */
+function extended(
+  service: ComposeNode,
+  name: string,
+  file: ComposeNode,
+  folder: string,
+  reading: Reading,
+  heirs: readonly string[] = [],
+): ComposeNode {
+  const parent = memberOf(service, "extends");
+  if (parent === undefined) return service;
+  const own = changeAt(service, ["extends"], () => undefined);
+  const refuse = (why: string) => {
+    reading.remark({ ...parent.place, level: "error", text: `services.${name}.extends: ${why}` });
+    return own;
+  };
+  const parentName = textOf(memberOf(parent, "service") ?? parent) ?? "";
+  const path = textOf(memberOf(parent, "file"));
+  const parentPath = path === undefined ? undefined : resolve(folder, path);
+  const identity = `${parentPath ?? resolve(reading.cwd, file.place.file)} ${parentName}`;
+  if (heirs.includes(identity)) return refuse(`service ${parentName} extends itself`);
+  const parentFolder = parentPath === undefined ? folder : dirname(parentPath);
+  let parentFile = file;
+  try {
+    if (parentPath !== undefined) {
+      const shown =
+        path === undefined || isAbsolute(path) ? parentPath : join(dirname(file.place.file), path);
+      const tree = parseCompose(
+        readUserFile(parentPath).toString(),
+        shown,
+        reading.variables,
+        reading.remark,
+      );
+      parentFile = withAbsolutePaths(tree, parentFolder);
+    }
+  } catch (error) {
+    return refuse(messageOf(error));
+  }
+  const base = memberOf(memberOf(parentFile, "services"), parentName);
+  if (base === undefined)
+    return refuse(`${parentFile.place.file} has no service ${JSON.stringify(parentName)}`);
+  const inherited = extended(base, parentName, parentFile, parentFolder, reading, [...heirs, identity]);
+  return merge(inherited, own, ["services", name]) ?? own;
+}
+
+/** Returns a service without its key `profiles`, or undefined if it has only other profiles. */
+function inProfiles(service: ComposeNode, active: readonly string[]): ComposeNode | undefined {
+  const profiles = itemsOf(memberOf(service, "profiles")).map(textOf);
+  const isActive = profiles.length === 0 || active.some((name) => name === "*" || profiles.includes(name));
+  return isActive ? changeAt(service, ["profiles"], () => undefined) : undefined;
+}

@@ -1,0 +1,71 @@
+// The keys of a Compose file's service that say how many tasks it has, where they run, and how they are replaced (compose-spec, deploy.md).
+
+import type { ServiceSpecInput } from "../../api/index.ts";
+import type { ComposeValue } from "./compose-value.ts";
+
+/** Reads a service's key `deploy`, and the older keys for the same things. */
+export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Name"> {
+  const deploy = service.get("deploy");
+  const update = deploy?.get("update_config");
+  const placement = deploy?.get("placement");
+  const reservations = deploy?.get("resources")?.get("reservations");
+  const mode = deploy?.get("mode")?.oneOf("replicated", "global", "replicated-job", "global-job");
+  return {
+    Mode: mode && (mode.startsWith("global") ? "global" : "replicated"),
+    Replicas: firstOf(deploy?.get("replicas"), service.get("scale"))?.count(),
+    Labels: deploy?.get("labels")?.record(),
+    EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),
+    Constraints: [...(placement?.get("constraints")?.texts() ?? []), ...platformOf(service.get("platform"))],
+    MaxReplicasPerNode: placement?.get("max_replicas_per_node")?.count(),
+    Reservations: {
+      Memory: firstOf(reservations?.get("memory"), service.get("mem_reservation"))?.bytes(),
+      NanoCpus: reservations?.get("cpus")?.billionths(),
+    },
+    Update: update && {
+      Parallelism: update.get("parallelism")?.count(),
+      Delay: update.get("delay")?.seconds(),
+      Order: update.get("order")?.oneOf("stop-first", "start-first"),
+      FailureAction: update.get("failure_action")?.oneOf("pause", "continue", "rollback"),
+      Monitor: update.get("monitor")?.seconds(),
+    },
+    Restart: restartOf(service, mode?.endsWith("-job") === true),
+  };
+}
+
+/** Returns the value of a key in `deploy`, or else that of the older key. The call has read both. */
+export function firstOf(
+  newer: ComposeValue | undefined,
+  older: ComposeValue | undefined,
+): ComposeValue | undefined {
+  return newer ?? older;
+}
+
+/** A cluster has real nodes of each platform, so weft emulates none. */
+function platformOf(platform: ComposeValue | undefined): readonly string[] {
+  const [os, architecture] = platform?.text().split("/") ?? [];
+  return [
+    ...(os ? [`node.platform.os==${os}`] : []),
+    ...(architecture ? [`node.platform.arch==${architecture}`] : []),
+  ];
+}
+
+/** A job is a service whose tasks are not replaced after a success. */
+function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Restart"] {
+  const policy = service.get("deploy")?.get("restart_policy");
+  const older = service.get("restart")?.parse((text) => {
+    const [whole, word, attempts] =
+      /^(no|false|always|unless-stopped|on-failure|)(?::(\d+))?$/.exec(text) ?? [];
+    if (whole === undefined) throw new Error("it should be no, always, unless-stopped or on-failure[:N]");
+    if (word === "on-failure") return { Condition: word, MaxAttempts: Number(attempts ?? 0) } as const;
+    return word === "no" || word === "false" ? ({ Condition: "none" } as const) : undefined;
+  });
+  const restart =
+    policy === undefined
+      ? older
+      : {
+          Condition: policy.get("condition")?.oneOf("any", "on-failure", "none"),
+          Delay: policy.get("delay")?.seconds(),
+          MaxAttempts: policy.get("max_attempts")?.count(),
+        };
+  return isJob && restart?.Condition !== "none" ? { ...restart, Condition: "on-failure" } : restart;
+}

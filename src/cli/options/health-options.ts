@@ -1,0 +1,37 @@
+import type { HealthCheck } from "../../api/index.ts";
+import { count, type FieldsOf, givenFields, time } from "../weft-command.ts";
+
+/** The options for the field `Health`. */
+export const healthOptions = {
+  HealthArgs: [
+    {
+      flags: "--health-cmd <command>",
+      help: "Check for the container's own shell",
+      parse: (line: string) => (line === "" ? [] : ["/bin/sh", "-c", line]),
+    },
+    { flags: "--no-healthcheck", help: "Use no check, not even the image's", parse: (): string[] => [] },
+  ],
+  HealthInterval: time("--health-interval <duration>", "Time between two checks (default: 30s)"),
+  HealthTimeout: time("--health-timeout <duration>", "Longest time of a check (default: 30s)"),
+  HealthRetries: {
+    flags: "--health-retries <count>",
+    help: "Failures in a row that count as unhealthy (default: 3)",
+    parse: count,
+  },
+  HealthStartPeriod: time(
+    "--health-start-period <duration>",
+    "Extra time for the first success (default: 0s)",
+  ),
+};
+
+/** Returns a health check with the options that the user gave. Undefined if there is no check and no option. */
+export function healthFields(
+  former: HealthCheck | undefined,
+  given: FieldsOf<typeof healthOptions>,
+): HealthCheck | undefined {
+  const fields = Object.entries(givenFields(healthOptions, given)).map(([key, value]) => [
+    key.slice("Health".length),
+    value,
+  ]);
+  return fields.length === 0 ? former : { ...former, ...Object.fromEntries(fields) };
+}

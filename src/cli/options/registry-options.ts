@@ -1,0 +1,50 @@
+import { type Command, Option } from "commander";
+import type { Login, RegistryAccess } from "../../api/index.ts";
+import { isWeftError } from "../../core/index.ts";
+import { findLogin, parseImageName } from "../../images/registry/index.ts";
+import type { CliContext } from "../context.ts";
+
+/** The options of commands that give services their images. */
+export interface RegistryOptions {
+  readonly withRegistryAuth?: boolean;
+  /** False for `--no-resolve-image`. */
+  readonly resolveImage?: RegistryAccess["Resolve"] | boolean;
+}
+
+/** Adds the {@link RegistryOptions}. Docker's services and Docker's stacks have different forms of the second option. */
+export function addRegistryOptions(command: Command, form: "service" | "stack"): Command {
+  command.option("--with-registry-auth", "Give the nodes your login at the image's registry");
+  if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");
+  const resolve = new Option(
+    "--resolve-image <when>",
+    "Pin images to their digests: always (default), changed or never",
+  );
+  return command.addOption(resolve.choices(["always", "changed", "never"]));
+}
+
+/** Returns how the cluster may ask the registries of some images. Warns if the user wants to share logins, but has none. */
+export async function registryAccess(
+  context: CliContext,
+  images: readonly (string | undefined)[],
+  { withRegistryAuth = false, resolveImage = true }: RegistryOptions,
+): Promise<RegistryAccess> {
+  const registries = [...new Set(images.flatMap(registriesOf))];
+  const Logins: Login[] = registries.flatMap(
+    (registry) => findLogin(registry, context.environment.env) ?? [],
+  );
+  if (withRegistryAuth && Logins.length === 0 && registries.length > 0)
+    await context.printWarnings([
+      `you have no login at ${registries.join(" or ")} for --with-registry-auth, or only in a credential helper: run weft login`,
+    ]);
+  const Resolve = typeof resolveImage === "string" ? resolveImage : resolveImage ? "always" : "never";
+  return { Logins, ShareLogins: withRegistryAuth, Resolve };
+}
+
+function registriesOf(image: string | undefined): readonly string[] {
+  try {
+    return image === undefined ? [] : [parseImageName(image).registry];
+  } catch (error) {
+    if (isWeftError(error, "INVALID_NAME")) return []; // the daemon refuses it, and names the service
+    throw error;
+  }
+}

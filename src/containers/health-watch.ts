@@ -1,0 +1,55 @@
+import type { SandboxState } from "../api/index.ts";
+import type { Clock, Id } from "../core/index.ts";
+import { type Container, execQuietly, type Launcher } from "../runtime/index.ts";
+import type { ContainerRecord } from "./container-record.ts";
+import { Health, wholeCheck } from "./health.ts";
+
+type Status = NonNullable<SandboxState["Health"]>;
+
+/** Runs the health checks of containers. As with Docker, the result is only shown: an unhealthy container goes on. */
+export class HealthWatch {
+  readonly #launcher: Pick<Launcher, "exec">;
+  readonly #clock: Clock;
+  readonly #watches = new Map<Id, { status: Status; readonly end: AbortController }>();
+
+  constructor(launcher: Pick<Launcher, "exec">, clock: Clock) {
+    this.#launcher = launcher;
+    this.#clock = clock;
+  }
+
+  /** Returns how a container is. Undefined unless it runs and has a check. */
+  statusOf(id: Id): Status | undefined {
+    return this.#watches.get(id)?.status;
+  }
+
+  /** Checks a running command until it ends. */
+  watch({ id, config }: ContainerRecord, run: Container): void {
+    const check = wholeCheck(config.Health);
+    if (check === undefined) return;
+    const watch = { status: { Status: "starting", Message: "" } as Status, end: new AbortController() }; // it changes later
+    this.#watches.set(id, watch);
+    const end = () => {
+      watch.end.abort();
+      if (this.#watches.get(id) === watch) this.#watches.delete(id);
+    };
+    run.exited.then(end, end);
+    const exec = async (command: readonly string[], signal: AbortSignal) =>
+      execQuietly(this.#launcher.exec(id, run.process, { command }), signal);
+    const health = new Health({ exec }, check, this.#clock);
+    const follow = async ({ signal } = watch.end) => {
+      for (let Message = await health.untilHealthy(signal); ; Message = await health.untilUnhealthy(signal)) {
+        if (Message !== undefined) {
+          watch.status = { Status: "unhealthy", Message };
+          await health.untilRecovered(signal);
+        }
+        watch.status = { Status: "healthy", Message: "" };
+      }
+    };
+    follow().catch(() => {}); // only the end of the watch ends it
+  }
+
+  /** Ends all checks. */
+  close(): void {
+    for (const { end } of this.#watches.values()) end.abort();
+  }
+}

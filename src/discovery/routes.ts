@@ -1,0 +1,102 @@
+// The routes of Docker's API (docs.docker.com/reference/api/engine) that the swarm providers of Traefik and Prometheus ask.
+
+import type { IncomingMessage } from "node:http";
+import { z } from "zod";
+import { type FilterKeys, filterBy, hasLabel } from "../api/index.ts";
+import { WeftError, weftVersion } from "../core/index.ts";
+import type { Swarm } from "./swarm.ts";
+import { withVipLabel } from "./traefik-labels.ts";
+
+/** The version that clients choose if they ask. A path may begin with any version: Traefik up to 3.6.0 always takes 1.24. */
+export const apiVersion = "1.44";
+
+/** Returns the answer to a request: a text, or a value for JSON. Throws the refusal, and as `readSwarm` does. */
+export async function answerTo(
+  { method, url = "", headers }: Pick<IncomingMessage, "method" | "url" | "headers">,
+  readSwarm: () => Promise<Swarm>,
+): Promise<unknown> {
+  const [path = "", query] = url.split("?", 2);
+  const [, kind = "", id] = /^(?:\/v1\.\d+)?\/(\w+)(?:\/([\w.-]+))?$/.exec(path) ?? [];
+  if (method !== "GET" && method !== "HEAD")
+    throw new WeftError("METHOD_NOT_ALLOWED", "weft's discovery socket is read-only");
+  if (kind === "_ping") return "OK";
+  if (kind === "version")
+    return { Version: weftVersion, ApiVersion: apiVersion, MinAPIVersion: "1.24", Os: "linux" };
+  if (!["services", "tasks", "networks", "nodes"].includes(kind))
+    throw new WeftError(
+      "ROUTE_NOT_FOUND",
+      "weft's discovery socket has only services, tasks, networks and nodes",
+    );
+  const { services, tasks, networks, nodes } = await readSwarm();
+  const select = selector(id, new URLSearchParams(query).get("filters"));
+  if (kind === "services")
+    return select(
+      services.map((service) => withVipLabel(service, headers["user-agent"])),
+      ({ ID, Spec }) => ({ id: ID, name: Spec.Name, labels: Spec.Labels }),
+      { mode: ({ Spec }, value) => Object.keys(Spec.Mode).some((mode) => mode.toLowerCase() === value) },
+    );
+  if (kind === "networks")
+    return select(networks, ({ Id, Name, Labels }) => ({ id: Id, name: Name, labels: Labels }), {
+      scope: (_, value) => value === "swarm",
+      driver: (_, value) => value === "overlay",
+    });
+  if (kind === "nodes")
+    return select(
+      nodes,
+      ({ ID, Description, Spec }) => ({ id: ID, name: Description.Hostname, labels: Spec.Labels }),
+      {
+        role: ({ Spec }, value) => Spec.Role === value,
+        membership: (_, value) => value === "accepted",
+        "node.label": ({ Spec }, value) => hasLabel(Spec.Labels, value),
+      },
+    );
+  const serviceNames = new Map<string, string>(services.map(({ ID, Spec }) => [ID, Spec.Name]));
+  const nodeNames = new Map<string, string>(nodes.map(({ ID, Description }) => [ID, Description.Hostname]));
+  return select(tasks, ({ ID, Name, Labels }) => ({ id: ID, name: Name, labels: Labels }), {
+    service: ({ ServiceID }, value) => value === ServiceID || value === serviceNames.get(ServiceID),
+    node: ({ NodeID }, value) => value === NodeID || value === nodeNames.get(NodeID),
+    "desired-state": ({ DesiredState }, value) => DesiredState === value,
+  });
+}
+
+/** What the filters `id`, `name` and `label` see of an object. */
+interface Identity {
+  readonly id: string;
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** Clients write the values of a filter as a list, or as the keys of a map. */
+const DockerFilters = z.record(
+  z.string(),
+  z.union([z.array(z.string()), z.record(z.string(), z.boolean()).transform(Object.keys)]),
+);
+
+/** Returns a function that picks the object with `id` from a list, or without an id those that pass the filters. */
+function selector(id: string | undefined, filters: string | null) {
+  return <Item>(items: readonly Item[], identityOf: (item: Item) => Identity, keys: FilterKeys<Item>) => {
+    if (id !== undefined) {
+      const found = items.find((item) => [identityOf(item).id, identityOf(item).name].includes(id));
+      if (found === undefined) throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
+      return found;
+    }
+    // The filters of weft's own API take regular expressions, with which a stranger could keep the daemon busy.
+    const passes = filterBy<Item>(parseFilters(filters), {
+      id: (item, value) => identityOf(item).id.startsWith(value),
+      name: (item, value) => identityOf(item).name.startsWith(value),
+      label: (item, value) => hasLabel(identityOf(item).labels, value),
+      ...keys,
+    });
+    return items.filter(passes);
+  };
+}
+
+function parseFilters(text: string | null) {
+  try {
+    return DockerFilters.parse(JSON.parse(text || "{}"));
+  } catch (cause) {
+    throw new WeftError("INVALID_REQUEST", 'invalid filters: they should be like {"name":{"web":true}}', {
+      cause,
+    });
+  }
+}

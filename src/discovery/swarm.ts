@@ -1,0 +1,154 @@
+// The cluster in the shapes of Docker's API. Each field is named here, so that a new field of a service cannot leak to the clients.
+
+import type { ServicePort } from "../api/index.ts";
+import {
+  type ClusterNode,
+  managerPort,
+  type NodeEndpoint,
+  type NodeRecord,
+  type OverlayRecord,
+} from "../cluster/index.ts";
+import { type IpAddress, isIpv4, lengthOf, timeText, WeftError } from "../core/index.ts";
+import {
+  type ServiceRecord,
+  serviceTable,
+  type TaskRecord,
+  taskTable,
+  virtualTable,
+} from "../services/index.ts";
+
+/** What the socket tells about the cluster. */
+export type Swarm = Awaited<ReturnType<typeof readSwarm>>;
+
+/** Looks at the cluster. Throws NOT_A_MANAGER with advice, and NOT_IN_CLUSTER. */
+export async function readSwarm(node: ClusterNode) {
+  if (node.member !== undefined && !node.isManager)
+    throw new WeftError(
+      "NOT_A_MANAGER",
+      "this node is not a manager: give the service the constraint node.role==manager",
+    );
+  const { manager } = node;
+  const { store } = manager;
+  const networks = new Map(manager.overlays().map((overlay) => [overlay.id, overlay]));
+  const virtuals = virtualTable.list(store);
+  // Only gossip knows the addresses of tasks.
+  const used = [...new Set(virtuals.map(({ network }) => network))];
+  const endpoints = (await Promise.all(used.map((network) => node.endpoints(network)))).flat();
+  const endpointsOfTasks = new Map<string, NodeEndpoint[]>();
+  for (const endpoint of endpoints)
+    for (const key of endpoint.names.map((name) => `${endpoint.node} ${name}`))
+      endpointsOfTasks.set(key, [...(endpointsOfTasks.get(key) ?? []), endpoint]);
+
+  const services = new Map(serviceTable.list(store).map((service) => [service.id, service]));
+  const vipsOf = ({ id }: ServiceRecord) =>
+    virtualTable
+      .list(store, id)
+      .flatMap(({ network, vips }) =>
+        withLengths(vips, networks.get(network)).map((Addr) => ({ NetworkID: network, Addr })),
+      );
+  const attachmentsOf = (task: TaskRecord) =>
+    (endpointsOfTasks.get(`${task.node} ${task.name}`) ?? []).map(({ network, addresses }) => ({
+      Network: { ID: network, Spec: { Name: networks.get(network)?.name } },
+      Addresses: withLengths(addresses, networks.get(network)),
+    }));
+  return {
+    networks: Array.from(networks.values(), networkOf),
+    nodes: manager.nodes().map((one) => nodeOf(one, manager.statusOf(one.id).state)),
+    services: Array.from(services.values(), (service) => serviceOf(service, vipsOf(service))),
+    // Prometheus cannot take a task without a node, or of a service that is gone.
+    tasks: taskTable.list(store).flatMap((task) => {
+      const service = services.get(task.service);
+      return service === undefined || task.node === undefined
+        ? []
+        : { ...taskOf(task, task.node, service), NetworksAttachments: attachmentsOf(task) };
+    }),
+  };
+}
+
+/** Returns the IPv4 address with its prefix length. With a second address, Prometheus would scrape each task twice. */
+function withLengths(addresses: readonly IpAddress[], network: OverlayRecord | undefined): string[] {
+  const address = addresses.find(isIpv4) ?? addresses[0];
+  const subnet = network?.subnets.find(
+    ({ family }) => family === (address && isIpv4(address) ? 4 : 6),
+  )?.subnet;
+  return address === undefined || subnet === undefined ? [] : [`${address}/${lengthOf(subnet)}`];
+}
+
+function networkOf({ id, name, internal, labels }: OverlayRecord) {
+  return {
+    Id: id,
+    Name: name,
+    Scope: "swarm",
+    Driver: "overlay",
+    Internal: internal,
+    Ingress: false,
+    Labels: labels,
+  };
+}
+
+function nodeOf(
+  { id, hostname, role, availability, labels, address, machine, version }: NodeRecord,
+  state: string,
+) {
+  return {
+    ID: id,
+    Spec: { Role: role, Availability: availability, Labels: labels },
+    Description: {
+      Hostname: hostname,
+      Platform: { OS: "linux", Architecture: machine?.architecture },
+      Engine: { EngineVersion: version },
+    },
+    Status: { State: state === "down" ? "down" : "ready", Addr: address },
+    ...(role === "manager" && {
+      ManagerStatus: { Addr: `${isIpv4(address) ? address : `[${address}]`}:${managerPort}` },
+    }),
+  };
+}
+
+function serviceOf(
+  { id, version, created, updated, spec }: ServiceRecord,
+  VirtualIPs: readonly { readonly NetworkID: string; readonly Addr: string }[],
+) {
+  const { Name, Labels, Mode, Replicas, EndpointMode, Ports, Sandbox } = spec;
+  const EndpointSpec = { Mode: EndpointMode, Ports: Ports.map(portOf) };
+  return {
+    ID: id,
+    Version: { Index: version },
+    CreatedAt: timeText(created),
+    UpdatedAt: timeText(updated),
+    Spec: {
+      Name,
+      Labels,
+      Mode: Mode === "global" ? { Global: {} } : { Replicated: { Replicas } },
+      TaskTemplate: { ContainerSpec: containerOf(Sandbox) },
+      EndpointSpec,
+    },
+    Endpoint: { Spec: EndpointSpec, Ports: EndpointSpec.Ports, VirtualIPs },
+  };
+}
+
+function taskOf(task: TaskRecord, NodeID: string, { spec }: ServiceRecord) {
+  return {
+    ID: task.id,
+    Name: task.name,
+    Labels: spec.Labels,
+    ServiceID: task.service,
+    NodeID,
+    Slot: task.slot,
+    DesiredState: task.desiredState,
+    Status: {
+      State: task.state,
+      Timestamp: timeText(task.changed),
+      PortStatus: { Ports: task.ports.map(portOf) },
+    },
+    Spec: { ContainerSpec: containerOf(task.sandbox) },
+  };
+}
+
+function containerOf({ Command, Hostname, Labels }: TaskRecord["sandbox"]) {
+  return { Image: Command.Image ?? "", Hostname, Labels };
+}
+
+function portOf({ Protocol, Target, Published, Mode }: ServicePort) {
+  return { Protocol, TargetPort: Target, PublishedPort: Published, PublishMode: Mode };
+}

@@ -1,0 +1,31 @@
+import { existsSync } from "node:fs";
+import type { Readable } from "node:stream";
+import { z } from "zod";
+import { WeftError } from "../../core/index.ts";
+import type { LocalDocker } from "../../images/index.ts";
+import { EngineApi } from "../engine-api.ts";
+
+const InspectedImage = z.object({ Id: z.string(), RepoDigests: z.array(z.string()).nullish() });
+
+/** The images of the host's Docker, whether or not it was added to weft. */
+export class DockerImages implements LocalDocker {
+  readonly #socket: () => string;
+
+  constructor(socket: () => string) {
+    this.#socket = socket;
+  }
+
+  async find(name: string) {
+    if (!existsSync(this.#socket())) return undefined;
+    const asked = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
+    const image = await asked.catch(() => undefined); // a Docker that has ended leaves its socket
+    return image && { id: image.Id, isFromRegistry: (image.RepoDigests ?? []).length > 0 };
+  }
+
+  async save(id: string, signal: AbortSignal): Promise<Readable> {
+    const archive = await new EngineApi(this.#socket()).open(`/images/${id}/get`, signal);
+    if (archive === undefined)
+      throw new WeftError("ENGINE", "somebody has just removed the image from Docker");
+    return archive;
+  }
+}

@@ -1,0 +1,110 @@
+import { resolve } from "node:path";
+import { z } from "zod";
+import { HealthCheck, Image } from "../api/index.ts";
+import { compact, timeText } from "../core/index.ts";
+import { arrayOf, IdText, recordOf, Table } from "../store/index.ts";
+import { shortName } from "./registry/index.ts";
+
+/** An image of this host. */
+const ImageRecord = recordOf({
+  /** The digest of its configuration. */
+  id: IdText,
+  /** Full names, each with a tag or with a digest. No two images have the same name. */
+  names: arrayOf(z.string()),
+  /** When it was built, in ms since 1970. */
+  created: z.number(),
+  /** Bytes of all layers. */
+  size: z.number(),
+  /** By Go's names, such as amd64. */
+  architecture: z.string(),
+  config: Image.shape.Config,
+  /** The ids of the layers in the LayerStore, the top layer first. */
+  layers: arrayOf(IdText),
+  /** The id that the image has in the host's Docker, if it is a copy from there. */
+  dockerId: z.string().optional(),
+});
+export type ImageRecord = z.infer<typeof ImageRecord>;
+
+/** The images by their ids. */
+export const imageTable = new Table("image", ImageRecord);
+
+/** Returns the description of an image. */
+export function imageView({ id, names, created, size, architecture, config, layers }: ImageRecord): Image {
+  return {
+    Id: id,
+    RepoTags: names.filter(isTag).map(shortName),
+    RepoDigests: names.filter((name) => !isTag(name)).map(shortName),
+    Created: timeText(created),
+    Size: size,
+    Architecture: architecture,
+    Config: config,
+    Layers: layers.toReversed(),
+  };
+}
+
+/** Whether a full name has a tag, and no digest. */
+export function isTag(name: string): boolean {
+  return !name.includes("@");
+}
+
+/** A time in ns, as seconds. 0 means the default. */
+const Duration = z
+  .number()
+  .optional()
+  .transform((ns) => (ns ? Math.min(Math.max(ns / 1e9, 0.01), 86_400) : undefined));
+
+/** Reads the field `Healthcheck` of an image's configuration (github.com/moby/docker-image-spec). */
+export const ImageHealth = z
+  .object({
+    Test: z.array(z.string()).nullish(),
+    Interval: Duration,
+    Timeout: Duration,
+    StartPeriod: Duration,
+    Retries: z.int().min(0).optional(),
+  })
+  .nullish()
+  .transform((check) => {
+    if (!check) return undefined;
+    const { Test, Retries, ...times } = check;
+    const [form, ...words] = Test ?? [];
+    const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...words] : words;
+    return HealthCheck.parse(compact({ Args, Retries: Retries || undefined, ...times }));
+  });
+
+const Text = z
+  .string()
+  .nullish()
+  .transform((text) => text ?? "");
+const Texts = z
+  .array(z.string())
+  .nullish()
+  .transform((texts) => texts ?? []);
+const Keys = z
+  .record(z.string(), z.unknown())
+  .nullish()
+  .transform((members) => Object.keys(members ?? {}));
+
+/** Reads an image's configuration (github.com/opencontainers/image-spec, config.md). Builders write null for an empty field. */
+export const ImageConfiguration = z.object({
+  created: Text.transform((text) => Date.parse(text) || 0),
+  architecture: Text,
+  os: Text,
+  rootfs: z.object({ diff_ids: Texts }),
+  config: z
+    .preprocess(
+      (config) => config ?? {},
+      z.object({
+        User: Text,
+        Env: Texts.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
+        Entrypoint: Texts,
+        Cmd: Texts,
+        WorkingDir: Text.transform((path) => path && resolve("/", path)),
+        StopSignal: Text,
+        Volumes: Keys.transform((paths) => [...new Set(paths.map((path) => resolve("/", path)))]),
+        ExposedPorts: Keys,
+        Labels: z.preprocess((labels) => labels ?? {}, z.record(z.string(), z.string())),
+        Healthcheck: ImageHealth,
+      }),
+    )
+    .transform(({ Healthcheck, ...fields }) => ({ ...fields, ...(Healthcheck && { Health: Healthcheck }) })),
+});

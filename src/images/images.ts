@@ -1,0 +1,271 @@
+import { createWriteStream } from "node:fs";
+import { join } from "node:path";
+import type { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import {
+  type Filters,
+  filterBy,
+  hasLabel,
+  type Image,
+  type ImageImport,
+  type ImageLoad,
+  type ImageOperations,
+  type ImagePull,
+  type ImageRemoval,
+  type Login,
+  type PullProgress,
+  parseFlag,
+} from "../api/index.ts";
+import { type Clock, type Id, isWeftError, type Jobs, KeyedLock, shortId, WeftError } from "../core/index.ts";
+import type { Store } from "../store/index.ts";
+import { imagesIn, plainPath } from "./archives.ts";
+import { findImage, lookUp, pruneImages, putImage, removeImage, type UsersOf } from "./image-catalogue.ts";
+import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.ts";
+import { LayerStore } from "./layer-store.ts";
+import { type OnStep, progressOf } from "./pull-progress.ts";
+import { Registries, type RegistryConfig } from "./registries.ts";
+import { fullName, hub, type ImageName, parseImageName, shortName } from "./registry/index.ts";
+import { Skopeo } from "./skopeo.ts";
+import { StoreChanges } from "./store-changes.ts";
+import { unpack } from "./unpack.ts";
+
+/** The images of a Docker Engine on this host. */
+export interface LocalDocker {
+  /** Returns Docker's id of an image. Undefined if Docker lacks the image, or does not answer. */
+  find(name: string): Promise<{ readonly id: string; readonly isFromRegistry: boolean } | undefined>;
+  /** Returns an image as the archive of `docker save`. Throws ENGINE. */
+  save(id: string, signal: AbortSignal): Promise<Readable>;
+}
+
+/** The parts of a daemon that {@link Images} uses. */
+export interface ImagesInit {
+  /** The controller's root folder. Its folder `run` is a tmpfs. */
+  readonly root: string;
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  readonly config: RegistryConfig;
+  readonly docker: LocalDocker;
+  readonly usersOf: UsersOf;
+  readonly clock: Clock;
+  readonly jobs: Jobs;
+}
+
+/** The images of this host. An image exists from the commit of its record, and whatever a pull has left without one is removed. */
+export class Images implements ImageOperations {
+  readonly #init: ImagesInit;
+  readonly #store: LayerStore;
+  readonly #registries: Registries;
+  readonly #changes: StoreChanges;
+  /** The tasks of a service ask for their image at the same time, and one pull is enough. */
+  readonly #pulls = new KeyedLock();
+
+  constructor(init: ImagesInit) {
+    const { root, records, config, clock, jobs } = init;
+    const store = new LayerStore(join(root, "images"));
+    const skopeo = new Skopeo(store.folder, join(root, "run/images"));
+    this.#init = init;
+    this.#store = store;
+    this.#registries = new Registries(skopeo, config);
+    this.#changes = new StoreChanges({
+      records,
+      store,
+      skopeo,
+      clock,
+      job: jobs.add("unused layers of images"),
+    });
+  }
+
+  /** See {@link StoreChanges.restore}. */
+  restore(): Promise<void> {
+    return this.#changes.restore();
+  }
+
+  /** Ends all pulls. */
+  close(): Promise<void> {
+    return this.#changes.close(new WeftError("ABORTED", "the daemon is shutting down"));
+  }
+
+  /** Returns the image with a name or an id. Throws IMAGE_NOT_FOUND and INVALID_NAME. */
+  find(reference: string): ImageRecord {
+    return findImage(this.#init.records, reference);
+  }
+
+  /** Returns the folders with an image's files, the top layer first. Throws IMAGE_NOT_FOUND. */
+  layersOf(id: Id): readonly string[] {
+    const image = imageTable.get(this.#init.records, id);
+    if (image !== undefined) return image.layers.map((layer) => this.#store.filesOf(layer));
+    throw new WeftError(
+      "IMAGE_NOT_FOUND",
+      `image ${shortId(id)} is gone: pull it again, or remove the sandbox`,
+    );
+  }
+
+  images(filters: Filters): readonly Image[] {
+    const passes = filterBy<ImageRecord>(filters, {
+      reference: ({ names }, pattern) => names.some((name) => matches(shortName(name), pattern)),
+      label: ({ config }, value) => hasLabel(config.Labels, value),
+      dangling: {
+        read: (value) => {
+          const isDangling = parseFlag("dangling", value);
+          return ({ names }) => names.some(isTag) !== isDangling;
+        },
+      },
+    });
+    const found = imageTable.list(this.#init.records).filter(passes);
+    return found.sort((a, b) => b.created - a.created).map(imageView);
+  }
+
+  image(reference: string): Image {
+    return imageView(this.find(reference));
+  }
+
+  pullImage(request: ImagePull, signal: AbortSignal): AsyncIterable<PullProgress> {
+    parseImageName(request.Name); // a wrong name gets an error status
+    return progressOf((onStep) => this.pull(request, signal, onStep), this.#init.clock);
+  }
+
+  /** Makes sure that the host has an image. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING, and the reason of `signal`. */
+  async pull({ Name, Login, IfMissing }: ImagePull, signal: AbortSignal, onStep: OnStep = () => {}) {
+    const { records, docker } = this.#init;
+    const name = parseImageName(Name);
+    const own = () => (IfMissing ? lookUp(records, Name) : undefined);
+    const present = own();
+    if (present !== undefined && present.dockerId === undefined) return present;
+    return naming(`pull image ${Name}`, () =>
+      this.#pulls.run(fullName(name), async () => {
+        const image = own();
+        // Docker comes before the registry: a user who has built `app` does not mean a stranger's image. And the user may build it again.
+        const asksDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
+        const dockerId = asksDocker ? (await docker.find(Name))?.id : undefined;
+        if (dockerId !== undefined && dockerId !== image?.dockerId)
+          return this.#copyFromDocker(name, dockerId, signal, onStep);
+        return image ?? this.#fetch(name, Login, signal, onStep);
+      }),
+    );
+  }
+
+  #fetch(
+    name: ImageName,
+    login: Login | undefined,
+    signal: AbortSignal,
+    onStep: OnStep,
+  ): Promise<ImageRecord> {
+    onStep(`asking ${name.registry}`);
+    return this.#changes.add(signal, (unpacking) =>
+      this.#registries.locate(name, login, unpacking.signal, async (digest, source) => {
+        const pinned = fullName({ ...name, digest });
+        const known = lookUp(this.#init.records, pinned);
+        onStep(known === undefined ? "downloading" : "up to date", unpacking.scratch);
+        const { dockerId: _, ...image } = known ?? (await unpack(unpacking, source));
+        return this.#put(image, [fullName(name), pinned]);
+      }),
+    );
+  }
+
+  /** skopeo can ask Docker by itself, but Debian's skopeo speaks a version of the API that newer Engines refuse. */
+  #copyFromDocker(
+    name: ImageName,
+    dockerId: string,
+    signal: AbortSignal,
+    onStep: OnStep,
+  ): Promise<ImageRecord> {
+    return this.#changes.add(signal, async (unpacking) => {
+      onStep("copying from Docker", unpacking.scratch);
+      const archive = join(unpacking.scratch, "archive");
+      const saved = await this.#init.docker.save(dockerId, unpacking.signal);
+      await pipeline(saved, createWriteStream(archive)).finally(() => unpacking.signal.throwIfAborted());
+      const image = await unpack(unpacking, { reference: `docker-archive:${archive}` });
+      return this.#put({ ...image, dockerId }, [fullName(name)]);
+    });
+  }
+
+  /** Returns the digest that a name has at its registry. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, and the reason of `signal`. */
+  digestOf(name: ImageName, login: Login | undefined, signal: AbortSignal): Promise<string> {
+    return this.#registries.locate(name, login, signal, async (digest) => digest);
+  }
+
+  /**
+   * Whether a name without a registry means an image that was built or imported on this host. Docker Hub may have a stranger's image with
+   * the same name.
+   */
+  async isHomemade(text: string): Promise<boolean> {
+    if (parseImageName(text).registry !== hub) return false;
+    const own = lookUp(this.#init.records, text);
+    if (own !== undefined && own.dockerId === undefined) return own.names.every(isTag);
+    return (await this.#init.docker.find(text))?.isFromRegistry === false;
+  }
+
+  async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {
+    const name = newTag(Name);
+    return naming(`import ${Path}`, () =>
+      this.#changes.add(signal, async (unpacking) => {
+        const image = await unpack(unpacking, { reference: `tarball:${plainPath(Path, unpacking)}` });
+        return imageView(await this.#put(image, [name]));
+      }),
+    );
+  }
+
+  loadImages({ Path }: ImageLoad, signal: AbortSignal): Promise<readonly Image[]> {
+    return naming(`load ${Path}`, () =>
+      this.#changes.add(signal, async (unpacking) => {
+        const loaded: (readonly [ImageRecord, readonly string[]])[] = [];
+        for (const source of await imagesIn(plainPath(Path, unpacking), unpacking))
+          loaded.push([await unpack(unpacking, source), source.names]);
+        const images = await this.#init.records.transact((transaction) =>
+          loaded.map(([image, names]) => putImage(transaction, image, names)),
+        );
+        return [...new Map(images.map((image) => [image.id, imageView(image)])).values()];
+      }),
+    );
+  }
+
+  async tagImage(reference: string, name: string): Promise<void> {
+    await this.#init.records.transact((transaction) =>
+      putImage(transaction, findImage(transaction, reference), [newTag(name)]),
+    );
+  }
+
+  removeImage(reference: string, { force }: { readonly force: boolean }): Promise<ImageRemoval> {
+    const { records, usersOf } = this.#init;
+    return this.#changes.remove(() =>
+      records.transact((transaction) => removeImage(transaction, reference, { force, usersOf })),
+    );
+  }
+
+  pruneImages({ all }: { readonly all: boolean }): Promise<ImageRemoval> {
+    const { records, usersOf } = this.#init;
+    return this.#changes.remove(() =>
+      records.transact((transaction) => pruneImages(transaction, all, usersOf)),
+    );
+  }
+
+  checkLogin(login: Login, signal: AbortSignal): Promise<void> {
+    return this.#registries.checkLogin(login, signal);
+  }
+
+  #put(image: ImageRecord, names: readonly string[]): Promise<ImageRecord> {
+    return this.#init.records.transact((transaction) => putImage(transaction, image, names));
+  }
+}
+
+/** Lets the errors of `work` begin with what has failed. */
+async function naming<T>(what: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (cause) {
+    if (!isWeftError(cause) || cause.code === "ABORTED") throw cause;
+    throw new WeftError(cause.code, `cannot ${what}: ${cause.message}`, { cause });
+  }
+}
+
+/** Returns the full name that a user wants to give an image. Only a registry can vouch for a digest. Throws INVALID_NAME. */
+function newTag(text: string): string {
+  const name = parseImageName(text);
+  if (name.digest === undefined) return fullName(name);
+  throw new WeftError("INVALID_NAME", `invalid image name ${text}: it should have a tag, and no digest`);
+}
+
+/** Whether a name, or its repository, fits a pattern in which `*` stands for any text without a slash. */
+function matches(name: string, pattern: string): boolean {
+  const form = pattern.replaceAll(/[^\w*]/g, "\\$&").replaceAll("*", "[^/]*");
+  return new RegExp(`^${form}([:@][^/]*)?$`).test(name);
+}

@@ -1,0 +1,121 @@
+// skopeo unpacks images into a store of the library containers/storage: a folder for each layer, ready for overlayfs. skopeo has no command
+// that tells these folders, or that removes the layers of a pull that has failed. So this one file knows the store's own format.
+
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { readdir, readlink, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { z } from "zod";
+import { type Id, WeftError } from "../core/index.ts";
+import { removeTree } from "../runtime/index.ts";
+import { IdText } from "../store/index.ts";
+
+const StoredImages = z.array(
+  z.object({ id: IdText, names: z.array(z.string()).default([]), layer: IdText.optional() }),
+);
+
+/** skopeo needs the other fields too, when a later pull shares the layer. */
+const StoredLayer = z.looseObject({
+  id: IdText,
+  parent: IdText.optional(),
+  "diff-digest": z.string().optional(),
+  "diff-size": z.number().optional(),
+});
+
+/** An unpacked layer. */
+export interface Layer {
+  readonly id: Id;
+  /** The digest of its uncompressed archive, which skopeo has computed. */
+  readonly digest: string;
+  readonly bytes: number;
+}
+
+/** The folder with the layers of all images. */
+export class LayerStore {
+  readonly folder: string;
+  /** Exists from the beginning of a change to the end of its sweep. So a new daemon sees that an earlier one has left work. */
+  readonly #scratch: string;
+
+  constructor(folder: string) {
+    this.folder = folder;
+    this.#scratch = join(folder, "scratch");
+  }
+
+  /** Whether the store may have something that no image needs. */
+  get needsSweep(): boolean {
+    return existsSync(this.#scratch);
+  }
+
+  /** Marks the beginning of a change. Returns a folder for temporary files, which the next sweep removes. */
+  beginChange(): string {
+    mkdirSync(this.#scratch, { recursive: true, mode: 0o700 });
+    return this.#scratch;
+  }
+
+  /** Returns the folder with a layer's files. */
+  filesOf(layer: Id): string {
+    return join(this.folder, "overlay", layer, "diff");
+  }
+
+  /** Returns the id and the layers of an image that skopeo has copied to this name, the top layer first. Throws IMAGE_UNAVAILABLE. */
+  imageCalled(name: string): { readonly id: Id; readonly layers: readonly Layer[] } {
+    const image = this.#read("overlay-images/images.json", StoredImages).find(({ names }) =>
+      names.includes(name),
+    );
+    if (image === undefined) throw this.#unknownFormat();
+    const stored = new Map(this.#storedLayers().map((layer) => [layer.id, layer]));
+    const layers: Layer[] = [];
+    for (let id = image.layer; id !== undefined; id = stored.get(id)?.parent) {
+      const layer = stored.get(id);
+      if (layer === undefined || !existsSync(this.filesOf(id))) throw this.#unknownFormat();
+      layers.push({ id, digest: layer["diff-digest"] ?? "", bytes: layer["diff-size"] ?? 0 });
+    }
+    return { id: image.id, layers };
+  }
+
+  /**
+   * Removes all layers but the `kept` ones. No skopeo may use the store meanwhile, nor after an error until a sweep has succeeded. The
+   * list of layers comes last, because it needs room on the disk.
+   */
+  async sweep(kept: ReadonlySet<string>): Promise<void> {
+    const at = (...path: string[]) => join(this.folder, ...path);
+    const entries = (...path: string[]) => (existsSync(at(...path)) ? readdir(at(...path)) : []);
+    const isWaste = (name: string) => /^\.?([0-9a-f]{64}|te?mp)/.test(name) && !kept.has(name.slice(0, 64));
+    // weft has its own records of the images. skopeo finds the layers that it can share without its records.
+    await removeTree(at("overlay-images"));
+    for (const name of await entries("scratch")) await removeTree(at("scratch", name));
+    for (const folder of ["overlay", "overlay-layers"])
+      for (const name of await entries(folder)) if (isWaste(name)) await removeTree(at(folder, name));
+    for (const name of await entries("overlay/l")) {
+      const [, layer = ""] = (await readlink(at("overlay/l", name))).split("/"); // ../ID/diff
+      if (!kept.has(layer)) await rm(at("overlay/l", name));
+    }
+    const list = at("overlay-layers/layers.json");
+    if (existsSync(list)) {
+      const layers = this.#storedLayers().filter(({ id }) => kept.has(id));
+      writeFileSync(`${list}.new`, JSON.stringify(layers), { flush: true });
+      renameSync(`${list}.new`, list);
+    }
+    await removeTree(this.#scratch);
+  }
+
+  #storedLayers() {
+    return this.#read("overlay-layers/layers.json", z.array(StoredLayer));
+  }
+
+  #read<Item>(file: string, schema: z.ZodType<readonly Item[]>): readonly Item[] {
+    const path = join(this.folder, file);
+    try {
+      return existsSync(path) ? schema.parse(JSON.parse(readFileSync(path, "utf8"))) : [];
+    } catch (cause) {
+      throw this.#unknownFormat(cause);
+    }
+  }
+
+  #unknownFormat(cause?: unknown): WeftError {
+    return new WeftError(
+      "IMAGE_UNAVAILABLE",
+      `weft cannot read what skopeo has written to ${this.folder}: report this with the output of skopeo --version`,
+      { cause },
+    );
+  }
+}

@@ -1,0 +1,77 @@
+// A user's logins at registries. weft, Docker and Podman have files of the same form (containers-auth.json(5)).
+
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { dirname, join } from "node:path";
+import type { Login } from "../../api/index.ts";
+import { WeftError } from "../../core/index.ts";
+import { registryOf } from "./image-name.ts";
+
+type Variables = Readonly<Record<string, string | undefined>>;
+
+/** Returns the user's login at a registry: that of `weft login`, or else of `docker login` or `podman login`. Throws INVALID_CONFIG. */
+export function findLogin(Registry: string, variables: Variables): Login | undefined {
+  const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = variables;
+  const ofPodman = XDG_RUNTIME_DIR
+    ? `${XDG_RUNTIME_DIR}/containers`
+    : `/run/containers/${process.geteuid?.()}`;
+  for (const file of [ownFile(variables), join(DOCKER_CONFIG, "config.json"), join(ofPodman, "auth.json")])
+    for (const [server, auth] of readLogins(file)) {
+      const [, Username, Password] = /^([^:]+):(.+)$/s.exec(Buffer.from(auth, "base64").toString()) ?? [];
+      if (registryOf(server) === Registry && Username && Password) return { Registry, Username, Password };
+    }
+  return undefined;
+}
+
+/** Writes a login to weft's own file, which only the user can read. Returns the file's path. Throws INVALID_CONFIG. */
+export function saveLogin({ Registry, Username, Password }: Login, variables: Variables): string {
+  const file = ownFile(variables);
+  writeLogins(
+    file,
+    readLogins(file).set(Registry, Buffer.from(`${Username}:${Password}`).toString("base64")),
+  );
+  return file;
+}
+
+/** Removes a login from weft's own file. Returns false if the file has none. Throws INVALID_CONFIG. */
+export function forgetLogin(registry: string, variables: Variables): boolean {
+  const file = ownFile(variables);
+  const logins = readLogins(file);
+  if (!logins.delete(registry)) return false;
+  writeLogins(file, logins);
+  return true;
+}
+
+function ownFile({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
+  return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/auth.json");
+}
+
+/** Returns NAME:PASSWORD in base64 by server. The checks need no schema, because zod would slow the start of `weft run`. */
+function readLogins(file: string): Map<string, string> {
+  let content: unknown;
+  try {
+    content = JSON.parse(readFileSync(file, "utf8") || "{}");
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) return new Map(); // the user has no such file, or may not read it
+    // The parser's message would quote the file.
+    throw new WeftError(
+      "INVALID_CONFIG",
+      `${file} is not valid JSON: mend it, or remove it and log in again`,
+    );
+  }
+  const membersOf = (value: unknown): ReadonlyMap<string, unknown> =>
+    new Map(typeof value === "object" && value !== null ? Object.entries(value) : []);
+  return new Map(
+    Array.from(membersOf(membersOf(content).get("auths")), ([server, entry]) => [
+      server,
+      String(membersOf(entry).get("auth") ?? ""),
+    ]),
+  );
+}
+
+function writeLogins(file: string, logins: ReadonlyMap<string, string>): void {
+  const auths = Object.fromEntries(Array.from(logins, ([server, auth]) => [server, { auth }]));
+  mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
+  writeFileSync(`${file}.new`, `${JSON.stringify({ auths }, null, 2)}\n`, { mode: 0o600 });
+  renameSync(`${file}.new`, file);
+}

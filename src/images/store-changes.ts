@@ -1,0 +1,106 @@
+import { existsSync, mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { type Clock, type Job, KeyedLock } from "../core/index.ts";
+import type { Store } from "../store/index.ts";
+import { imageTable } from "./image-record.ts";
+import type { LayerStore } from "./layer-store.ts";
+import type { Skopeo } from "./skopeo.ts";
+import { type Unpacking, watchDisk } from "./unpack.ts";
+
+/** The input of {@link StoreChanges}. */
+export interface StoreChangesInit {
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  readonly store: LayerStore;
+  readonly skopeo: Skopeo;
+  readonly clock: Clock;
+  /** Fails while the store cannot be swept. */
+  readonly job: Job;
+}
+
+/**
+ * Keeps the rule that the store has only the layers of recorded images. Changes run side by side, so that a slow registry holds up
+ * nobody else. When the last one has ended, a sweep removes what they have left. Later changes wait for the sweep.
+ */
+export class StoreChanges {
+  readonly #init: StoreChangesInit;
+  readonly #lock = new KeyedLock();
+  readonly #closing = new AbortController();
+  readonly #running = new Set<Promise<unknown>>();
+  #changes = 0;
+
+  constructor(init: StoreChangesInit) {
+    this.#init = init;
+  }
+
+  /** Cleans up after an earlier daemon. A restored backup may also have records of images whose layers are gone. Never rejects. */
+  async restore(): Promise<void> {
+    const { records, store, skopeo } = this.#init;
+    if (store.needsSweep) skopeo.killOrphans();
+    const lost = imageTable
+      .list(records)
+      .filter(({ layers }) => !layers.every((id) => existsSync(store.filesOf(id))));
+    if (lost.length === 0) return this.#sweepAfterwards();
+    await this.remove(() =>
+      records.transact((transaction) => lost.map(({ id }) => imageTable.delete(transaction, id))),
+    ).catch((error: unknown) => this.#init.job.fail(error));
+  }
+
+  /** Runs `work`, which unpacks and records images. It is aborted if the disk gets full. */
+  add<T>(signal: AbortSignal, work: (unpacking: Unpacking) => Promise<T>): Promise<T> {
+    return this.#change(async (folder) => {
+      const over = new AbortController();
+      const unpacking = {
+        ...this.#init,
+        scratch: mkdtempSync(join(folder, "pull-")),
+        signal: AbortSignal.any([signal, over.signal, this.#closing.signal]),
+      };
+      watchDisk(unpacking).catch((error: unknown) => over.abort(error));
+      return work(unpacking).finally(() => over.abort());
+    });
+  }
+
+  /** Runs `work`, which removes records of images. Their layers go with the next sweep. */
+  remove<T>(work: () => Promise<T>): Promise<T> {
+    return this.#change(work);
+  }
+
+  /** Aborts all changes, and waits for their sweep. */
+  async close(reason: Error): Promise<void> {
+    this.#closing.abort(reason);
+    await Promise.allSettled(this.#running);
+  }
+
+  async #change<T>(work: (scratch: string) => Promise<T>): Promise<T> {
+    const change = this.#changeNow(work);
+    this.#running.add(change);
+    return change.finally(() => this.#running.delete(change));
+  }
+
+  async #changeNow<T>(work: (scratch: string) => Promise<T>): Promise<T> {
+    const scratch = await this.#lock.run("store", async () => {
+      await this.#sweepIfIdle(); // the last sweep may have failed half-way
+      const folder = this.#init.store.beginChange();
+      this.#changes++;
+      return folder;
+    });
+    try {
+      return await work(scratch);
+    } finally {
+      this.#changes--;
+      await this.#sweepAfterwards();
+    }
+  }
+
+  #sweepAfterwards(): Promise<void> {
+    return this.#lock
+      .run("store", () => this.#sweepIfIdle())
+      .catch((error: unknown) => this.#init.job.fail(error));
+  }
+
+  async #sweepIfIdle(): Promise<void> {
+    const { records, store, job } = this.#init;
+    if (this.#changes > 0 || !store.needsSweep) return;
+    await store.sweep(new Set(imageTable.list(records).flatMap(({ layers }) => layers)));
+    job.succeed();
+  }
+}

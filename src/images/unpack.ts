@@ -1,0 +1,95 @@
+import { randomUUID } from "node:crypto";
+import { statfsSync } from "node:fs";
+import { byteSizeText, type Clock, WeftError } from "../core/index.ts";
+import { sys } from "../kernel/index.ts";
+import { ImageConfiguration, type ImageRecord } from "./image-record.ts";
+import type { LayerStore } from "./layer-store.ts";
+import { type ImageSource, tlsOptions } from "./registries.ts";
+import type { Skopeo } from "./skopeo.ts";
+
+/** What {@link unpack} works with. */
+export interface Unpacking {
+  readonly skopeo: Skopeo;
+  readonly store: LayerStore;
+  readonly clock: Pick<Clock, "sleep">;
+  /** A folder for downloads. */
+  readonly scratch: string;
+  readonly signal: AbortSignal;
+}
+
+/** The largest configuration of an image, in bytes. Each container's record has a part of it. */
+const largestConfiguration = 1024 * 1024;
+/** The options of one mount can name so many layers. Docker builds at most 127. */
+const mostLayers = 160;
+
+/**
+ * Lets skopeo copy an image into the store, and checks it. Returns its record without names. The layers stay only if the caller writes
+ * the record before the next sweep. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, and the reason of the signal.
+ */
+export async function unpack(
+  { skopeo, store, scratch, signal }: Unpacking,
+  { reference, isInsecure, login }: ImageSource,
+): Promise<ImageRecord> {
+  const name = `localhost/weft:${randomUUID()}`;
+  const target = `containers-storage:${name}`;
+  const copy = [
+    "--tmpdir",
+    scratch,
+    "copy",
+    "--quiet",
+    "--remove-signatures",
+    ...tlsOptions("src-", isInsecure),
+  ];
+  await skopeo.run({ args: [...copy, reference, target], login, signal });
+  const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], signal });
+  const { created, architecture, os, rootfs, config } = parseConfiguration(text);
+  const { id, layers } = store.imageCalled(name);
+  if (os !== "linux" && os !== "") throw unusable(`it is for ${os.slice(0, 20)}, and not for Linux`);
+  if (layers.length === 0) throw unusable("it has no files");
+  if (layers.length > mostLayers) throw unusable(`it has more than ${mostLayers} layers`);
+  // The id is the digest of the configuration. Without this check, a stranger's layers could come under the id of a trusted image.
+  if (
+    layers
+      .map(({ digest }) => digest)
+      .reverse()
+      .join() !== rootfs.diff_ids.join()
+  )
+    throw unusable("its layers do not have the digests that its configuration names");
+  await sys.syncFileSystem(store.folder); // after a power failure, a record must not name layers that have lost their data
+  const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
+  return { id, names: [], created, size, architecture, config, layers: layers.map((layer) => layer.id) };
+}
+
+function parseConfiguration(text: Buffer) {
+  if (text.length > largestConfiguration) throw unusable("its configuration has more than 1 MiB");
+  let content: unknown;
+  try {
+    content = JSON.parse(text.toString());
+  } catch {
+    throw unusable("its configuration is not valid JSON");
+  }
+  const { data, error } = ImageConfiguration.safeParse(content);
+  if (data !== undefined) return data;
+  throw unusable(`its configuration has an invalid field ${error.issues[0]?.path.slice(0, 2).join(".")}`);
+}
+
+function unusable(why: string): WeftError {
+  return new WeftError("IMAGE_UNAVAILABLE", why);
+}
+
+/** What images leave of a disk: this many bytes and inodes, or a twentieth of a small disk. The records and the containers need them. */
+const spare = { bytes: 256 * 1024 * 1024, inodes: 10_000, share: 1 / 20 } as const;
+const checkDiskEveryMs = 25;
+
+/** Rejects with IMAGE_UNAVAILABLE as soon as the store's disk is nearly full, and when the signal fires. */
+export async function watchDisk({ store, clock, signal }: Unpacking): Promise<never> {
+  for (;;) {
+    const { bavail, blocks, bsize, ffree, files } = statfsSync(store.folder);
+    const bytes = Math.min(spare.bytes, blocks * bsize * spare.share);
+    if (bavail * bsize < bytes || ffree < Math.min(spare.inodes, files * spare.share))
+      throw unusable(
+        `the disk of ${store.folder} has no room for it, because weft keeps ${byteSizeText(bytes)} free: run weft image prune --all, or make room otherwise`,
+      );
+    await clock.sleep(checkDiskEveryMs, signal);
+  }
+}

@@ -1,0 +1,105 @@
+// A volume begins with the files and the owner that the image has at its place. Another container may have the volume already, and can
+// swap any name in it for a symbolic link. So each step names one entry of an open folder, and follows no link.
+
+import { constants, existsSync, rmSync, type Stats, writeFileSync } from "node:fs";
+import * as fs from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { isKernelError, sys } from "../kernel/index.ts";
+
+const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
+const asFolder = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
+
+/**
+ * Copies the folder `target` of a container's `root` into a volume, if the volume is empty. A mark beside the volume's folder lets the
+ * next call complete a copy that has failed. Devices, sockets and FIFOs are left out. Throws the errors of the file system.
+ */
+export async function fillVolume(root: string, target: string, volume: string): Promise<void> {
+  const mark = join(dirname(volume), "filling");
+  if (!existsSync(mark) && !(await isEmpty(volume))) return;
+  const source = openFolderIn(root, target);
+  if (source === undefined) return;
+  try {
+    writeFileSync(mark, "");
+    await copyFolder(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
+    rmSync(mark);
+  } finally {
+    sys.close(source);
+  }
+}
+
+async function isEmpty(folder: string): Promise<boolean> {
+  for await (const _ of await fs.opendir(folder)) return false;
+  return true;
+}
+
+function openFolderIn(root: string, path: string): number | undefined {
+  const top = sys.open(root, sys.O_PATH);
+  try {
+    return sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY);
+  } catch (error) {
+    if (isKernelError(error, "ENOENT", "ENOTDIR", "ELOOP")) return undefined;
+    throw error;
+  } finally {
+    sys.close(top);
+  }
+}
+
+function copyFolder(from: Buffer, to: Buffer): Promise<void> {
+  return copyOpened(from, asFolder, to, asFolder, async (source, copy) => {
+    for (const name of await fs.readdir(pathOf(source), { encoding: "buffer" }))
+      await copyEntry(Buffer.concat([pathOf(source, "/"), name]), Buffer.concat([pathOf(copy, "/"), name]));
+  });
+}
+
+async function copyEntry(from: Buffer, to: Buffer): Promise<void> {
+  const found = await fs.lstat(from);
+  const former = await fs.lstat(to).catch(() => undefined); // only an interrupted copy has left one
+  if (former?.isDirectory() === false) await fs.unlink(to);
+  if (found.isDirectory()) {
+    if (former?.isDirectory() !== true) await fs.mkdir(to, 0o700);
+    await copyFolder(from, to);
+  } else if (found.isSymbolicLink()) {
+    await fs.symlink(await fs.readlink(from, { encoding: "buffer" }), to);
+    await fs.lchown(to, found.uid, found.gid);
+  } else if (found.isFile()) {
+    await copyOpened(
+      from,
+      O_RDONLY | O_NOFOLLOW | O_NONBLOCK,
+      to,
+      O_WRONLY | O_CREAT | O_EXCL,
+      (source, copy) => fs.copyFile(pathOf(source), pathOf(copy)),
+    );
+  }
+}
+
+/** Opens both sides, lets `copyContent` work, and gives the copy the source's owner, mode and times. */
+async function copyOpened(
+  from: Buffer,
+  fromFlags: number,
+  to: Buffer,
+  toFlags: number,
+  copyContent: (source: fs.FileHandle, copy: fs.FileHandle) => Promise<void>,
+): Promise<void> {
+  const source = await fs.open(from, fromFlags);
+  try {
+    const copy = await fs.open(to, toFlags, 0o600);
+    try {
+      await copyContent(source, copy);
+      await copyAttributes(await source.stat(), copy);
+    } finally {
+      await copy.close();
+    }
+  } finally {
+    await source.close();
+  }
+}
+
+async function copyAttributes({ uid, gid, mode, atime, mtime }: Stats, copy: fs.FileHandle): Promise<void> {
+  await copy.chown(uid, gid);
+  await copy.chmod(mode & 0o7777); // after chown, which clears the set-uid bit
+  await copy.utimes(atime, mtime);
+}
+
+function pathOf({ fd }: fs.FileHandle, end = ""): Buffer {
+  return Buffer.from(`/proc/self/fd/${fd}${end}`);
+}

@@ -1,0 +1,50 @@
+import type { Login, RegistryAccess, ServiceSpec } from "../api/index.ts";
+import { messageOf } from "../core/index.ts";
+import { parseImageName } from "../images/index.ts";
+import { loginFor } from "./manager/service-secrets.ts";
+
+/** Returns the digest that an image has at its registry. Throws if there is none. */
+export type DigestOf = (image: string, login: Login | undefined) => Promise<string>;
+
+/** A service's configuration, and what its user should know about its image. */
+export interface PinnedSpec {
+  readonly spec: ServiceSpec;
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Adds the digest to the name of a service's image, so that all nodes run the same image, whatever is pushed later. `previous` is the
+ * service's configuration so far. Without an answer of the registry, the service keeps the digest that it has. Throws INVALID_NAME.
+ */
+export async function pinImage(
+  spec: ServiceSpec,
+  previous: ServiceSpec | undefined,
+  { Resolve, Logins }: RegistryAccess,
+  digestOf: DigestOf,
+): Promise<PinnedSpec> {
+  const { Image } = spec.Sandbox.Command;
+  if (Image === undefined || Resolve === "never") return { spec, warnings: [] };
+  const { tag, digest } = parseImageName(Image);
+  if (digest !== undefined) return { spec, warnings: [] };
+  const tagged = Image.endsWith(`:${tag}`) ? Image : `${Image}:${tag}`;
+  const former = previous?.Sandbox.Command.Image;
+  const isSame = former === Image || former?.startsWith(`${tagged}@`) === true;
+  const withImage = (name = Image) => ({
+    ...spec,
+    Sandbox: { ...spec.Sandbox, Command: { ...spec.Sandbox.Command, Image: name } },
+  });
+  if (isSame && Resolve === "changed") return { spec: withImage(former), warnings: [] };
+  try {
+    return {
+      spec: withImage(`${tagged}@${await digestOf(Image, loginFor(spec.Sandbox, Logins))}`),
+      warnings: [],
+    };
+  } catch (error) {
+    const keepsDigest = isSame && former !== Image;
+    const outcome = keepsDigest
+      ? `service ${spec.Name} keeps the digest that it has`
+      : `each node runs its own copy for service ${spec.Name}, or pulls one`;
+    const warning = `cannot pin image ${Image} to a digest, so ${outcome}: ${messageOf(error)}`;
+    return { spec: keepsDigest ? withImage(former) : spec, warnings: [warning] };
+  }
+}

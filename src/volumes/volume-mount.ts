@@ -1,0 +1,84 @@
+// A volume with options stands for a call of mount(2). The options are those of Docker's driver `local`
+// (docs.docker.com/reference/cli/docker/volume/create).
+
+import { lookup } from "node:dns/promises";
+import { mkdirSync } from "node:fs";
+import { getSystemErrorMap } from "node:util";
+import type { VolumeCreate } from "../api/index.ts";
+import { checkName } from "../cnm/index.ts";
+import { messageOf, WeftError } from "../core/index.ts";
+import { isKernelError, sys } from "../kernel/index.ts";
+
+/** The words of mount(8) that are flags of mount(2). The file system reads all others. */
+const flagsOfWords: ReadonlyMap<string, number> = new Map([
+  ["ro", sys.MS_RDONLY],
+  ["nosuid", sys.MS_NOSUID],
+  ["nodev", sys.MS_NODEV],
+  ["noexec", sys.MS_NOEXEC],
+  ["sync", sys.MS_SYNCHRONOUS],
+  ["noatime", sys.MS_NOATIME],
+  ["nodiratime", sys.MS_NODIRATIME],
+  ["bind", sys.MS_BIND],
+  ["rbind", sys.MS_BIND | sys.MS_REC],
+  ...["defaults", "rw", "suid", "dev", "exec", "async", "atime", "relatime"].map(
+    (word) => [word, 0] as const,
+  ),
+]);
+
+/** Checks a volume's name and options. Throws INVALID_NAME and INVALID_OPTION. */
+export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Options">): void {
+  checkName("volume", Name);
+  const { type, device, o: _, ...unknown } = Options;
+  const [key] = Object.keys(unknown);
+  if (key !== undefined)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `volume ${Name} has the unknown option ${key}: use type, device and o`,
+    );
+  if (Object.keys(Options).length > 0 && !(type && device))
+    throw new WeftError(
+      "INVALID_OPTION",
+      `volume ${Name} needs both the options type and device, such as type=none, o=bind and device=/srv/data`,
+    );
+}
+
+/** Mounts a volume that has options. Throws VOLUME_UNAVAILABLE, without the option `o`, which may have a password. */
+export async function mountVolume({ Name, Options }: VolumeCreate, point: string): Promise<void> {
+  const { type = "", device = "", o = "" } = Options;
+  const words = o.split(",").filter((word) => word !== "");
+  const flags = words.reduce((all, word) => all | (flagsOfWords.get(word) ?? 0), 0);
+  mkdirSync(point, { recursive: true });
+  try {
+    const data = await withServerAddress(
+      type,
+      device,
+      words.filter((word) => !flagsOfWords.has(word)),
+    );
+    await sys.mountSlowly(device, point, type, flags, data.join());
+    // Otherwise the unmount would also reach the mounts below the source of a bind.
+    sys.mount(null, point, null, sys.MS_PRIVATE | sys.MS_REC, null);
+    if ((flags & sys.MS_BIND) !== 0 && (flags & ~(sys.MS_BIND | sys.MS_REC)) !== 0)
+      sys.mount(null, point, null, sys.MS_REMOUNT | flags, null); // a new bind ignores the other flags
+  } catch (cause) {
+    const [, words = messageOf(cause)] =
+      (isKernelError(cause) && getSystemErrorMap().get(-cause.errno)) || [];
+    const reason = isKernelError(cause, "ENODEV") ? `this host's kernel has no ${type}` : words;
+    throw new WeftError("VOLUME_UNAVAILABLE", `cannot mount ${device} as volume ${Name}: ${reason}`, {
+      cause,
+    });
+  }
+}
+
+/** The kernel looks up no names, so a network file system needs its server's address in the option `addr`. */
+async function withServerAddress(
+  type: string,
+  device: string,
+  words: readonly string[],
+): Promise<readonly string[]> {
+  if (!/^(nfs4?|cifs|smb3)$/.test(type)) return words;
+  const given = words.find((word) => word.startsWith("addr="));
+  const server = given?.slice("addr=".length) ?? /^(?:\/\/)?(\[.*\]|[^:/]+)/.exec(device)?.[1];
+  if (server === undefined) return words;
+  const { address } = await lookup(server.replace(/^\[(.*)\]$/, "$1"));
+  return [...words.filter((word) => word !== given), `addr=${address}`];
+}

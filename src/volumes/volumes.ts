@@ -1,0 +1,195 @@
+import { randomUUID } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { z } from "zod";
+import {
+  type Filters,
+  filterBy,
+  hasLabel,
+  identityKeys,
+  parseFlag,
+  type Volume,
+  VolumeCreate,
+  type VolumeOperations,
+  type VolumeRemoval,
+} from "../api/index.ts";
+import { type Clock, deepEqual, KeyedLock, runAll, timeText, WeftError } from "../core/index.ts";
+import { isKernelError, sys } from "../kernel/index.ts";
+import { removeTree } from "../runtime/index.ts";
+import { type Store, Table } from "../store/index.ts";
+import { checkVolume, mountVolume } from "./volume-mount.ts";
+
+/** A named volume. `created` is in ms since 1970. */
+const VolumeRecord = VolumeCreate.extend({ created: z.number() });
+type VolumeRecord = z.infer<typeof VolumeRecord>;
+
+const volumeTable = new Table("volume", VolumeRecord);
+
+/** The parts of a daemon that {@link Volumes} uses. */
+export interface VolumesInit {
+  /** The controller's root folder. Its folder `run` is a tmpfs. */
+  readonly root: string;
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  /** Returns the names of the sandboxes that have a volume, also of stopped ones. */
+  readonly usersOf: (volume: string) => readonly string[];
+  readonly clock: Pick<Clock, "now">;
+}
+
+/** Begins the name of a folder whose volume is being removed. No volume's name begins with a dot. */
+const removedPrefix = ".removed-";
+
+/**
+ * The named volumes of this host. A plain volume is the folder `volumes/NAME/_data`. A volume with options is mounted at
+ * `run/volumes/NAME/_data` while sandboxes have it. Nothing ever deletes files there, because they belong to somebody else.
+ */
+export class Volumes implements VolumeOperations {
+  readonly #init: VolumesInit;
+  readonly #folder: string;
+  readonly #mounts: string;
+  readonly #lock = new KeyedLock();
+
+  constructor(init: VolumesInit) {
+    this.#init = init;
+    this.#folder = join(init.root, "volumes");
+    this.#mounts = join(init.root, "run/volumes");
+  }
+
+  /** Completes the removals that the end of an earlier daemon has interrupted. */
+  async restore(): Promise<void> {
+    for (const name of namesIn(this.#folder))
+      if (name.startsWith(removedPrefix)) await removeTree(join(this.#folder, name));
+    for (const name of namesIn(this.#mounts)) await this.release(name);
+  }
+
+  createVolume(request: VolumeCreate): Promise<Volume> {
+    return this.#lock.run(request.Name, async () => this.#view(await this.#create(request)));
+  }
+
+  /**
+   * Returns the folder with a volume's files, for a sandbox that starts. Creates and mounts the volume if necessary. Throws INVALID_NAME,
+   * INVALID_OPTION, VOLUME_EXISTS and VOLUME_UNAVAILABLE.
+   */
+  open(request: VolumeCreate): Promise<string> {
+    return this.#lock.run(request.Name, async () => {
+      const volume = await this.#create(request);
+      const path = this.#pathOf(volume);
+      const mounted = join(dirname(path), "mounted"); // a look at the mount itself would hang with its server
+      if (isPlain(volume) || existsSync(mounted)) return path;
+      this.#unmount(volume.Name);
+      await mountVolume(volume, path);
+      mkdirSync(mounted);
+      return path;
+    });
+  }
+
+  /** Unmounts a volume with options, unless a sandbox has it. */
+  release(name: string): Promise<void> {
+    return this.#lock.run(name, async () => {
+      if (this.#init.usersOf(name).length === 0) this.#unmount(name);
+    });
+  }
+
+  volumes(filters: Filters): readonly Volume[] {
+    const passes = filterBy<Volume & { id: string; name: string }>(filters, {
+      name: identityKeys.name,
+      label: ({ Labels }, value) => hasLabel(Labels, value),
+      dangling: {
+        read: (value) => {
+          const isDangling = parseFlag("dangling", value);
+          return ({ UsedBy }) => (UsedBy.length === 0) === isDangling;
+        },
+      },
+    });
+    const all = volumeTable.list(this.#init.records).map((volume) => this.#view(volume));
+    return all.filter((volume) => passes({ ...volume, id: volume.Name, name: volume.Name }));
+  }
+
+  volume(name: string): Volume {
+    const volume = volumeTable.list(this.#init.records).find(({ Name }) => Name === name);
+    if (volume !== undefined) return this.#view(volume);
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `no such volume: ${name}; Docker and Podman list their own volumes`,
+    );
+  }
+
+  removeVolume(name: string): Promise<void> {
+    return this.#lock.run(name, async () => {
+      const { UsedBy } = this.volume(name);
+      if (UsedBy.length > 0)
+        throw new WeftError(
+          "VOLUME_IN_USE",
+          `volume ${name} is in use by sandbox ${UsedBy.slice(0, 3).join(", ")}: remove the sandbox first`,
+        );
+      this.#unmount(name);
+      // The folder goes first. After a crash, a new volume with this name must not find half of the old files.
+      const removed = join(this.#folder, removedPrefix + randomUUID());
+      if (existsSync(join(this.#folder, name))) renameSync(join(this.#folder, name), removed);
+      await removeTree(removed);
+      await this.#init.records.transact((transaction) => volumeTable.delete(transaction, name));
+    });
+  }
+
+  async pruneVolumes(filters: Filters): Promise<VolumeRemoval> {
+    const VolumesDeleted = this.volumes({ ...filters, dangling: ["true"] }).map(({ Name }) => Name);
+    await runAll(
+      "remove volumes",
+      VolumesDeleted.map((name) => () => this.removeVolume(name)),
+    );
+    return { VolumesDeleted };
+  }
+
+  /** A request without options means the volume as it is. A folder without a record, as after a restored backup, keeps its files. */
+  async #create(request: VolumeCreate): Promise<VolumeRecord> {
+    checkVolume(request);
+    const { records, clock } = this.#init;
+    const known = volumeTable.get(records, request.Name);
+    if (known !== undefined && !isPlain(request) && !deepEqual(known.Options, request.Options))
+      throw new WeftError(
+        "VOLUME_EXISTS",
+        `volume ${request.Name} exists with other options: choose another name, or run weft volume rm ${request.Name}`,
+      );
+    const volume = known ?? { ...request, created: clock.now() };
+    if (known === undefined)
+      await records.transact((transaction) => volumeTable.put(transaction, volume.Name, volume));
+    if (!isPlain(volume)) return volume;
+    mkdirSync(this.#folder, { recursive: true, mode: 0o700 }); // a volume may have set-uid programs
+    mkdirSync(this.#pathOf(volume), { recursive: true, mode: 0o755 });
+    return volume;
+  }
+
+  #unmount(name: string): void {
+    const folder = join(this.#mounts, name);
+    if (!existsSync(folder)) return;
+    try {
+      sys.umount(join(folder, "_data"), sys.MNT_DETACH);
+    } catch (error) {
+      if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // otherwise nothing is mounted
+    }
+    if (existsSync(join(folder, "_data"))) rmdirSync(join(folder, "_data")); // it refuses a folder with files
+    rmSync(folder, { recursive: true });
+  }
+
+  #pathOf(volume: VolumeRecord): string {
+    return join(isPlain(volume) ? this.#folder : this.#mounts, volume.Name, "_data");
+  }
+
+  #view(volume: VolumeRecord): Volume {
+    const { created, ...fields } = volume;
+    return {
+      ...fields,
+      Driver: "local",
+      CreatedAt: timeText(created),
+      Mountpoint: this.#pathOf(volume),
+      UsedBy: [...this.#init.usersOf(volume.Name)],
+    };
+  }
+}
+
+function isPlain({ Options }: VolumeCreate): boolean {
+  return Object.keys(Options).length === 0;
+}
+
+function namesIn(folder: string): readonly string[] {
+  return existsSync(folder) ? readdirSync(folder) : [];
+}

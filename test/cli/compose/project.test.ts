@@ -1,0 +1,292 @@
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose files write variables in this way
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { StackSpec } from "../../../src/api/index.ts";
+import { parseDotenv } from "../../../src/cli/compose/dotenv.ts";
+import { type ProjectOptions, readComposeFiles } from "../../../src/cli/compose/index.ts";
+
+/** Reads files in a folder, whose path the result has as `/srv`. The files that end in .yml are the stack's, in their order. */
+async function read(files: Readonly<Record<string, string>>, options: ProjectOptions = {}) {
+  const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
+  try {
+    for (const [name, content] of Object.entries(files)) {
+      mkdirSync(dirname(join(folder, name)), { recursive: true });
+      writeFileSync(join(folder, name), content);
+    }
+    const environment = { cwd: () => folder, env: { SHELL_VALUE: "shell" }, stdin: Readable.from([]) };
+    const composeFile = Object.keys(files).filter((name) => name.endsWith(".yml"));
+    const { spec, warnings, errors, places, text } = await readComposeFiles(
+      "app",
+      { composeFile, ...options },
+      environment,
+    );
+    const whole = errors.length === 0 ? StackSpec.parse(spec) : undefined;
+    if (whole !== undefined) {
+      const again = await readComposeFiles(
+        "app",
+        { composeFile: ["-"] },
+        { ...environment, cwd: () => "/", stdin: Readable.from([text()]) },
+      );
+      assert.deepEqual(
+        [again.errors, StackSpec.parse(again.spec)],
+        [[], whole],
+        `its configuration means the same:\n${text()}`,
+      );
+    }
+    const data = JSON.parse(
+      JSON.stringify({ whole, remarks: [...errors, ...warnings] }).replaceAll(folder, "/srv"),
+    );
+    const at = (path: string): unknown => path.split(".").reduce((part, key) => part?.[key], data.whole);
+    return { at, remarks: String(data.remarks.join("\n")), places };
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** A file whose fourth line is `line`. */
+const web = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
+const command = "Services.0.Sandbox.Command";
+const mount = `${command}.Mounts.0`;
+
+const keys: readonly (readonly [line: string, field: string, value: unknown])[] = [
+  ["volumes: ['/a:/b:ro,z,rslave,cached']", `${mount}.Options`, ["z", "rslave"]],
+  [
+    "volumes: [{ type: bind, source: a, target: /b, bind: { propagation: rshared } }]",
+    `${mount}.Options`,
+    ["rshared"],
+  ],
+  ["volumes: [{ type: bind, source: a, target: /b, consistency: cached }]", `${mount}.Source`, "/srv/a"],
+  ["volumes: [{ source: a, target: /b, volume: {} }]\nvolumes: { a: }", `${mount}.Options`, []],
+  [
+    "volumes: [{ source: a, target: /b, volume: { nocopy: true } }]\nvolumes: { a: }",
+    `${mount}.Options`,
+    ["nocopy"],
+  ],
+  ["volumes: [{ type: tmpfs, target: /b, tmpfs: { mode: 1777 } }]", `${mount}.Options`, ["mode=1777"]],
+  ["volumes: [/a:/b, /c:/b/]", `${mount}.Source`, "/c"],
+  [
+    "volumes: [a:/b]\nvolumes: { a: { driver_opts: { type: nfs } }, b: { driver: pxd } }",
+    `${mount}.Volume.Options`,
+    { type: "nfs" },
+  ],
+  ["volumes: [a:/b]\nvolumes: { a: { external: true } }", `${mount}.Volume`, undefined],
+  ["shm_size: 1.5k", `${mount}.Options`, ["size=1536", "mode=1777"]],
+  [
+    "devices: [/dev/a, '/dev/b:/c:r']",
+    `${command}.Devices.1`,
+    { Source: "/dev/b", Target: "/c", Permissions: "r" },
+  ],
+  ["privileged: true", `${command}.Privileged`, true],
+  ["security_opt: ['no-new-privileges:true']", `${command}.SecurityOpt`, ["no-new-privileges=true"]],
+  [
+    "mem_limit: 1g\n    deploy: { resources: { limits: { memory: 1.5G } } }",
+    `${command}.Memory`,
+    1.5 * 2 ** 30,
+  ],
+  ["cpus: 0.5", `${command}.NanoCpus`, 5e8],
+  ["env_file: [{ path: missing, required: false }]", `${command}.Env`, []],
+  ["environment: { A: '$$B', C: '007', D: no }", `${command}.Env`, ["A=$B", "C=007", "D=no"]],
+  [
+    "deploy: { resources: { reservations: { memory: 1k, cpus: '0.1' } } }",
+    "Services.0.Reservations",
+    { Memory: 1024, NanoCpus: 1e8 },
+  ],
+  ["deploy: { placement: { max_replicas_per_node: 2 } }", "Services.0.MaxReplicasPerNode", 2],
+  ["deploy: { mode: global-job }", "Services.0.Restart.Condition", "on-failure"],
+  ["networks: [a]\nnetworks: { a: { external: true, driver_opts: { b: c } } }", "Networks", []],
+  [
+    "networks: [a]\nnetworks: { a: { driver_opts: { encrypted: 'yes' } } }",
+    "Networks.0.Options",
+    { encrypted: "true" },
+  ],
+  ["env_file: spaced", `${command}.Env`, ["A=b"]],
+  ["scale: 3", "Services.0.Replicas", 3],
+  [
+    "platform: linux/arm64/v8",
+    "Services.0.Constraints",
+    ["node.platform.os==linux", "node.platform.arch==arm64"],
+  ],
+  ["restart: always\n    expose: [80]\n    links: [db]", "Services.0.Restart.Condition", "any"],
+  ["restart: 'no'", "Services.0.Restart.Condition", "none"],
+  ["restart: on-failure:3", "Services.0.Restart.MaxAttempts", 3],
+  ["restart: 'no'\n    deploy: { restart_policy: { delay: 1s } }", "Services.0.Restart.Condition", "any"],
+  ["container_name: site", "Services.0.Sandbox.Networks.0.Aliases", ["web", "site"]],
+  ["healthcheck: { disable: false, interval: 1s, retries: 0 }", "Services.0.Health", { Interval: 1 }],
+  [
+    "logging: { options: { tag: a, max-size: 1m } }",
+    "Services.0.Sandbox.LogConfig",
+    { MaxSize: 2 ** 20, Options: { tag: "a" } },
+  ],
+  ["ports: [{ target: 80, host_ip: 0.0.0.0 }, '::81']", "Services.0.Ports.1.Target", 81],
+  [
+    "secrets: [a]\nsecrets: { a: { file: data } }",
+    "Secrets.0",
+    { Name: "app_a", Labels: {}, Data: btoa("hush") },
+  ],
+  ["secrets: [a]\nsecrets: { a: { environment: SHELL_VALUE } }", "Secrets.0.Data", btoa("shell")],
+  [
+    "secrets: [a]\nsecrets: { a: { external: true, name: far } }",
+    "Services.0.Secrets.0",
+    { Name: "far", Target: "a", Uid: 0, Gid: 0, Mode: 0o444 },
+  ],
+  [
+    "configs: [{ source: a, uid: '7', mode: 0440 }]\nconfigs: { a: { content: $SHELL_VALUE } }",
+    "Services.0.Configs.0.Mode",
+    0o440,
+  ],
+  ["configs: [{ source: a, mode: 288 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o440],
+  ["configs: [{ source: a, mode: 755 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o755],
+];
+
+test("the keys of real files have their effect, without a warning", async () => {
+  for (const [line, field, value] of keys) {
+    const { at, remarks } = await read({ "a.yml": web(line), data: "hush", spaced: "A = 'b' # c" });
+    assert.deepEqual([remarks, at(field)], ["", value], line);
+  }
+});
+
+const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: true])[] = [
+  [
+    "volumes: [a:/b]\nvolumes:\n  a:\n    driver: rexray",
+    /^a.yml:7: volumes.a.driver: weft has only the volume driver local/,
+  ],
+  ["volumes: ['/a:/b:nocopy']", /^a.yml:4: .*unknown option "nocopy"/],
+  ["secrets: [a]", /^a.yml:4: .*undefined secret a/],
+  ["secrets: [a]\nsecrets:\n  a:\n    file: missing", /^a.yml:7: .*cannot read \/srv\/missing/],
+  ["secrets: [a]\nsecrets: { a: { environment: UNSET } }", /variable UNSET is not set/],
+  ["configs: [a]\nconfigs: { a: }", /exactly one of file/],
+  [
+    "configs: [a]\nconfigs: { a: { content: a, template_driver: golang } }",
+    /template_driver: .*fills in no templates/,
+  ],
+  ["ports: ['127.0.0.1:80:80']", /^a.yml:4: .*does not publish it for 127.0.0.1/],
+  ["ports: ['[::1]:80:80']", /does not publish it for \[::1\]/],
+  ["network_mode: service:db", /cannot share a network namespace/],
+  ["x-weft-rootfs: /", /both an image and a rootfs/],
+  ["extends: web", /^a.yml:4: services.web.extends: service web extends itself/],
+  ["extends: { file: missing.yaml, service: a }", /^a.yml:4: .*cannot read/],
+  ["extends: db", /^a.yml:4: .*a.yml has no service "db"/],
+  ["x-a: &a [*a]", /invalid YAML: no anchor comes before the alias a/],
+  ["network_mode: host\n    ports: [80]", /^a.yml:5: .*on the host's network/, true],
+  ["networks: [a]\nnetworks: { a: { driver: bridge } }", /an overlay network instead/, true],
+  ["links: ['db:sql']", /ignores the name sql/, true],
+  [
+    "depends_on: [a]\n  a: { image: a, depends_on: [] }",
+    /^a.yml:4: .*, also in 1 more service: all services start at once$/,
+    true,
+  ],
+  ["volumes: [a:/b]\nvolumes: { a: { driver_opts: { size: 1 } } }", /ignores the option size/, true],
+  ["env_file: quoted", /the value of A keeps its quotes/, true],
+];
+
+test("what weft cannot do is named with its line and its reason", async () => {
+  for (const [line, remark, isAccepted = false] of remarked) {
+    const { at, remarks } = await read({ "a.yml": web(line), quoted: 'A="b"' });
+    assert.match(remarks, remark);
+    assert.equal(at("Services") !== undefined, isAccepted, line);
+  }
+});
+
+const merges: readonly (readonly [first: string, later: string, field: string, value: unknown])[] = [
+  ["command: [a, b]", "command: [c]", `${command}.Args`, ["c"]],
+  [
+    "healthcheck: { test: [CMD, a], retries: 2 }",
+    "healthcheck: { test: [CMD, b] }",
+    "Services.0.Health",
+    { Args: ["b"], Retries: 2 },
+  ],
+  ["environment: [A=1, B=1]", "environment: { B: 2, C: 2 }", `${command}.Env`, ["A=1", "B=2", "C=2"]],
+  ["environment: { SHELL_VALUE: a }", "environment: [SHELL_VALUE]", `${command}.Env`, ["SHELL_VALUE=shell"]],
+  ["environment: [A=1, B=1]", "environment: { A: !reset null }", `${command}.Env`, ["B=1"]],
+  ["ports: [81:80]", "ports: [81:80, 82:80]", "Services.0.Ports.length", 2],
+  ["ports: [81:80]", "ports: !override [82:80]", "Services.0.Ports.0.Published", 82],
+  ["ports: [81:80]", "ports: !reset []", "Services.0.Ports", []],
+  ["ports: [81:80]", "ports:", "Services.0.Ports.length", 1],
+  ["dns: 1.1.1.1", "dns: 9.9.9.9", "Services.0.Sandbox.Dns", ["1.1.1.1", "9.9.9.9"]],
+  ["volumes: [/a:/b:ro]", "volumes: [{ type: bind, source: ./c, target: /b }]", `${mount}.Source`, "/srv/c"],
+  [
+    "logging: { driver: gelf, options: { a: b } }",
+    "logging: { driver: local }",
+    "Services.0.Sandbox.LogConfig",
+    { Driver: "local" },
+  ],
+  ["deploy: { replicas: 2, labels: [a=1] }", "deploy: { labels: [a=2] }", "Services.0.Labels", { a: "2" }],
+];
+
+test("a later file changes an earlier one, as a service changes the one that it extends", async () => {
+  for (const [first, later, field, value] of merges)
+    for (const files of [
+      { "a.yml": web(first), "other/b.yml": web(later) },
+      { "base.yaml": web(first), "a.yml": web(`${later}\n    extends: { file: base.yaml, service: web }`) },
+    ]) {
+      const { at, remarks } = await read(files);
+      assert.deepEqual([remarks, at(field)], ["", value], `${first} and ${later}`);
+    }
+});
+
+test("an inherited value keeps its own folder and its own line", async () => {
+  const files = (line: string) => ({
+    "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
+    "lib/b.yaml": `${web(line)}  middle:\n    extends: web\n`,
+  });
+  const { at, places } = await read(files("volumes: [./a:/b]"));
+  assert.deepEqual([at(`${mount}.Source`), places.get("service app_web")], ["/srv/lib/a", "a.yml:2"]);
+  assert.match((await read(files("tty: perhaps"))).remarks, /^lib\/b.yaml:4: services.web.tty: /);
+});
+
+test("variables come from the shell, then from --env-file or .env, and choose profiles too", async () => {
+  const files = {
+    "a.yml": `${web("user: $A $SHELL_VALUE\n    environment: [A]")}  debug: { image: box, profiles: [tools, debug] }\n`,
+    ".env": "A=usual\nSHELL_VALUE=file",
+    other: "A=other\nCOMPOSE_PROFILES=debug",
+  };
+  const outcome = async (options: ProjectOptions) => {
+    const { at } = await read(files, options);
+    return `${at(`${command}.User`)} ${at("Services.length")}`;
+  };
+  assert.equal(await outcome({}), "usual shell 1");
+  assert.equal(await outcome({ envFile: ["other"] }), "other shell 2");
+  assert.equal(await outcome({ envFile: ["other", ".env"], profile: ["none"] }), "usual shell 1");
+  assert.equal(await outcome({ profile: ["*"] }), "usual shell 2");
+});
+
+test("a file with variables has the syntax that Compose gives it", () => {
+  const text =
+    '\uFEFF# note\r\n\n  # note\nA=a b # note\nexport B = \'x\n$A\' # note\nC="$A\\n\\"\\$A"\nD=a#b\nE=\nF\nG=${OUTER}${H:-h}\nI= # note\n';
+  assert.deepEqual(parseDotenv(text, ".env", { OUTER: "o" }), {
+    A: "a b",
+    B: "x\n$A",
+    C: 'a b\n"$A',
+    D: "a#b",
+    E: "",
+    G: "oh",
+    I: "",
+  });
+  for (const line of ["A='secret", "A secret", "A=${secret"])
+    assert.throws(
+      () => parseDotenv(`\n${line}`, ".env", {}),
+      /^Error: .env:2: the line should be NAME=value$/,
+    );
+});
+
+test("hundreds of aliases are fine, but not billions", async () => {
+  const services = Array.from({ length: 300 }, (_, at) => `  s${at}: { image: box, environment: *e }\n`).join(
+    "",
+  );
+  assert.equal(
+    (await read({ "a.yml": `x-e: &e { A: b }\nservices:\n${services}` })).at("Services.length"),
+    300,
+  );
+  const bomb = Array.from(
+    { length: 12 },
+    (_, at) => `x-${at + 1}: &a${at + 1} [${`*a${at}, `.repeat(9)}]\n`,
+  ).join("");
+  assert.match(
+    (await read({ "a.yml": `x-0: &a0 a\n${bomb}${web("")}` })).remarks,
+    /aliases make more than 1000000 values/,
+  );
+});

@@ -1,0 +1,187 @@
+// The commands for images, logins, volumes, secrets and stacks, with a fake daemon.
+import assert from "node:assert/strict";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import type { PullProgress, RegistryAccess, StackSpec } from "../../src/api/index.ts";
+import { WeftError } from "../../src/core/index.ts";
+import { type Call, sampleImage } from "../api/fake-service.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
+import { type Use, weft } from "./cli-fixture.ts";
+
+/** A user without any login. */
+const stranger = { HOME: "/not/there", XDG_RUNTIME_DIR: "/not/there" };
+const typed = (line: string, use: Use = {}) => weft(line.split(" "), { env: stranger, ...use });
+const hello = btoa("hello");
+
+for (const [line, ...expected] of [
+  ["pull nginx", ["pullImage", { Name: "nginx", IfMissing: false }]],
+  ["images nginx", ["images", { reference: ["nginx"] }]],
+  ["image import a.tar mine", ["importImage", { Path: "/home/me/here/a.tar", Name: "mine" }]],
+  ["image load -i ../a.tar", ["loadImages", { Path: "/home/me/a.tar" }]],
+  ["tag nginx:1 mine", ["tagImage", "nginx:1", "mine"]],
+  ["rmi -f a/b c", ["removeImage", "a/b", { force: true }], ["removeImage", "c", { force: true }]],
+  ["image prune -f", ["pruneImages", { all: false }]],
+  ["image prune -af", ["pruneImages", { all: true }]],
+  ["image prune -a"],
+  [
+    "volume create -o type=tmpfs --label a v",
+    ["createVolume", { Name: "v", Options: { type: "tmpfs" }, Labels: { a: "" } }],
+  ],
+  ["volume prune -f"],
+  ["volume prune -a"],
+  ["volume prune -af --filter label=a", ["pruneVolumes", { label: ["a"] }]],
+  ["secret create -l a=b key -", ["createSecret", { Name: "key", Labels: { a: "b" }, Data: hello }]],
+  ["config create site -", ["createConfig", { Name: "site", Labels: {}, Data: hello }]],
+  ["config rm site", ["removeConfig", "site"]],
+] satisfies (readonly [string, ...Call[]])[])
+  test(`the requests of weft ${line}`, async () => {
+    const { calls } = await typed(line, { input: "hello" });
+    assert.deepEqual(
+      calls.map((call) => call.filter((part) => !(part instanceof AbortSignal))),
+      expected,
+    );
+  });
+
+test("run pulls as --pull says, and nothing for a program of the host", async () => {
+  for (const [options, expected] of [
+    ["nginx", [true]],
+    ["--pull always nginx", [false]],
+    ["--pull never nginx", []],
+    ["--rootfs / nginx", []],
+  ] as const) {
+    const pulls: boolean[] = [];
+    const pullImage = async function* ({ IfMissing }: { readonly IfMissing: boolean }) {
+      pulls.push(IfMissing);
+      yield { Step: "done", Bytes: 0, Id: sampleImage.Id };
+    };
+    const { status } = await typed(`run -d ${options}`, { service: { pullImage } });
+    assert.deepEqual([status, pulls], [0, expected], options);
+  }
+});
+
+test("a pull that fails or breaks off is an error, and only a program of the host gets the line with --rootfs", async () => {
+  const failing = (...steps: readonly PullProgress[]): Use => ({
+    env: { ...stranger, PATH: "/bin" },
+    service: {
+      async *pullImage() {
+        yield* steps;
+      },
+    },
+  });
+  const refusal = failing({ Step: "failed", Bytes: 0, Error: "no such image" });
+  assert.match((await typed("pull a", failing())).stderr, /has not said how the pull of a has ended/);
+  assert.equal((await typed("run -d not-a-program", refusal)).stderr, "weft: no such image\n");
+  const { status, stderr, calls } = await typed("run -d -e A=b sh -c a;b", refusal);
+  assert.deepEqual(
+    [status, stderr, calls.length],
+    [
+      125,
+      "weft: no such image; to run this host's sh instead: weft run -d -e A=b --rootfs / sh -c 'a;b'\n",
+      1,
+    ],
+  );
+});
+
+test("the list of images has a row for each tag, and one for an image without a tag", async () => {
+  const images = () => [
+    { ...sampleImage, RepoTags: ["nginx:1", "host:5000/mine:2"] },
+    { ...sampleImage, RepoTags: [] },
+  ];
+  const listed = async (options: string) =>
+    (await typed(`images ${options}`, { service: { images } })).stdout;
+  assert.equal(
+    await listed("--format {{.Repository}},{{.Tag}},{{.Size}}"),
+    "nginx,1,192MB\nhost:5000/mine,2,192MB\nnginx,<none>,192MB\n",
+  );
+  assert.equal((await listed("-q")).split("\n").length, 3);
+});
+
+test("volume rm -f overlooks only a missing volume", async () => {
+  for (const [options, code, expected] of [
+    ["-f v", "VOLUME_NOT_FOUND", 0],
+    ["v", "VOLUME_NOT_FOUND", 1],
+    ["-f v", "VOLUME_IN_USE", 1],
+  ] as const) {
+    const removeVolume = () => Promise.reject(new WeftError(code, "no"));
+    assert.equal((await typed(`volume rm ${options}`, { service: { removeVolume } })).status, expected);
+  }
+});
+
+const login = { Registry: "example.org", Username: "ann", Password: "secret" };
+
+async function loggedIn(t: TestContext) {
+  const env = { ...stranger, HOME: temporaryFolder(t) };
+  await typed("login -u ann --password-stdin https://example.org/", { env, input: "secret\n" });
+  return env;
+}
+
+test("a login that the registry accepts is kept for the user alone, and goes only to this registry", async (t) => {
+  const env = await loggedIn(t);
+  const file = join(env.HOME, ".config/weft/auth.json");
+  const checkLogin = () => Promise.reject(new WeftError("LOGIN_REFUSED", "no"));
+  assert.equal((await typed("login -u bob -p x example.org", { env, service: { checkLogin } })).status, 1);
+  assert.equal(statSync(file).mode & 0o777, 0o600);
+  const requestOf = async (image: string) => (await typed(`pull ${image}`, { env })).calls[0]?.[1];
+  assert.deepEqual(await requestOf("example.org/a"), {
+    Name: "example.org/a",
+    IfMissing: false,
+    Login: login,
+  });
+  assert.deepEqual(await requestOf("example.com/a"), { Name: "example.com/a", IfMissing: false });
+  await typed("logout example.org", { env });
+  assert.doesNotMatch(readFileSync(file, "utf8"), /example/);
+});
+
+for (const [line, why] of [
+  ["login --password-stdin", /needs --username/],
+  ["login -u a -p b --password-stdin", /cannot be combined/],
+  ["login -u a --password-stdin", /needs a user name and a password/],
+  ["login -u a", /cannot ask without a terminal/],
+] as const)
+  test(`weft ${line} is refused`, async () => {
+    const { stderr, calls } = await typed(line);
+    assert.match(stderr, why);
+    assert.deepEqual(calls, []);
+  });
+
+const composeFile = `services:
+  door:
+    image: example.org/door
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "/srv:/srv"]
+`;
+
+/** Returns what the daemon gets of a deployment. */
+async function deployed(options: string, env: NonNullable<Use["env"]>) {
+  const { calls, stderr } = await typed(`stack deploy -d -c - ${options}a`, { env, input: composeFile });
+  const request = calls.find(([name]) => name === "deployStack")?.[2];
+  return { stderr, ...(request as StackSpec & { readonly Registries: RegistryAccess }) }; // the route has checked it
+}
+
+test("a deployment shares a login only on request", async (t) => {
+  const env = await loggedIn(t);
+  for (const [options, ShareLogins, Resolve] of [
+    ["", false, "always"],
+    ["--with-registry-auth --resolve-image changed ", true, "changed"],
+  ] as const)
+    assert.deepEqual((await deployed(options, env)).Registries, { Logins: [login], ShareLogins, Resolve });
+  assert.match((await deployed("--with-registry-auth ", stranger)).stderr, /no login at example.org/);
+});
+
+test("only --discovery-socket replaces Docker's socket, and nothing else", async () => {
+  const sources = async (options: string) =>
+    (await deployed(options, stranger)).Services[0]?.Sandbox.Command.Mounts.map(({ Source }) => Source);
+  assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
+  assert.deepEqual(await sources("--discovery-socket "), ["/run/weft/discovery/docker.sock", "/srv"]);
+});
+
+test("stack config prints the files as one, and needs no daemon", async (t) => {
+  const file = join(temporaryFolder(t), "later.yaml");
+  writeFileSync(file, "services: { door: { image: door:$TAG } }");
+  const { stdout, calls } = await typed(`stack config -c - -c ${file}`, {
+    env: { TAG: "2" },
+    input: composeFile,
+  });
+  assert.match(stdout, /image: "?door:2.*\/srv:\/srv/s);
+  assert.deepEqual(calls, []);
+});

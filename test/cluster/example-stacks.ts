@@ -1,0 +1,156 @@
+// The stacks in examples/, as a user deploys them: from a real registry with a login.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { WeftProcess } from "../cli/weft-program.ts";
+import { until } from "../e2e/until.ts";
+import { repositoryFolder } from "../fixture-file.ts";
+import { nginxImage, postgresImage, redisImage, shopImage } from "../peers/debian-images.ts";
+import { registryLogin, TestRegistry } from "../peers/registry.ts";
+import { type ClusterScene, outsideAddresses } from "./test-cluster.ts";
+import { fetched, runningTasks, settled, startLoad } from "./test-services.ts";
+
+/** A user who is logged in at a registry, in a copy of an example's folder. */
+export interface ExampleUser {
+  readonly registry: TestRegistry;
+  readonly folder: string;
+  /** Runs a command on the manager, which must succeed. Returns its output and its warnings. */
+  weft(args: readonly string[], env?: NodeJS.ProcessEnv): Promise<string>;
+  /** Writes the second Compose file, `test.yaml`. The examples name images of Docker Hub, which a test cannot reach. */
+  override(file: object): void;
+}
+
+/** Runs `work` with a registry that the nodes trust. */
+export async function withExample(
+  name: string,
+  { nodes, outside }: ClusterScene,
+  work: (user: ExampleUser) => Promise<void>,
+): Promise<void> {
+  const registry = new TestRegistry(outside.netns, outsideAddresses.ipv4);
+  try {
+    await outside.exec("ip", "link", "set", "lo", "up"); // the pushes come from the registry's own machine
+    await registry.start();
+    for (const { pid } of nodes) registry.trustOn(`/proc/${pid}/root`);
+    const folder = join(registry.folder, name);
+    cpSync(join(repositoryFolder(), "examples", name), folder, { recursive: true });
+    const weft: ExampleUser["weft"] = async (args, env) => {
+      const socket = `/proc/${nodes[0].pid}/root/run/weft/weft.sock`;
+      const { status, stdout, stderr } = await new WeftProcess(socket, args, {
+        cwd: folder,
+        env: { HOME: folder, ...env },
+      }).end();
+      assert.equal(status, 0, `weft ${args.join(" ")}: ${stderr}`);
+      return stdout + stderr;
+    };
+    await weft(["login", "-u", registryLogin.user, "-p", registryLogin.password, registry.host]);
+    await work({
+      registry,
+      folder,
+      weft,
+      override: (file) => writeFileSync(join(folder, "test.yaml"), JSON.stringify(file)),
+    });
+  } finally {
+    await registry.stop();
+  }
+}
+
+/** Deploys examples/shop, updates it, changes its secret, rolls it back and drains a node, while a client sends requests. */
+export function liveWithShop(scene: ClusterScene): Promise<void> {
+  const { lab, nodes, outside } = scene;
+  const [one, two, three] = nodes;
+  return withExample("shop", scene, async ({ registry, folder, weft, override }) => {
+    const quickly = { deploy: { update_config: { monitor: "0s" } } };
+    override({
+      services: {
+        proxy: { image: await registry.push("nginx:1", nginxImage()) },
+        app: quickly,
+        db: { image: await registry.push("postgres:1", postgresImage()), ...quickly },
+        cache: { image: await registry.push("redis:1", redisImage()) },
+      },
+    });
+    const APP_IMAGE = await registry.push("shop:latest", shopImage(1));
+    const deploy = (password: string) => {
+      writeFileSync(join(folder, "db_password"), `${password}\n`);
+      return weft(
+        ["stack", "deploy", "-q", "--with-registry-auth", "-c", "compose.yaml", "-c", "test.yaml", "shop"],
+        { APP_IMAGE },
+      );
+    };
+    const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
+    const starts = async (version: number) => {
+      let page = "";
+      const isWhole = async () => {
+        page = await fetched(outside, urls[0] ?? "");
+        return new RegExp(`^shop ${version}: \\d+ starts, \\d+ visitors$`).test(page);
+      };
+      await until(`version ${version} reaches the database and the cache`, isWhole, () => page);
+      return Number(page.split(" ")[2]);
+    };
+
+    await weft(["node", "update", "--label-add", "database=true", two.name]);
+    assert.doesNotMatch(await deploy("first-password"), /warning/);
+    assert.equal(await starts(1), 3);
+    const load = startLoad(outside, urls, { perSecond: 5 });
+    try {
+      await registry.push("shop:latest", shopImage(2));
+      assert.deepEqual((await deploy("first-password")).match(/.* updated/g), ["service shop_app updated"]);
+      assert.equal(await starts(2), 6);
+      assert.equal((await deploy("second-password")).match(/ updated/g)?.length, 3);
+      assert.equal(await starts(2), 9); // so the volume has kept its rows
+      for (const service of ["shop_db", "shop_app"]) await weft(["service", "rollback", "-q", service]);
+      assert.equal(await starts(2), 12);
+      await weft(["node", "update", "--availability", "drain", three.name]);
+      for (const service of ["shop_proxy", "shop_app", "shop_cache"])
+        await settled(one, service, (tasks) => tasks.every(({ Node }) => Node !== three.name));
+    } finally {
+      const { answers, failures } = await load.stop();
+      assert.deepEqual(
+        [failures, Object.keys(answers).filter((page) => !page.startsWith("shop "))],
+        [[], []],
+      );
+      console.log(
+        `${Object.values(answers).reduce((sum, count) => sum + count, 0)} requests, and none has failed`,
+      );
+    }
+    assert.match(
+      await weft(["stack", "logs", "shop"]),
+      /^shop_db\.1\.\w+@node2 .*ready to accept connections/m,
+    );
+
+    // The second node runs a task with the secret. No worker has it, or the login, outside of the memory.
+    const [{ Id: database } = assert.fail()] = await runningTasks(one, "shop_db");
+    assert.equal(
+      readFileSync(`/proc/${two.pid}/root/var/lib/weft/run/secrets/${database}/0`, "utf8"),
+      "first-password\n",
+    );
+    const traces = [
+      "first-password",
+      btoa("first-password\n").slice(0, 16),
+      btoa("ann:secret"),
+      '"Password"',
+    ];
+    for (const { name, pid } of [two, three]) {
+      const places = [join(lab.folder, "nodes", name, "weft"), `/proc/${pid}/root/run/weft/daemon.log`];
+      const search = 'grep -rlF -D skip --exclude-dir=images "$@" || true';
+      assert.equal(
+        execFileSync("sh", ["-c", search, "", ...traces.flatMap((text) => ["-e", text]), ...places], {
+          encoding: "utf8",
+        }),
+        "",
+      );
+    }
+    const told = await Promise.all(
+      [
+        ["service", "inspect", "shop_db"],
+        ["secret", "inspect", "shop_db_password"],
+      ].map((args) => weft(args)),
+    );
+    for (const text of traces) assert.ok(!told.join().includes(text), text);
+
+    await weft(["stack", "rm", "shop"]);
+    assert.equal(await weft(["secret", "ls", "-q"]), "");
+    assert.equal(await lab.ok("exec", two.name, "ls", "/var/lib/weft/run/secrets"), "");
+    await weft(["node", "update", "--availability", "active", three.name]);
+  });
+}

@@ -1,0 +1,37 @@
+import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { ContainerRecord } from "../../src/containers/container-record.ts";
+import { HealthWatch } from "../../src/containers/health-watch.ts";
+import { newId, systemClock, systemRandom } from "../../src/core/index.ts";
+import type { Container, Launcher } from "../../src/runtime/index.ts";
+import { until } from "../e2e/until.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
+
+test("a container's health follows its check both ways, until the container ends", async (t) => {
+  const sick = join(temporaryFolder(t), "sick");
+  const id = newId(systemRandom);
+  const call = { program: "sh", args: ["-c", `test ! -e ${sick}`, "sh"], id, process: {} };
+  const watch = new HealthWatch({ exec: () => call as unknown as ReturnType<Launcher["exec"]> }, systemClock); // sh reads no process
+  t.after(() => watch.close());
+  let end = () => {};
+  const run = { exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // the watch uses nothing else
+  const withCheck = (Args: readonly string[]) =>
+    ({ id, config: { Health: { Args, Interval: 0.01, Retries: 1 } } }) as ContainerRecord; // nor of the record
+  const is = (status: string | undefined) =>
+    until(`it is ${status}`, () => watch.statusOf(id)?.Status === status);
+
+  watch.watch(withCheck([]), run);
+  assert.equal(watch.statusOf(id), undefined);
+  watch.watch(withCheck(["check"]), run);
+  assert.equal(watch.statusOf(id)?.Status, "starting");
+  await is("healthy");
+  writeFileSync(sick, "");
+  await is("unhealthy");
+  assert.match(watch.statusOf(id)?.Message ?? "", /status 1/);
+  rmSync(sick);
+  await is("healthy");
+  end();
+  await is(undefined);
+});

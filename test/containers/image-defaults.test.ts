@@ -1,0 +1,101 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SandboxCreate, type SandboxCreateInput } from "../../src/api/index.ts";
+import { checkRequest } from "../../src/containers/container-request.ts";
+import { imageWarnings, withImage } from "../../src/containers/image-defaults.ts";
+import { hostArchitecture, type Id } from "../../src/core/index.ts";
+import { ImageConfiguration, type ImageRecord } from "../../src/images/image-record.ts";
+
+const id = "0".repeat(64) as Id; // hexadecimal digits
+const imageWith = (given: object): ImageRecord => {
+  const { config } = ImageConfiguration.parse({ rootfs: {}, config: given });
+  return { id, names: [], created: 0, size: 0, architecture: hostArchitecture, config, layers: [] };
+};
+const image = imageWith({
+  ...{
+    User: "ann",
+    Env: ["A=image", "B=image"],
+    Entrypoint: ["entry"],
+    Cmd: ["cmd"],
+    WorkingDir: "/app",
+    StopSignal: "SIGQUIT",
+  },
+  ...{
+    Volumes: { "/data": {} },
+    ExposedPorts: { "80/tcp": {} },
+    Labels: { by: "image", "weft.task": "x", "weft.stack": "y" },
+  },
+  Healthcheck: { Test: ["CMD", "check"], Interval: 2e9 },
+});
+
+const cases: readonly (readonly [request: SandboxCreateInput, field: string, value: unknown])[] = [
+  [{}, "Command.Entrypoint", ["entry"]],
+  [{}, "Command.Args", ["cmd"]],
+  [{ Command: { Args: ["own"] } }, "Command.Args", ["own"]],
+  [{ Command: { Entrypoint: ["own"] } }, "Command.Args", []],
+  [{ Command: { Entrypoint: [], Args: ["own"] } }, "Command.Entrypoint", []],
+  [{ Command: { Env: ["B=own", "C=own"] } }, "Command.Env", ["A=image", "B=own", "C=own"]],
+  [{}, "Command.User", "ann"],
+  [{ Command: { User: "0" } }, "Command.User", "0"],
+  [{}, "Command.WorkingDir", "/app"],
+  [{ Command: { WorkingDir: "/" } }, "Command.WorkingDir", "/"],
+  [{}, "StopSignal", "SIGQUIT"],
+  [{ StopSignal: "SIGTERM" }, "StopSignal", "SIGTERM"],
+  [{ ExposedPorts: ["53/udp"] }, "ExposedPorts", ["80/tcp", "53/udp"]],
+  [{ NetworkMode: "container:web" }, "ExposedPorts", []],
+  [{}, "Labels", { by: "image" }],
+  [{ Labels: { by: "own" } }, "Labels", { by: "own" }],
+  [{}, "Command.Mounts.0.Type", "volume"],
+  [{ Command: { Mounts: [{ Type: "tmpfs", Target: "/data/" }] } }, "Command.Mounts.length", 1],
+  [{ Health: { Retries: 1 } }, "Health", { Args: ["check"], Interval: 2, Retries: 1 }],
+  [{ Health: { Args: [] } }, "Health.Args", []],
+];
+
+test("the image gives what a request leaves out", () => {
+  for (const [request, field, value] of cases) {
+    const whole = withImage(SandboxCreate.parse({ Command: {}, ...request }), image);
+    const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(whole)));
+    assert.deepEqual(found, value, `${field} of ${JSON.stringify(request)}`);
+  }
+});
+
+test("an image without a command needs one, and one for another processor gets a warning", () => {
+  assert.throws(
+    () => withImage(SandboxCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
+    /image bare has no command/,
+  );
+  assert.deepEqual(imageWarnings(image), []);
+  assert.match(imageWarnings({ ...image, architecture: "s390x" }).join(), /is for s390x, but this host is/);
+});
+
+test("mounts and devices that cannot be are refused", () => {
+  const refusals: readonly (readonly [NonNullable<SandboxCreateInput["Command"]>, RegExp])[] = [
+    [{ Image: "box", Rootfs: "/" }, /both an image and a rootfs/],
+    [
+      {
+        Mounts: [
+          { Type: "tmpfs", Target: "/a" },
+          { Type: "volume", Target: "/a/" },
+        ],
+      },
+      /duplicate mount point: \/a$/,
+    ],
+    [{ Mounts: [{ Type: "volume", Source: "../a", Target: "/a" }] }, /invalid volume name/],
+    [{ Mounts: [{ Type: "volume", Target: "a" }] }, /should be absolute/],
+    [{ Mounts: [{ Type: "volume", Target: "/a", Volume: {} }] }, /names no volume/],
+    [
+      { Mounts: [{ Type: "volume", Source: "a", Target: "/a", Options: ["rslave"] }] },
+      /invalid option "rslave"/,
+    ],
+    [
+      { Mounts: [{ Type: "bind", Source: "/a", Target: "/a", Options: ["nocopy"] }] },
+      /invalid option "nocopy"/,
+    ],
+    [{ Devices: [{ Source: "/dev/null", Target: "null" }] }, /invalid device "null"/],
+  ];
+  for (const [Command, reason] of refusals)
+    assert.throws(
+      () => checkRequest({ id, config: SandboxCreate.parse({ Command: { Args: ["sh"], ...Command } }) }),
+      reason,
+    );
+});

@@ -1,0 +1,12 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { imageDigests } from "../../src/daemon/image-digests.ts";
+
+test("an image that was made on this host gets no stranger's digest", async () => {
+  const digestOf = imageDigests(
+    { isHomemade: async (name) => name === "mine", digestOf: async ({ tag }) => `digest of ${tag}` },
+    { docker: undefined },
+  );
+  assert.equal(await digestOf("nginx:1", undefined), "digest of 1");
+  await assert.rejects(digestOf("mine", undefined), /has the image, but not from a registry/);
+});

@@ -1,0 +1,139 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { request } from "node:http";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { discoverySocketPath } from "../../src/core/index.ts";
+import { DiscoverySocket } from "../../src/discovery/index.ts";
+import { answerTo } from "../../src/discovery/routes.ts";
+import { readSwarm } from "../../src/discovery/swarm.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { testJobs } from "../core/job-fixture.ts";
+
+/** Returns a function that asks a cluster with the services `web` and `db` for a path. */
+async function twoServices() {
+  const scene = await ServiceScene.create(2);
+  await scene.serve("web", {
+    Replicas: 2,
+    Labels: { "traefik.enable": "true" },
+    Ports: [{ Published: 81, Target: 80 }],
+  });
+  await scene.serve("db", { Mode: "global", EndpointMode: "dnsrr" });
+  const swarm = await scene.cluster.during(readSwarm(scene.host(1).node));
+  const ask = async (url: string, method = "GET") =>
+    JSON.parse(JSON.stringify(await answerTo({ method, url, headers: {} }, async () => swarm)));
+  return { scene, swarm, ask };
+}
+
+test("clients learn services, tasks, networks and nodes, but no command and no variable", async () => {
+  const { scene, swarm, ask } = await twoServices();
+  assert.doesNotMatch(JSON.stringify(swarm), /SECRET|"serve"/);
+  const [{ Id: network, Name }] = await ask("/v1.24/networks");
+  const { Endpoint, Spec } = await ask("/v1.52/services/web");
+  assert.deepEqual(
+    [Name, Spec.Mode, Endpoint.Ports[0].PublishedPort],
+    ["front", { Replicated: { Replicas: 2 } }, 81],
+  );
+  assert.match(
+    JSON.stringify(Endpoint.VirtualIPs),
+    new RegExp(`^\\[{"NetworkID":"${network}","Addr":"10[.\\d]+/24"}\\]$`),
+  );
+  const addresses = swarm.tasks.flatMap(({ NetworksAttachments }) =>
+    NetworksAttachments.flatMap(({ Addresses }) => Addresses),
+  );
+  assert.equal(new Set(addresses).size, 4);
+  assert.equal((await ask(`/nodes/${scene.idOf(2)}`)).Spec.Role, "worker");
+
+  for (const [kind, filters, count] of [
+    ["services", { label: { "traefik.enable=true": true } }, 1],
+    ["services", { mode: ["global"], name: ["d"] }, 1],
+    ["services", { name: ["^w.*"] }, 0],
+    ["tasks", { service: { web: true }, "desired-state": { running: true } }, 2],
+    ["tasks", { service: [(await ask("/services/db")).ID], node: ["host2"] }, 1],
+    ["tasks", { "desired-state": ["shutdown"] }, 0],
+    ["networks", { scope: { swarm: true }, driver: ["overlay"] }, 1],
+    ["networks", { scope: ["local"] }, 0],
+    ["nodes", { role: ["manager"], membership: ["accepted"] }, 1],
+    ["nodes", { "node.label": ["zone"] }, 0],
+  ] as const)
+    assert.equal(
+      (await ask(`/${kind}?filters=${encodeURIComponent(JSON.stringify(filters))}`)).length,
+      count,
+      JSON.stringify(filters),
+    );
+
+  for (const url of [
+    "/secrets",
+    "/configs",
+    "/containers/json",
+    "/services/web/logs",
+    "/services/none",
+    "/info",
+    "/",
+  ])
+    await assert.rejects(ask(url), { code: "ROUTE_NOT_FOUND" }, url);
+  for (const method of ["POST", "DELETE", "PUT"])
+    await assert.rejects(ask("/services/web", method), /read-only/);
+  await assert.rejects(ask("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
+});
+
+test("Traefik is told to use a service's VIP, by a label of the family that the service has", async () => {
+  const { swarm } = await twoServices();
+  const [web, db] = ["web", "db"].map(
+    (name) => swarm.services.find(({ Spec }) => Spec.Name === name) ?? assert.fail(),
+  );
+  assert.ok(web && db);
+  for (const [service, label, agent, added] of [
+    [web, "traefik.enable", "Traefik 3.7.1", "traefik.swarm.lbswarm"],
+    [web, "traefik.swarm.network", "Traefik 3.2.10", "traefik.swarm.lbswarm"],
+    [web, "traefik.docker.network", "Traefik 3.7.1", "traefik.docker.lbswarm"],
+    [web, "traefik.enable", "Traefik 2.11.2", "traefik.docker.lbswarm"],
+    [web, "traefik.enable", "Traefik 3.2.1", "traefik.docker.lbswarm"],
+    [web, "traefik.docker.LBSwarm", "Traefik 3.7.1", ""],
+    [web, "traefik.http.services.a.loadbalancer.sticky.cookie", "Traefik 3.7.1", ""],
+    [web, "other", "Traefik 3.7.1", ""],
+    [db, "traefik.enable", "Traefik 3.7.1", ""],
+  ] as const) {
+    const services = [{ ...service, Spec: { ...service.Spec, Labels: { [label]: "false" } } }];
+    const answer = await answerTo(
+      { method: "GET", url: "/services", headers: { "user-agent": agent } },
+      async () => ({ ...swarm, services }),
+    );
+    assert.deepEqual(JSON.parse(JSON.stringify(answer))[0].Spec.Labels, {
+      [label]: "false",
+      ...(added && { [added]: "true" }),
+    });
+  }
+});
+
+test("the socket is open to every user of a container, and a worker's says what to do", async (t) => {
+  const scene = await ServiceScene.create(2);
+  const run = mkdtempSync(join(tmpdir(), "weft-discovery-"));
+  const socket = new DiscoverySocket({
+    run,
+    node: scene.host(2).node,
+    clock: { monotonic: () => 0 },
+    jobs: testJobs(),
+  });
+  t.after(() => {
+    socket.close();
+    rmSync(run, { recursive: true });
+  });
+  await socket.listen();
+  const socketPath = discoverySocketPath(run);
+  assert.deepEqual(
+    [socketPath, dirname(socketPath)].map((path) => statSync(path).mode & 0o777),
+    [0o666, 0o700],
+  );
+  const get = (path: string) =>
+    new Promise<string>((resolve) =>
+      request({ socketPath, path }, async (answer) =>
+        resolve(`${answer.statusCode} ${answer.headers["api-version"]} ${await text(answer)}`),
+      ).end(),
+    );
+  assert.equal(await get("/_ping"), "200 1.44 OK");
+  assert.match(await get("/v1.24/version"), /^200 .*"ApiVersion":"1.44"/);
+  assert.match(await get("/services"), /^403 .*give the service the constraint node.role==manager/);
+});

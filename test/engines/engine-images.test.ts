@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { DockerImages, digestByDocker, EngineApi, pullIfMissing } from "../../src/engines/index.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
+
+const { signal } = new AbortController();
+
+/** Starts an engine with these answers, by path. It lacks everything else. */
+async function engineWith(t: TestContext, answers: Readonly<Record<string, object>>) {
+  const logins: unknown[] = [];
+  const server = createServer(({ url = "", headers }, response) => {
+    logins.push(headers["x-registry-auth"]);
+    const answer = answers[url.split("?")[0] ?? ""];
+    response.writeHead(answer === undefined ? 404 : 200).end(JSON.stringify(answer ?? {}));
+  });
+  const socket = join(temporaryFolder(t), "docker.sock");
+  await once(server.listen(socket), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return { socket, logins, api: new EngineApi(socket) };
+}
+
+test("an engine gets a login in the base64 of Go, and only for the pull", async (t) => {
+  const { api, logins } = await engineWith(t, { "/images/create": {} });
+  await pullIfMissing(api, "box", { Registry: "docker.io", Username: "ann", Password: "???>>>~" }, signal);
+  assert.equal(logins[0], undefined);
+  assert.match(String(logins[1]), /^([\w=-]{4})+$/);
+  assert.deepEqual(JSON.parse(Buffer.from(String(logins[1]), "base64url").toString()), {
+    username: "ann",
+    password: "???>>>~",
+    serveraddress: "https://index.docker.io/v1/",
+  });
+});
+
+test("a pull that needs a login says how to give one", async (t) => {
+  const { api } = await engineWith(t, { "/images/create": { error: "no basic auth credentials" } });
+  await assert.rejects(pullIfMissing(api, "example.org/box", undefined, signal), /weft login example.org/);
+});
+
+test("Docker tells an image's digest", async (t) => {
+  const digest = `sha256:${"1".repeat(64)}`;
+  const { api } = await engineWith(t, { "/distribution/box:1/json": { Descriptor: { digest } } });
+  assert.equal(await digestByDocker(api, "box:1", undefined, signal), digest);
+  await assert.rejects(digestByDocker(api, "box:2", undefined, signal), /no such image/);
+});
+
+test("Docker's own images are told from those of a registry, and a missing Docker has none", async (t) => {
+  const { socket } = await engineWith(t, {
+    "/images/built/json": { Id: "i1", RepoDigests: [] },
+    "/images/pulled/json": { Id: "i2", RepoDigests: ["pulled@sha256:1"] },
+  });
+  const images = new DockerImages(() => socket);
+  assert.deepEqual(await Promise.all(["built", "pulled", "other"].map((name) => images.find(name))), [
+    { id: "i1", isFromRegistry: false },
+    { id: "i2", isFromRegistry: true },
+    undefined,
+  ]);
+  await assert.rejects(images.save("i1", signal), /has just removed/);
+  for (const path of ["/not/there", "/dev/null"])
+    assert.equal(await new DockerImages(() => path).find("built"), undefined);
+});

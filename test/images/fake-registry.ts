@@ -1,0 +1,63 @@
+import { once } from "node:events";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { inNetnsAt } from "../../src/kernel/index.ts";
+import type { HandMadeImage } from "./hand-made-image.ts";
+
+/** A registry on loopback that serves whatever a test gives it, also what a real registry would refuse. */
+export class FakeRegistry {
+  /** The paths that were asked for. */
+  readonly asked: string[] = [];
+  /** Manifests and layers by their digests. A test may change them. */
+  readonly blobs = new Map<string, Buffer>();
+  /** `NAME:PASSWORD`, if the registry needs a login. */
+  login: string | undefined;
+  /** The digest of a blob of which only the first half is ever sent. */
+  stalled: string | undefined;
+  readonly #tags = new Map<string, string>();
+  readonly #server = createServer((request, response) => this.#answer(request, response));
+
+  /** Starts a registry, by default in this process's network namespace. */
+  static async start(netns = "/proc/thread-self/ns/net"): Promise<FakeRegistry> {
+    const registry = new FakeRegistry();
+    // Without a host, Node creates the socket at once, and so in the namespace.
+    if (netns.startsWith("/proc/thread-self")) registry.#server.listen(0, "127.0.0.1");
+    else inNetnsAt(netns, () => registry.#server.listen(0));
+    await once(registry.#server, "listening");
+    return registry;
+  }
+
+  get host(): string {
+    return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`; // a TCP address
+  }
+
+  /** Gives an image a name such as `app:1`. Returns its whole name. */
+  push(name: string, { digest, blobs }: HandMadeImage): string {
+    this.#tags.set(name, digest);
+    for (const [key, bytes] of blobs) this.blobs.set(key, bytes);
+    return `${this.host}/${name}`;
+  }
+
+  async close(): Promise<void> {
+    this.#server.closeAllConnections();
+    await once(this.#server.close(), "close");
+  }
+
+  #answer({ url = "", headers }: IncomingMessage, response: ServerResponse): void {
+    this.asked.push(url);
+    const refuse = (status: number, code: string, message: string) =>
+      response
+        .writeHead(status, { "www-authenticate": 'Basic realm="test"' })
+        .end(JSON.stringify({ errors: [{ code, message }] }));
+    if (this.login !== undefined && headers.authorization !== `Basic ${btoa(this.login)}`)
+      return void refuse(401, "UNAUTHORIZED", "authentication required");
+    const [, repository, kind, reference = ""] = /^\/v2\/(.+)\/(manifests|blobs)\/(.+)$/.exec(url) ?? [];
+    if (kind === undefined) return void response.end("{}");
+    const bytes = this.blobs.get(this.#tags.get(`${repository}:${reference}`) ?? reference);
+    if (bytes === undefined) return void refuse(404, "MANIFEST_UNKNOWN", "manifest unknown");
+    const type = kind === "blobs" ? "application/octet-stream" : JSON.parse(bytes.toString()).mediaType;
+    response.writeHead(200, { "content-type": type, "content-length": bytes.length });
+    if (reference === this.stalled) response.write(bytes.subarray(0, bytes.length / 2));
+    else response.end(bytes);
+  }
+}

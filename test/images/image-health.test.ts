@@ -1,0 +1,21 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { wholeCheck } from "../../src/containers/index.ts";
+import { ImageHealth } from "../../src/images/index.ts";
+
+test("an image's health check is read in seconds, with Docker's defaults", () => {
+  const defaults = { Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 };
+  for (const [Healthcheck, expected] of [
+    [null, undefined],
+    [{ Test: ["NONE"] }, undefined],
+    [
+      { Test: ["CMD", "check", "-q"], Interval: 0, Retries: 0 },
+      { ...defaults, Args: ["check", "-q"] },
+    ],
+    [
+      { Test: ["CMD-SHELL", "a || b"], Interval: 2e9, Timeout: 1, StartPeriod: 1e18, Retries: 5 },
+      { Args: ["/bin/sh", "-c", "a || b"], Interval: 2, Timeout: 0.01, StartPeriod: 86_400, Retries: 5 },
+    ],
+  ])
+    assert.deepEqual(wholeCheck({}, ImageHealth.parse(Healthcheck)), expected);
+});

@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { ImagePull } from "../../src/api/index.ts";
+import { systemClock } from "../../src/core/index.ts";
+import { imageTable } from "../../src/images/image-record.ts";
+import { Images, type LocalDocker } from "../../src/images/index.ts";
+import type { RegistryConfig } from "../../src/images/registries.ts";
+import { sys } from "../../src/kernel/index.ts";
+import { MemoryStore } from "../../src/store/index.ts";
+import { testJobs } from "../core/job-fixture.ts";
+import { FakeRegistry } from "./fake-registry.ts";
+
+/** A host's images with the real skopeo, on a small tmpfs, and a registry. */
+export class ImageScene {
+  readonly root = mkdtempSync(join(tmpdir(), "weft-images-"));
+  readonly records = new MemoryStore();
+  readonly registry: FakeRegistry;
+  /** The sandboxes that have each image. */
+  readonly users = new Map<string, readonly string[]>();
+  readonly config: { -readonly [Key in keyof RegistryConfig]: RegistryConfig[Key] } = {
+    "registry-mirrors": [],
+    "insecure-registries": [],
+  };
+  readonly docker: LocalDocker = {
+    find: async () => undefined,
+    save: () => assert.fail("Docker has no image"),
+  };
+  readonly signal: AbortSignal = new AbortController().signal;
+  images = this.open();
+
+  constructor(registry: FakeRegistry) {
+    this.registry = registry;
+    sys.mount("tmpfs", this.root, "tmpfs", 0, "size=64m");
+  }
+
+  /** Returns the images as the next daemon has them. */
+  open(): Images {
+    const usersOf = (id: string) => this.users.get(id) ?? [];
+    const { root, records, config, docker } = this;
+    return new Images({ root, records, config, docker, usersOf, clock: systemClock, jobs: testJobs() });
+  }
+
+  pull(Name: string, more: Partial<ImagePull> = {}, signal: AbortSignal = this.signal) {
+    return this.images.pull({ Name, IfMissing: false, ...more }, signal);
+  }
+
+  /** Returns the ids of the layers that have a folder. */
+  layers(): readonly string[] {
+    const folder = join(this.root, "images/overlay");
+    return existsSync(folder)
+      ? readdirSync(folder)
+          .filter((name) => name.length === 64)
+          .sort()
+      : [];
+  }
+
+  /** Fails unless the store has the layers of the recorded images, and nothing else. */
+  assertSwept(): void {
+    const kept = [...new Set(imageTable.list(this.records).flatMap(({ layers }) => layers))].sort();
+    const at = (path: string) => join(this.root, "images", path);
+    assert.deepEqual(this.layers(), kept);
+    assert.deepEqual(
+      ["scratch", "overlay-images"].filter((name) => existsSync(at(name))),
+      [],
+    );
+    if (!existsSync(at("overlay-layers/layers.json"))) return;
+    const listed: readonly { id: string }[] = JSON.parse(
+      readFileSync(at("overlay-layers/layers.json"), "utf8"),
+    );
+    assert.deepEqual(listed.map(({ id }) => id).sort(), kept);
+    assert.equal(readdirSync(at("overlay/l")).length, kept.length);
+    assert.equal(
+      readdirSync(at("overlay-layers")).filter((name) => name.endsWith(".gz")).length,
+      kept.length,
+    );
+  }
+}
+
+/** Runs `work` with images. Fails if the store has anything else than their layers afterwards. */
+export async function withImages(work: (scene: ImageScene) => Promise<void>): Promise<void> {
+  const scene = new ImageScene(await FakeRegistry.start());
+  try {
+    await work(scene);
+    scene.assertSwept();
+  } finally {
+    await scene.images.close();
+    await scene.registry.close();
+    sys.umount(scene.root, sys.MNT_DETACH);
+    rmSync(scene.root, { recursive: true });
+  }
+}

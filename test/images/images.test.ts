@@ -1,0 +1,266 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { hostArchitecture } from "../../src/core/index.ts";
+import { parseImageName } from "../../src/images/index.ts";
+import { until } from "../e2e/until.ts";
+import {
+  archiveOf,
+  digestOf,
+  type Entry,
+  type HandMadeImage,
+  imageOf,
+  listOf,
+  tarOf,
+} from "./hand-made-image.ts";
+import { withImages } from "./image-scene.ts";
+
+const layer = (name: string, content: string | Buffer = name): Entry[] => [{ name, content }];
+const base = layer("base");
+const blobOf = (entries: readonly Entry[]) => digestOf(gzipSync(tarOf(entries), { level: 1 }));
+
+/** Returns an archive as `docker save` writes it. */
+function savedByDocker(images: Readonly<Record<string, readonly Entry[]>>): Buffer {
+  const parts = Object.entries(images).map(([name, entries], at) => {
+    const { id, blobs } = imageOf([entries]);
+    return {
+      manifest: {
+        Config: `${at}.json`,
+        RepoTags: name === "" ? null : name.split(" "),
+        Layers: [`${at}.tar`],
+      },
+      files: [
+        { name: `${at}.json`, content: blobs.get(`sha256:${id}`) ?? "" },
+        { name: `${at}.tar`, content: tarOf(entries) },
+      ],
+    };
+  });
+  return tarOf([
+    { name: "manifest.json", content: JSON.stringify(parts.map(({ manifest }) => manifest)) },
+    ...parts.flatMap(({ files }) => files),
+  ]);
+}
+
+test("images share their layers, fetch each one once, and free it with the last image", () =>
+  withImages(async (scene) => {
+    const { registry, images } = scene;
+    const one = await scene.pull(registry.push("app:1", imageOf([base, layer("one")])));
+    await scene.pull(registry.push("app:2", imageOf([base, layer("two")])));
+    assert.equal(scene.layers().length, 3);
+    assert.equal(registry.asked.filter((path) => path.endsWith(blobOf(base))).length, 1);
+    assert.deepEqual(
+      images.layersOf(one.id).map((folder) => readdirSync(folder)),
+      [["one"], ["base"]],
+    );
+    await images.removeImage(`${registry.host}/app:1`, { force: false });
+    assert.equal(scene.layers().length, 2);
+    assert.throws(() => images.layersOf(one.id), { code: "IMAGE_NOT_FOUND" });
+  }));
+
+test("a tag leads to the image for this host, and to the digest of the whole list", () =>
+  withImages(async (scene) => {
+    const { registry, images } = scene;
+    const list = listOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
+    const name = registry.push("app:latest", list);
+    assert.equal(await images.digestOf(parseImageName(name), undefined, scene.signal), list.digest);
+    await scene.pull(`${registry.host}/app`);
+    const { Id, RepoTags, RepoDigests } = images.image(name);
+    assert.deepEqual([Id, RepoTags, RepoDigests], [list.id, [name], [`${registry.host}/app@${list.digest}`]]);
+
+    const newer = imageOf([layer("newer")]);
+    registry.push("app:latest", newer);
+    registry.asked.length = 0;
+    for (const known of [name, `${name}@${list.digest}`, list.id.slice(0, 12)])
+      assert.equal((await scene.pull(known, { IfMissing: true })).id, list.id);
+    assert.deepEqual(registry.asked, []);
+    assert.equal((await scene.pull(name)).id, newer.id);
+    assert.deepEqual(
+      images.images({ dangling: ["true"] }).map((image) => image.Id),
+      [list.id],
+    );
+  }));
+
+test("a login reaches the registry, and no file keeps it", () =>
+  withImages(async (scene) => {
+    const { registry, images, signal } = scene;
+    const name = registry.push("app:1", imageOf([base]));
+    registry.login = "ann:pass:word";
+    const Login = { Registry: registry.host, Username: "ann", Password: "pass:word" };
+    await assert.rejects(scene.pull(name), /^WeftError: cannot pull image .*: .*run weft login 127/);
+    await assert.rejects(
+      scene.pull(name, { Login: { ...Login, Registry: "example.org" } }),
+      /run weft login/,
+    );
+    await assert.rejects(images.checkLogin({ ...Login, Password: "wrong" }, signal), {
+      code: "LOGIN_REFUSED",
+    });
+    await images.checkLogin(Login, signal);
+    await scene.pull(name, { Login });
+    assert.deepEqual(readdirSync(join(scene.root, "run/images")).sort(), ["state", "storage.conf"]);
+  }));
+
+test("the images of Docker Hub come from the first mirror that has them", () =>
+  withImages(async (scene) => {
+    const image = imageOf([base]);
+    scene.registry.push("library/nginx:1.27", image);
+    scene.config["registry-mirrors"] = ["http://127.0.0.1:1", `http://${scene.registry.host}/`];
+    assert.equal((await scene.pull("nginx:1.27")).id, image.id);
+    assert.deepEqual(scene.images.image("docker.io/library/nginx:1.27").RepoTags, ["nginx:1.27"]);
+    assert.equal(await scene.images.isHomemade("nginx:1.27"), false);
+    await assert.rejects(scene.pull("localhost:1/library/nginx:1.27"), /refused/);
+  }));
+
+const otherLayers = { rootfs: { type: "layers", diff_ids: [digestOf(tarOf(base))] } };
+const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> = {
+  "fills the disk": [
+    () => imageOf([base, layer("zeros", Buffer.alloc(70 * 1024 * 1024))]),
+    /no room for it|no space left/,
+  ],
+  "has a layer with another digest": [
+    () => {
+      const image = imageOf([layer("true")]);
+      return {
+        ...image,
+        blobs: new Map(image.blobs).set(blobOf(layer("true")), gzipSync(tarOf(layer("evil")), { level: 1 })),
+      };
+    },
+    /digest|mismatch/i,
+  ],
+  "has the configuration of another image": [
+    () => imageOf([layer("evil")], {}, otherLayers),
+    /digests|does not match/,
+  ],
+  "is for Windows": [() => imageOf([base], {}, { os: "windows" }), /windows/],
+  "has no layer": [() => imageOf([]), /no files|layer/],
+  "has a wrong health check": [
+    () => imageOf([base], { Healthcheck: { Retries: -1 } }),
+    /invalid field config.Healthcheck/,
+  ],
+};
+for (const [what, [make, reason]] of Object.entries(refused))
+  test(`an image that ${what} is refused, and leaves nothing`, () =>
+    withImages(async (scene) => {
+      await assert.rejects(scene.pull(scene.registry.push("bad:1", make())), {
+        code: "IMAGE_UNAVAILABLE",
+        message: reason,
+      });
+      assert.deepEqual([scene.images.images({}), scene.layers()], [[], []]);
+    }));
+
+test("no entry of a layer leads out of the store", () =>
+  withImages(async (scene) => {
+    const outside = join(scene.root, "outside");
+    mkdirSync(outside);
+    writeFileSync(join(outside, "kept"), "mine");
+    const attacks: readonly (readonly Entry[])[] = [
+      [
+        { name: "link", symlink: outside },
+        { name: "link/kept", content: "evil" },
+      ],
+      [{ name: "../../../../outside/kept", content: "evil" }],
+      [
+        { name: "hard", hardLink: "../../../../outside/kept" },
+        { name: "hard", content: "evil" },
+      ],
+    ];
+    for (const entries of attacks)
+      await scene.pull(scene.registry.push("bad:1", imageOf([entries]))).catch(() => {}); // a refusal is as good
+    await scene.images.pruneImages({ all: true });
+    assert.deepEqual([readdirSync(outside), readFileSync(join(outside, "kept"), "utf8")], [["kept"], "mine"]);
+  }));
+
+test("a pull tells how far it is, holds up no other pull, and leaves nothing when it is aborted", () =>
+  withImages(async (scene) => {
+    const { registry } = scene;
+    const large = layer("large", randomBytes(1_000_000));
+    registry.stalled = blobOf(large);
+    const abort = new AbortController();
+    const Name = registry.push("slow:1", imageOf([base, large]));
+    const steps = new Set<string>();
+    for await (const { Step, Bytes, Error: failure } of scene.images.pullImage(
+      { Name, IfMissing: true },
+      abort.signal,
+    )) {
+      steps.add(failure ?? Step);
+      if (Bytes < 400_000 || abort.signal.aborted) continue;
+      await scene.pull(registry.push("quick:1", imageOf([layer("quick")])));
+      abort.abort(new Error("the user has left"));
+    }
+    assert.deepEqual([...steps], [`asking ${registry.host}`, "downloading", "the user has left"]);
+    assert.equal(scene.layers().length, 1);
+  }));
+
+test("a new daemon ends the pull of a dead one, and forgets the images whose layers are gone", () =>
+  withImages(async (scene) => {
+    const { registry } = scene;
+    const lost = await scene.pull(registry.push("lost:1", imageOf([layer("lost")])));
+    const large = layer("large", randomBytes(100_000));
+    registry.stalled = blobOf(large);
+    const pull = scene.pull(registry.push("slow:1", imageOf([base, large])));
+    pull.catch(() => {}); // awaited below
+    await until("the first layer is unpacked", () => scene.layers().length === 2);
+    rmSync(scene.images.layersOf(lost.id)[0] ?? "", { recursive: true });
+    // The old daemon is still here and sweeps too, so the new one only has to have begun.
+    const restored = scene.open().restore();
+    await assert.rejects(pull, /ended by SIGKILL/);
+    await restored;
+    await scene.open().restore();
+    assert.deepEqual(scene.images.images({}), []);
+  }));
+
+test("archives become images: a root folder, the images of docker save, and an OCI layout", () =>
+  withImages(async (scene) => {
+    const { images, signal } = scene;
+    const Path = join(scene.root, "odd: name");
+    writeFileSync(Path, gzipSync(tarOf(base)));
+    assert.deepEqual((await images.importImage({ Path, Name: "mine" }, signal)).RepoTags, ["mine:latest"]);
+    assert.equal(await images.isHomemade("mine"), true);
+    writeFileSync(Path, savedByDocker({ "a:1 team/a:2": layer("a"), "": layer("nameless") }));
+    assert.deepEqual(
+      (await images.loadImages({ Path }, signal)).map(({ RepoTags }) => RepoTags),
+      [["a:1", "team/a:2"], []],
+    );
+    const image = imageOf([layer("oci")]);
+    writeFileSync(Path, archiveOf(image));
+    assert.deepEqual(
+      (await images.loadImages({ Path }, signal)).map(({ Id }) => Id),
+      [image.id],
+    );
+    writeFileSync(Path, "no archive");
+    await assert.rejects(images.loadImages({ Path }, signal), /cannot load .*odd: name: /);
+    await assert.rejects(images.importImage({ Path: "/no/file", Name: "x" }, signal), /no such file/);
+    await assert.rejects(images.importImage({ Path, Name: `x@${image.digest}` }, signal), {
+      code: "INVALID_NAME",
+    });
+    const named = (pattern: string) => images.images({ reference: [pattern] }).length;
+    assert.deepEqual(["mine", "min", "m*", "a:1", "a:2", "*/a"].map(named), [1, 0, 1, 1, 0, 1]);
+  }));
+
+test("an image of the host's Docker comes before the registry, and follows a new build", () =>
+  withImages(async (scene) => {
+    let build = "first";
+    const saved: string[] = [];
+    scene.docker.find = async () => ({ id: build, isFromRegistry: false });
+    scene.docker.save = async (id) => {
+      saved.push(id);
+      return Readable.from([savedByDocker({ "": layer(id) })]);
+    };
+    const files = async () =>
+      readdirSync(scene.images.layersOf((await scene.pull("app", { IfMissing: true })).id)[0] ?? "");
+    assert.deepEqual(await Promise.all([files(), files()]), [["first"], ["first"]]);
+    build = "second";
+    assert.deepEqual(await files(), ["second"]);
+    assert.equal(await scene.images.isHomemade("app"), true);
+    scene.docker.find = async () => undefined;
+    assert.deepEqual([await files(), saved], [["second"], ["first", "second"]]);
+  }));
+
+test("a host without images has no folder for them", () =>
+  withImages(async ({ images, root }) => {
+    await images.restore();
+    assert.equal(existsSync(join(root, "images")), false);
+  }));

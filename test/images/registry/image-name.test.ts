@@ -1,0 +1,47 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fullName, parseImageName, registryOf, shortName } from "../../../src/images/index.ts";
+
+const digest = `sha256:${"0".repeat(64)}`;
+
+test("each spelling of an image has one full name and one short name", () => {
+  for (const [text, full, short = full] of [
+    ["nginx", "docker.io/library/nginx:latest", "nginx:latest"],
+    ["index.docker.io/nginx:1.27-Alpine", "docker.io/library/nginx:1.27-Alpine", "nginx:1.27-Alpine"],
+    ["team/frontend_image", "docker.io/team/frontend_image:latest", "team/frontend_image:latest"],
+    ["library/a/b", "docker.io/library/a/b:latest", "library/a/b:latest"],
+    ["localhost/app", "localhost/app:latest"],
+    ["localhost:5000", "docker.io/library/localhost:5000", "localhost:5000"],
+    ["Node1:5000/a/b:2", "node1:5000/a/b:2"],
+    ["[fd00::1]:5000/app", "[fd00::1]:5000/app:latest"],
+    [`example.org/app:1@${digest}`, `example.org/app@${digest}`],
+  ] as const)
+    assert.deepEqual([fullName(parseImageName(text)), shortName(full)], [full, short]);
+});
+
+test("a text that is no image's name is refused, so it reaches neither a path nor an option of skopeo", () => {
+  for (const text of [
+    "",
+    "Nginx",
+    "./server",
+    "/bin/sh",
+    "-x",
+    "a b",
+    "a:",
+    "a//b",
+    "a/../b",
+    "a@sha256:12",
+    "a?b",
+    "a".repeat(256),
+    "x_y.z/a",
+  ])
+    assert.throws(() => parseImageName(text), { code: "INVALID_NAME" }, text);
+});
+
+test("a registry may be written as a URL", () => {
+  assert.deepEqual(["https://index.docker.io/v1/", "http://Node1:5000/", "ghcr.io"].map(registryOf), [
+    "docker.io",
+    "node1:5000",
+    "ghcr.io",
+  ]);
+});

@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
+import { findLogin, forgetLogin, saveLogin } from "../../../src/images/index.ts";
+
+test("weft's own login comes before Docker's, and Docker's before Podman's", (t) => {
+  const HOME = mkdtempSync(join(tmpdir(), "weft-home-"));
+  t.after(() => rmSync(HOME, { recursive: true }));
+  const variables = { HOME, XDG_RUNTIME_DIR: join(HOME, "run") };
+  const write = (path: string, content: string) => {
+    mkdirSync(dirname(join(HOME, path)), { recursive: true });
+    writeFileSync(join(HOME, path), content);
+  };
+  const user = (registry = "docker.io") => findLogin(registry, variables)?.Username;
+  assert.equal(user(), undefined);
+  write("run/containers/auth.json", JSON.stringify({ auths: { "docker.io": { auth: btoa("podman:p") } } }));
+  write(
+    ".docker/config.json",
+    JSON.stringify({ credsStore: "pass", auths: { "https://index.docker.io/v1/": {} } }),
+  );
+  assert.equal(user(), "podman");
+  write(
+    ".docker/config.json",
+    JSON.stringify({ auths: { "https://index.docker.io/v1/": { auth: btoa("docker:p") } } }),
+  );
+  assert.deepEqual([user(), user("ghcr.io")], ["docker", undefined]);
+
+  const login = { Registry: "docker.io", Username: "own", Password: "a:b" };
+  assert.equal(statSync(saveLogin(login, variables)).mode & 0o777, 0o600);
+  assert.deepEqual(findLogin("docker.io", variables), login);
+  assert.deepEqual(
+    [forgetLogin("docker.io", variables), forgetLogin("docker.io", variables), user()],
+    [true, false, "docker"],
+  );
+
+  write(".docker/config.json", '{"auths": secret');
+  assert.throws(
+    user,
+    /^WeftError: \S+config.json is not valid JSON: mend it, or remove it and log in again$/,
+  );
+});

@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readlinkSync, statSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { test } from "node:test";
+import { renewBindMount } from "../../src/kernel/index.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
+
+test("a container gets the new socket in place of the old one, and keeps its other mounts", async (t) => {
+  const folder = temporaryFolder(t);
+  const at = (name: string) => join(folder, name);
+  for (const name of ["old", "new"]) {
+    const server = createServer().listen(at(name));
+    await once(server, "listening");
+    t.after(() => server.close());
+  }
+  for (const name of ["socket", "hidden"]) writeFileSync(at(name), "");
+  const script = "mount --bind old socket; mount --bind /dev/null hidden; echo ready; exec cat";
+  const container = spawn("unshare", ["--mount", "sh", "-ec", script], { cwd: folder });
+  t.after(() => container.kill());
+  await once(container.stdout, "data");
+  const pid = container.pid ?? assert.fail();
+  const inside = (name: string) => statSync(`/proc/${pid}/root${at(name)}`);
+  const place = () => [process.cwd(), readlinkSync("/proc/thread-self/ns/mnt")];
+  const before = place();
+
+  for (const name of ["socket", "hidden"]) renewBindMount(pid, at("new"), at(name));
+  assert.deepEqual(
+    [inside("socket").ino, inside("hidden").isCharacterDevice(), statSync(at("socket")).isFile(), place()],
+    [statSync(at("new")).ino, true, true, before],
+  );
+  assert.throws(() => renewBindMount(pid, at("new"), at("missing")), /ENOENT/);
+  container.kill();
+  await once(container, "exit");
+  renewBindMount(pid, at("new"), at("socket"));
+});

@@ -1,0 +1,81 @@
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { archiveOf, type HandMadeImage } from "../images/hand-made-image.ts";
+import { type RunningProgram, runProgram, startServer } from "./programs.ts";
+
+/** The one login of a {@link TestRegistry}. */
+export const registryLogin = { user: "ann", password: "secret" } as const;
+/** The same in the form of htpasswd(1), with bcrypt at its lowest cost. */
+const passwords = "ann:$2b$04$PDT8e3sK9takDLUO02avu.o9j6sk0hf91tek4OYRrdCpDS3CyAn2e\n";
+
+/** Writes `NAME.crt` and `NAME.key` for a server at an address. The certificate is its own CA. */
+export function makeCertificate(folder: string, name: string, address: string): void {
+  const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", `${name}.key`];
+  const names = ["-subj", `/CN=${name}`, "-addext", `subjectAltName=IP:${address}`];
+  execFileSync("openssl", ["req", "-x509", ...key, ...names, "-out", `${name}.crt`], {
+    cwd: folder,
+    stdio: "pipe",
+  });
+}
+
+/** Debian's docker-registry, with TLS and a login. */
+export class TestRegistry {
+  readonly folder = mkdtempSync(join(tmpdir(), "weft-registry-"));
+  /** Its address with its port. */
+  readonly host: string;
+  readonly #netns: string;
+  #server: RunningProgram | undefined;
+
+  constructor(netns: string, address: string) {
+    this.#netns = netns;
+    this.host = `${address}:5000`;
+    makeCertificate(this.folder, "registry", address);
+  }
+
+  async start(): Promise<void> {
+    const at = (name: string) => join(this.folder, name);
+    writeFileSync(at("passwords"), passwords);
+    const config = {
+      version: "0.1",
+      log: { accesslog: { disabled: true } },
+      storage: { filesystem: { rootdirectory: at("data") } },
+      auth: { htpasswd: { realm: "test", path: at("passwords") } },
+      http: { addr: this.host, tls: { certificate: at("registry.crt"), key: at("registry.key") } },
+    };
+    writeFileSync(at("config.yaml"), JSON.stringify(config));
+    this.#server = await startServer(
+      this.#netns,
+      "docker-registry",
+      ["serve", at("config.yaml")],
+      "listening on",
+    );
+  }
+
+  /** Lets skopeo, Docker and Podman trust the registry, on the host whose `/` is at `root`. */
+  trustOn(root: string): void {
+    const folder = join(root, "etc/docker/certs.d", this.host);
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, "ca.crt"), readFileSync(join(this.folder, "registry.crt")));
+  }
+
+  /** Pushes an image under a name such as `app:1`. Returns its whole name. */
+  async push(name: string, image: HandMadeImage): Promise<string> {
+    const archive = join(this.folder, "image.tar");
+    writeFileSync(archive, archiveOf(image));
+    const access = [
+      "--dest-tls-verify=false",
+      "--dest-creds",
+      `${registryLogin.user}:${registryLogin.password}`,
+    ];
+    const args = ["copy", "--quiet", ...access, `oci-archive:${archive}`, `docker://${this.host}/${name}`];
+    await runProgram(this.#netns, "skopeo", args, { limitMs: 120_000 });
+    return `${this.host}/${name}`;
+  }
+
+  async stop(): Promise<void> {
+    await this.#server?.stop();
+    rmSync(this.folder, { recursive: true });
+  }
+}

@@ -1,0 +1,165 @@
+// What stack files ask of placement and of each task: limits, reservations, platforms, placeholders and labels.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { fulfils } from "../../../src/services/manager/constraints.ts";
+import { serviceWarnings } from "../../../src/services/manager/service-warnings.ts";
+import { ServiceWorld } from "./service-world.ts";
+
+const gigabyte = 1e9;
+
+/** host1 is a small manager, and host2 a large worker. */
+async function twoMachines(): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  await world.addNode({ machine: { architecture: "arm64", memory: gigabyte, cpus: 4 } });
+  await world.addNode({
+    machine: { architecture: "amd64", memory: 3 * gigabyte, cpus: 1 },
+    labels: { zone: "A" },
+  });
+  return world;
+}
+
+const spread = (world: ServiceWorld) =>
+  world.nodes.map(({ id }) => world.running.filter(({ node }) => node === id).length);
+
+const placements: readonly (readonly [Partial<ServiceSpecInput>, tasks: readonly number[], why: string])[] = [
+  [{ MaxReplicasPerNode: 2 }, [2, 2], "is below the limit of 2 replicas per node"],
+  [{ Reservations: { Memory: gigabyte } }, [1, 3], "has 1GB of memory left to reserve"],
+  [{ Reservations: { NanoCpus: 1e9 } }, [4, 1], "has 1 CPUs left to reserve"],
+  [
+    { Reservations: { Memory: gigabyte, NanoCpus: 1e9 } },
+    [1, 1],
+    "has 1 CPUs left to reserve and has 1GB of memory left to reserve",
+  ],
+];
+for (const [fields, tasks, why] of placements)
+  test(`a task waits if no node ${why}`, async () => {
+    const world = await twoMachines();
+    await world.put({ Replicas: 6, ...fields });
+    await world.run(1000);
+    assert.deepEqual(spread(world), tasks);
+    assert.equal(
+      world.services.tasks().find(({ state }) => state === "pending")?.message,
+      `no node that takes tasks ${why}`,
+    );
+  });
+
+test("a lower limit of replicas moves tasks, and does not hold up an update that starts first", async () => {
+  const world = await twoMachines();
+  await world.put({ Replicas: 2, Constraints: ["node.role==manager"], Update: { Order: "start-first" } });
+  await world.run(1000);
+  await world.put({ MaxReplicasPerNode: 1, Constraints: [] });
+  await world.run(30_000);
+  await world.put({ ForceUpdate: 1 });
+  await world.run(30_000);
+  assert.deepEqual([spread(world), world.services.find("web").update?.state], [[1, 1], "completed"]);
+});
+
+test("constraints know platforms, under Docker's spellings", async () => {
+  const { nodes } = await twoMachines();
+  for (const [constraint, hosts] of [
+    ["node.platform.os == linux", "host1,host2"],
+    ["node.platform.OS==Windows", ""],
+    ["node.platform.arch==x86_64", "host2"],
+    ["node.platform.arch != aarch64", "host2"],
+    ["node.role == Manager", "host1"],
+    ["node.hostname==HOST1", ""], // a stranger could join with such a name
+    ["node.labels.zone==A", "host2"],
+    ["engine.labels.zone==A", ""],
+    ["engine.labels.zone!=A", "host1,host2"],
+  ] as const)
+    assert.equal(
+      nodes
+        .filter((node) => fulfils(node, [constraint]))
+        .map(({ hostname }) => hostname)
+        .join(),
+      hosts,
+      constraint,
+    );
+});
+
+test("a task gets values for its placeholders, and Docker's labels", async () => {
+  const world = await twoMachines();
+  const Env = [
+    'A={{index .Service.Labels "com.docker.stack.namespace"}}',
+    "B={{.Service.Labels.tier}}{{.Service.Labels.constructor}}",
+    "C={{ .Node.Platform.OS }}/{{.Node.Platform.Architecture}}",
+    "D={{.Level}}",
+  ];
+  const Volume = { Options: { type: "none", o: "bind", device: "/srv/{{.Node.Hostname}}" } };
+  const Command = {
+    Image: "app",
+    Env,
+    Mounts: [{ Type: "volume", Source: "data{{.Task.Slot}}", Target: "/data", Volume }],
+  };
+  const spec = ServiceSpec.parse({ Name: "app_web", Labels: { tier: "front" }, Sandbox: { Command } });
+  await world.services.deploy({ name: "app", networks: [], services: [spec], prune: false });
+  await world.run(1000);
+  const { id, name, node, service, sandbox } = world.running[0] ?? assert.fail();
+  assert.deepEqual(sandbox.Command.Env, ["A=app", "B=front", "C=linux/arm64", "D={{.Level}}"]);
+  assert.deepEqual(
+    sandbox.Command.Mounts.map((mount) => [mount.Source, mount.Volume?.Options.device]),
+    [["data1", "/srv/host1"]],
+  );
+  const labels = [
+    "stack.namespace",
+    "swarm.service.name",
+    "swarm.service.id",
+    "swarm.task.name",
+    "swarm.task.id",
+    "swarm.node.id",
+  ];
+  assert.deepEqual(
+    labels.map((key) => sandbox.Labels[`com.docker.${key}`]),
+    ["app", "app_web", service, name, id, node],
+  );
+  for (const wrong of [
+    { Env: ["A={{.Task.Number}}"] },
+    { Env: ["A={{upper .Node.ID}}"] },
+    { Mounts: [{ Type: "bind", Source: "/{{.X}}", Target: "/x" }] },
+  ])
+    await assert.rejects(
+      world.services.create(
+        ServiceSpec.parse({ Name: "bad", Sandbox: { Command: { Image: "app", ...wrong } } }),
+      ),
+      /unknown placeholder/,
+    );
+});
+
+const withMount = (Type: string, Source: string, more = {}) => ({
+  Command: { Image: "app", Mounts: [{ Type, Source, Target: "/a", ...more }] },
+});
+const data = withMount("volume", "data");
+const warnings: readonly (readonly [object, RegExp])[] = [
+  [{ Sandbox: data }, /^the data in volume data does not move with service web/],
+  [{ Sandbox: data, Constraints: ["node.platform.os==linux", "node.hostname!=host1"] }, /does not move/],
+  [{ Sandbox: data, Constraints: ["node.labels.zone == A"] }, /^$/],
+  [{ Sandbox: data, Constraints: ["node.role==manager"] }, /^$/],
+  [{ Sandbox: data, Replicas: 0 }, /^$/],
+  [{ Sandbox: data, Mode: "global" }, /^$/],
+  [{ Sandbox: withMount("volume", "") }, /^$/],
+  [{ Sandbox: withMount("volume", "data", { Volume: { Options: { type: "nfs4" } } }) }, /^$/],
+  [{ Sandbox: withMount("bind", "/var/run/docker.sock") }, /--discovery-socket/],
+  [{ Sandbox: withMount("bind", "/run/docker.sock") }, /--discovery-socket/],
+  [{ Sandbox: withMount("bind", "/run/weft/discovery/docker.sock") }, /answers only on managers/],
+  [
+    { Sandbox: withMount("bind", "/run/weft/discovery/docker.sock"), Constraints: ["node.role!=worker"] },
+    /^$/,
+  ],
+  [
+    { Sandbox: { Command: { Image: "app" }, LogConfig: { Driver: "gelf" } } },
+    /log driver gelf only on nodes with Docker/,
+  ],
+  [
+    { Sandbox: { Command: { Image: "app" }, LogConfig: { Driver: "json-file", Options: { tag: "a" } } } },
+    /^$/,
+  ],
+];
+
+test("a service is warned of what will not work as its user may expect", async () => {
+  for (const [fields, warning] of warnings) {
+    const world = await twoMachines();
+    const service = await world.services.create(ServiceSpec.parse({ Name: "web", ...fields }));
+    assert.match(serviceWarnings(world.store, service).join(), warning, JSON.stringify(fields));
+  }
+});

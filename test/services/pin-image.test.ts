@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RegistryAccess, ServiceSpec } from "../../src/api/index.ts";
+import { pinImage } from "../../src/services/pin-image.ts";
+
+const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [string, string]; // one for each digit
+const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image } } });
+
+const cases = [
+  ["app", undefined, "always", "answers", `app:latest${now}`],
+  ["host:5000/app", undefined, "always", "answers", `host:5000/app:latest${now}`],
+  ["app:1", `app:1${old}`, "always", "answers", `app:1${now}`],
+  [`app:1${old}`, undefined, "always", "answers", `app:1${old}`],
+  ["app:1", `app:1${old}`, "changed", "answers", `app:1${old}`],
+  ["app:1", "app:1", "changed", "answers", "app:1"],
+  ["app:1", `app:10${old}`, "changed", "answers", `app:1${now}`],
+  ["app:1", `app:1${old}`, "never", "answers", "app:1"],
+  [
+    "app",
+    `app:latest${old}`,
+    "always",
+    "is away",
+    `app:latest${old}`,
+    /service web keeps the digest that it has: no route$/,
+  ],
+  ["app:2", `app:1${old}`, "always", "is away", "app:2", /each node runs its own copy/],
+  ["app", "app", "always", "is away", "app", /each node runs its own copy/],
+] as const;
+
+test("a service gets the digest of its image, and keeps the one that it has while the registry is away", async () => {
+  for (const [image, former, Resolve, registry, expected, warning = /^$/] of cases) {
+    const digestOf = async () =>
+      registry === "answers" ? now.slice(1) : Promise.reject(new Error("no route"));
+    const { spec, warnings } = await pinImage(
+      specOf(image),
+      former && specOf(former),
+      RegistryAccess.parse({ Resolve }),
+      digestOf,
+    );
+    assert.equal(spec.Sandbox.Command.Image, expected);
+    assert.match(warnings.join(), warning);
+  }
+});
+
+test("a registry gets only its own login", async () => {
+  const Logins = ["docker.io", "example.org"].map((Registry) => ({
+    Registry,
+    Username: Registry,
+    Password: "",
+  }));
+  const users: unknown[] = [];
+  for (const image of ["example.org/app", "app", "example.com/app"])
+    await pinImage(specOf(image), undefined, RegistryAccess.parse({ Logins }), async (_, login) =>
+      String(users.push(login?.Username)),
+    );
+  assert.deepEqual(users, ["example.org", "docker.io", undefined]);
+});
