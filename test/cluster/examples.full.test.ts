@@ -1,0 +1,220 @@
+// The stacks in examples/, on nodes without Docker and Podman.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { until } from "../e2e/until.ts";
+import { condaFolder } from "../peers/conda.ts";
+import { nginxImage, traefikImage } from "../peers/debian-images.ts";
+import { startServer } from "../peers/programs.ts";
+import { makeCertificate } from "../peers/registry.ts";
+import { liveWithShop, withExample } from "./example-stacks.ts";
+import { clusterTests, outsideAddresses, type TestPlace } from "./test-cluster.ts";
+import { fetched, runningTasks } from "./test-services.ts";
+
+const clusterTest = clusterTests();
+
+clusterTest("the shop loses no request to an update, a new secret, a rollback and a drain", async (scene) => {
+  await liveWithShop(scene);
+  assert.equal(await scene.nodes[1].ok("volume", "ls", "-q"), "shop_data");
+});
+
+/** Starts Pebble, the ACME server of Let's Encrypt's own tests. Every name leads it to `address`. */
+async function startAcme({ netns }: TestPlace, folder: string, address: string) {
+  const at = (name: string) => join(folder, name);
+  makeCertificate(folder, "acme", outsideAddresses.ipv4);
+  const pebble = {
+    ...{
+      listenAddress: `${outsideAddresses.ipv4}:14000`,
+      managementListenAddress: "127.0.0.1:15000",
+      httpPort: 80,
+      tlsPort: 443,
+    },
+    ...{ certificate: at("acme.crt"), privateKey: at("acme.key") },
+  };
+  writeFileSync(at("pebble.json"), JSON.stringify({ pebble }));
+  const onlyDns = ["-http01", "", "-https01", "", "-tlsalpn01", "", "-defaultIPv6", ""];
+  // Without these variables, Pebble tests its clients by pauses and by random refusals.
+  const quickly = ["PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"];
+  const servers = [
+    await startServer(netns, "pebble-challtestsrv", [...onlyDns, "-defaultIPv4", address], "Starting"),
+    await startServer(
+      netns,
+      "env",
+      [...quickly, "pebble", "-config", at("pebble.json"), "-dnsserver", "127.0.0.1:8053"],
+      "directory available",
+    ),
+  ];
+  return () => Promise.all(servers.map((server) => server.stop()));
+}
+
+clusterTest(
+  "stock Traefik gets a certificate, loses no request to an update, and outlives the daemon",
+  async (scene) => {
+    const { lab, nodes, outside } = scene;
+    const [one, two] = nodes;
+    await withExample("front-door", scene, async ({ registry, folder, weft, override }) => {
+      const stopAcme = await startAcme(outside, folder, two.ipv4);
+      try {
+        override({
+          services: {
+            traefik: {
+              image: await registry.push("traefik:1", traefikImage()),
+              environment: { LEGO_CA_CERTIFICATES: "/acme" },
+              configs: ["acme"],
+            },
+            site: {
+              image: await registry.push("nginx:1", nginxImage()),
+              deploy: { update_config: { monitor: "0s" } },
+            },
+          },
+          configs: { acme: { file: "acme.crt" } },
+        });
+        const variables = {
+          EMAIL: "ann@example.org",
+          ACME_SERVER: `https://${outsideAddresses.ipv4}:14000/dir`,
+        };
+        const deploy = (DOMAIN: string) =>
+          weft(
+            [
+              "stack",
+              "deploy",
+              "-q",
+              "--with-registry-auth",
+              "--discovery-socket",
+              "-c",
+              "compose.yaml",
+              "-c",
+              "test.yaml",
+              "door",
+            ],
+            { ...variables, DOMAIN },
+          );
+        assert.doesNotMatch(await deploy("shop.example.org"), /warning/);
+
+        const root = join(folder, "root.crt");
+        const curl = ["--silent", "--show-error", "--fail", "--noproxy", "*", "--max-time", "20"];
+        writeFileSync(
+          root,
+          await outside.exec("curl", ...curl, "--insecure", "https://127.0.0.1:15000/roots/0"),
+        );
+        const get = (domain: string) =>
+          outside.exec(
+            "curl",
+            ...curl,
+            "--cacert",
+            root,
+            "--resolve",
+            `${domain}:443:${two.ipv4}`,
+            `https://${domain}/`,
+          );
+        let last = "";
+        const isServed = (domain: string) => async () => {
+          last = await get(domain).catch(String);
+          return /^[0-9a-f]{12}$/.test(last);
+        };
+        await until("the site has a certificate", isServed("shop.example.org"), () => last);
+
+        let isUpdated = false;
+        const update = weft(["service", "update", "-q", "--force", "door_site"]).finally(() => {
+          isUpdated = true;
+        });
+        const hosts = new Set<string>();
+        let requests = 0;
+        try {
+          for (; !isUpdated && requests < 10_000; requests++) hosts.add(await get("shop.example.org"));
+        } finally {
+          await update;
+        }
+        assert.ok(hosts.size > 1, [...hosts].join());
+        console.log(`${requests} requests, and none has failed`);
+
+        const before = await runningTasks(one, "door_traefik");
+        await lab.ok("kill", one.name);
+        await lab.ok("start", one.name);
+        await deploy("new.example.org");
+        await until("Traefik has heard of the new name", isServed("new.example.org"), () => last);
+        assert.deepEqual(await runningTasks(one, "door_traefik"), before);
+        await weft(["stack", "rm", "door"]);
+      } finally {
+        await stopAcme();
+      }
+    });
+  },
+);
+
+clusterTest(
+  "stock Prometheus finds nodes, services and tasks, and scrapes the tasks",
+  async ({ nodes: [one], outside }) => {
+    await one.ok("network", "create", "-d", "overlay", "watched");
+    const serve = "echo 'orders 1' > /tmp/metrics; exec httpd -f -h /tmp";
+    const create = ["service", "create", "-q", "--network", "watched", "--stop-grace-period", "0s"];
+    await one.ok(
+      ...create,
+      "--name",
+      "web",
+      "--replicas",
+      "3",
+      "--label",
+      "job=shop",
+      "--rootfs",
+      "/var/lib/rootfs",
+      "sh",
+      "-c",
+      serve,
+    );
+    const jobs = ["nodes", "services", "tasks"].map((role) => ({
+      job_name: role,
+      scrape_interval: "1s",
+      dockerswarm_sd_configs: [{ host: "unix:///var/run/docker.sock", role, refresh_interval: "1s" }],
+      relabel_configs: [{ source_labels: ["__meta_dockerswarm_service_label_job"], target_label: "team" }],
+    }));
+    await one.client.createConfig({
+      Name: "prometheus.yml",
+      Data: btoa(JSON.stringify({ scrape_configs: jobs })),
+    });
+    await one.ok(
+      ...[
+        ...create,
+        "--name",
+        "prometheus",
+        "--constraint",
+        "node.role==manager",
+        "--config",
+        "prometheus.yml",
+        "-p",
+        "9090:9090",
+      ],
+      ...[
+        "--user",
+        "nobody",
+        "--workdir",
+        "/tmp",
+        "-v",
+        "/run/weft/discovery/docker.sock:/var/run/docker.sock",
+      ],
+      ...[
+        "-v",
+        `${join(condaFolder("prometheus"), "bin/prometheus")}:/prometheus`,
+        "--rootfs",
+        "/",
+        "/prometheus",
+        "--config.file=/prometheus.yml",
+      ],
+    );
+    for (const [query, count] of [
+      ['up{job="nodes"}', 3],
+      ['up{job="services",team="shop"}', 1],
+      ['orders{job="tasks",team="shop"}', 3],
+    ] as const) {
+      let answer = "";
+      const isFound = async () => {
+        answer = await fetched(
+          outside,
+          `http://${one.ipv4}:9090/api/v1/query?query=${encodeURIComponent(`count(${query})`)}`,
+        );
+        return answer.includes(`,"${count}"]`);
+      };
+      await until(`${query} has ${count} series`, isFound, () => answer);
+    }
+  },
+);
