@@ -22,6 +22,7 @@ import { daemonTable } from "./daemon/figures.ts";
 import { dockerNetworks, dockerNetworksPart } from "./docker-networks.ts";
 import { gossipBench, gossipPart, gossipTable } from "./gossip.ts";
 import { gossipDb, gossipDbPart, gossipDbTable } from "./gossip-db.ts";
+import { images, imagesPart } from "./images.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { overlay, overlayPart } from "./overlay/overlay.ts";
@@ -44,6 +45,7 @@ const allParts = [
   overlayPart,
   dockerNetworksPart,
   podmanNetworksPart,
+  imagesPart,
   remoteEndpointsPart,
   ...serviceParts,
   portScalePart,
@@ -111,6 +113,8 @@ const engines = parts.has(dockerNetworksPart) ? await dockerNetworks(rounds) : u
 if (engines !== undefined && !values.json) for (const line of besideTable(engines)) console.log(line);
 const podman = parts.has(podmanNetworksPart) ? await podmanNetworks(rounds) : undefined;
 if (podman !== undefined && !values.json) for (const line of besideTable(podman)) console.log(line);
+const pulled = parts.has(imagesPart) ? await images(rounds) : undefined;
+if (pulled !== undefined && !values.json) for (const line of besideTable(pulled)) console.log(line);
 const remotes = parts.has(remoteEndpointsPart) ? await remoteEndpoints() : undefined;
 if (remotes !== undefined && !values.json)
   for (const line of remoteEndpointsTable(remotes)) console.log(line);
@@ -140,6 +144,7 @@ if (values.json) {
     ...(hosts && { overlay: hosts }),
     ...(engines && { dockerNetworks: engines }),
     ...(podman && { podmanNetworks: podman }),
+    ...(pulled && { images: pulled }),
     ...(remotes && { remoteEndpoints: remotes }),
     ...(services.length > 0 && { services }),
     ...(scale && { portScale: scale }),

@@ -9,7 +9,7 @@ export type Contestant = (typeof contestants)[number];
 /** One work beside others', all measured in turn in one run. */
 export interface BesideRow {
   readonly work: string;
-  readonly unit: "ms" | "µs" | "Gbit/s" | "a second";
+  readonly unit: "ms" | "µs" | "MB" | "Gbit/s" | "a second";
   /** Times are better when they are less, rates when they are more. */
   readonly better: "less" | "more";
   readonly runs: Partial<Readonly<Record<Contestant, number>>>;
@@ -40,7 +40,7 @@ export class Samples {
     return {
       work: this.#work,
       unit: this.#unit,
-      better: ["ms", "µs"].includes(this.#unit) ? "less" : "more",
+      better: ["ms", "µs", "MB"].includes(this.#unit) ? "less" : "more",
       runs: each((list) => list.length),
       median: each((list) => quantile(list, 0.5)),
     };

@@ -1,0 +1,93 @@
+import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { dirname, join } from "node:path";
+import { weftProgram } from "../test/cli/weft-program.ts";
+import { withDaemon } from "../test/e2e/daemon/test-daemon.ts";
+import { FakeRegistry } from "../test/images/fake-registry.ts";
+import { withNetns } from "../test/netns-fixture.ts";
+import { debianImage } from "../test/peers/debian-images.ts";
+import { newestDocker, newestDockerClient, versionOf } from "../test/peers/docker-releases.ts";
+import { withDockerd } from "../test/peers/dockerd.ts";
+import { ownNetns, runProgram } from "../test/peers/programs.ts";
+import type { BesideFigures } from "./peers/beside.ts";
+import { Samples } from "./peers/row.ts";
+
+/** The name of this part of the bench. */
+export const imagesPart = "images";
+
+/** A daemon that pulls and runs images. */
+interface Runner {
+  readonly who: "weft" | "dockerd";
+  /** Its command line, up to the subcommand. */
+  readonly command: readonly [string, ...string[]];
+  readonly netns: string;
+  /** Where it keeps its images. */
+  readonly folder: string;
+}
+
+/** Measures pulls, their room on the disk, and `run --rm`, beside the newest Docker. */
+export async function images(rounds: number): Promise<BesideFigures> {
+  let figures: BesideFigures = { versions: {}, rows: [] };
+  await withDaemon((daemon) =>
+    withNetns(["host"], ({ host }) =>
+      withDockerd(host.path, {}, async ({ socketPath }) => {
+        host.exec("ip", "link", "set", "lo", "up");
+        const rows = await measure(rounds * 4, [
+          {
+            who: "weft",
+            command: [process.execPath, weftProgram, "-H", daemon.socketPath],
+            netns: daemon.netns.path,
+            folder: join(daemon.root, "images"),
+          },
+          {
+            who: "dockerd",
+            command: [newestDockerClient(), "-H", `unix://${socketPath}`],
+            netns: host.path,
+            folder: join(dirname(socketPath), "data"),
+          },
+        ]);
+        const weft = await daemon.ok("version", "--format", "{{.Client.Version}}");
+        figures = { versions: { weft, dockerd: versionOf(newestDocker) }, rows };
+      }),
+    ),
+  );
+  return figures;
+}
+
+async function measure(rounds: number, runners: readonly Runner[]) {
+  const firstPull = new Samples("pull an image of Debian's packages with Python", "ms");
+  const laterPull = new Samples("pull one that differs in a layer of 1 MB", "ms");
+  const disk = new Samples("disk for ten such images", "MB");
+  const run = new Samples("run --rm of a pulled image", "ms");
+  const timeOf = async ({ command: [program, ...options] }: Runner, ...args: string[]) => {
+    const start = performance.now();
+    await runProgram(ownNetns, program, [...options, ...args], { limitMs: 120_000 });
+    return performance.now() - start;
+  };
+  const ten = Array.from({ length: 10 }, () =>
+    debianImage(["python3"], [{ name: "own", content: randomBytes(1_000_000) }], { Cmd: ["true"] }),
+  );
+  for (const runner of runners) {
+    const registry = await FakeRegistry.start(runner.netns);
+    const before = megabytesIn(runner.folder);
+    for (const [at, image] of ten.entries())
+      (at === 0 ? firstPull : laterPull).add(
+        runner.who,
+        await timeOf(runner, "pull", registry.push(`app:${at}`, image)),
+      );
+    disk.add(runner.who, megabytesIn(runner.folder) - before);
+    await timeOf(runner, "tag", `${registry.host}/app:0`, "app");
+    await registry.close();
+  }
+  for (let round = 0; round <= rounds; round++)
+    for (const runner of round % 2 === 0 ? runners : runners.toReversed()) {
+      const took = await timeOf(runner, "run", "--rm", "app");
+      if (round > 0) run.add(runner.who, took);
+    }
+  return [firstPull, laterPull, disk, run].map((samples) => samples.row());
+}
+
+function megabytesIn(folder: string): number {
+  const script = 'mkdir -p "$0"; du --summarize --one-file-system --block-size=1 "$0"';
+  return Number.parseInt(execFileSync("sh", ["-c", script, folder], { encoding: "utf8" }), 10) / 1e6;
+}
