@@ -144,7 +144,7 @@ async function imageOfEngine({ lab, nodes: [one] }: ClusterScene, { program }: T
       `tar -C /var/lib/rootfs -c . | ${program} import --change 'ENV WORD=${word}' - localhost/built`,
     );
     if (program === "podman") await shell(lab, one, "podman save localhost/built | weft image load");
-    assert.equal(await one.ok("run", "--rm", "localhost/built", "sh", "-c", "echo $WORD"), word);
+    assert.equal(await shell(lab, one, "weft run --rm localhost/built sh -c 'echo $WORD'"), word);
   }
 }
 
