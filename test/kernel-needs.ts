@@ -1,9 +1,10 @@
+import { spawnSync } from "node:child_process";
 import { featureNames, probeFeatures } from "../src/facts/index.ts";
 import { isKernelError } from "../src/kernel/index.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
-/** What a test can need of the kernel. weft itself does not probe SCTP, because the probe would load the module on every host. */
-export const needNames = [...featureNames, "SCTP"] as const;
+/** What a test can need of the kernel. weft itself probes neither SCTP nor NFS, because a probe would load their modules on every host. */
+export const needNames = [...featureNames, "SCTP", "NFS"] as const;
 
 /** One of {@link needNames}. */
 export type Need = (typeof needNames)[number];
@@ -15,8 +16,16 @@ export const IPPROTO_SCTP = 132;
 export function unmetNeeds(
   needs: readonly Need[],
 ): readonly { readonly name: Need; readonly module: string }[] {
-  const unmet = probeFeatures(needs.filter((need) => need !== "SCTP")).filter(({ available }) => !available);
-  return needs.includes("SCTP") && !hasSctp() ? [...unmet, { name: "SCTP", module: "sctp" }] : unmet;
+  const features = probeFeatures(needs.filter((need) => need !== "SCTP" && need !== "NFS"));
+  return [
+    ...features.filter(({ available }) => !available),
+    ...(needs.includes("SCTP") && !hasSctp() ? [{ name: "SCTP", module: "sctp" } as const] : []),
+    ...(needs.includes("NFS") && !hasNfs() ? [{ name: "NFS", module: "nfsd" } as const] : []),
+  ];
+}
+
+function hasNfs(): boolean {
+  return spawnSync("modprobe", ["--all", "nfsd", "nfsv4"]).status === 0;
 }
 
 function hasSctp(): boolean {
