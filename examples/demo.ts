@@ -7,6 +7,8 @@ import { Shell } from "./demo/shell.ts";
 import { buildStage, type Stage } from "./demo/stage.ts";
 
 const node = process.execPath;
+/** The words of `weft run` for this Node, on a private copy of the host's files. */
+const hostNode = ["--rootfs", "/", node];
 /** Of linux/magic.h. */
 const OVERLAYFS_SUPER_MAGIC = 0x794c7630;
 
@@ -33,23 +35,11 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
   await host.weft(["network", "create", "--ipv6", "front"]);
   await host.weft(["network", "create", "back"]);
   await host.weft(["network", "ls"]);
-  const server = [node, "web-server.js", "80", "hello from web"];
-  await host.weft([
-    "run",
-    "-d",
-    "--name",
-    "web",
-    "--network",
-    "front",
-    "-p",
-    "8000:80",
-    "--rootfs",
-    "/",
-    ...server,
-  ]);
+  const server = [...hostNode, "web-server.js", "80", "hello from web"];
+  await host.weft(["run", "-d", "--name", "web", "--network", "front", "-p", "8000:80", ...server]);
 
   say("A client on the same network finds the server by its name:");
-  const front = ["run", "--network", "front", "--rootfs", "/", node, "fetch.js", "10000"];
+  const front = ["run", "--network", "front", ...hostNode, "fetch.js", "10000"];
   const byName = await host.weft([...front, "http://web/", "http://web.front/"]);
   expect(count(byName, "hello from web") === 2, "the client does not reach web by its names");
 
@@ -69,7 +59,7 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
   say("A container on the other network reaches the server neither by name nor by address:");
   const address = await host.weft(["sandbox", "inspect", "-f", "{{.Networks.front.IPAddress}}", "web"]);
   const urls = ["http://web/", `http://${address.trim()}/`];
-  const back = ["run", "--network", "back", "--rootfs", "/", node, "fetch.js", "500", ...urls];
+  const back = ["run", "--network", "back", ...hostNode, "fetch.js", "500", ...urls];
   const denied = await host.weft(back, { status: 1 });
   expect(!denied.includes("hello") && count(denied, "failed") === 2, "the other network reaches web");
 
@@ -108,21 +98,8 @@ async function playCluster(host: Shell): Promise<void> {
   await on("node1", "network", "create", "-d", "overlay", "app");
 
   say("A client on node3 finds a web server on node1 by its name:");
-  await on(
-    "node1",
-    "run",
-    "-d",
-    "--name",
-    "web",
-    "--network",
-    "app",
-    "--rootfs",
-    "/",
-    node,
-    "-e",
-    lineServer,
-  );
-  const answer = await on("node3", "run", "--network", "app", "--rootfs", "/", node, "-e", lineClient);
+  await on("node1", "run", "-d", "--name", "web", "--network", "app", ...hostNode, "-e", lineServer);
+  const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", lineClient);
   expect(answer.includes("hello from node1"), "node3 does not reach web on node1");
 
   say("Remove the hosts:");

@@ -146,7 +146,7 @@ function assertFiles({ root, run }: TestDaemon, all: readonly Sandbox[], open: r
     containers.filter((id) => !known.has(id)),
     [],
   );
-  assert.deepEqual(entries(run), ["weft.sock"]);
+  assert.deepEqual(entries(run), ["discovery", "weft.sock"]);
 }
 
 function assertOnce(what: string, values: readonly string[]): void {
