@@ -135,7 +135,7 @@ const sampleProcess = {
   Command: "sleep 1",
 };
 
-const sampleImage: Image = {
+export const sampleImage: Image = {
   Id: id,
   RepoTags: ["nginx:1.27"],
   RepoDigests: [`nginx@sha256:${"4c".repeat(32)}`],

@@ -13,7 +13,10 @@ needsKernel("NFS");
  * of subtrees, from any port.
  */
 const startServer = `mount -t tmpfs tmpfs "$0/export"; mount -t nfsd nfsd "$0/nfsd"; cd "$0/nfsd"
-echo "-3 +4" > versions; echo "tcp 2049" > portlist; echo 10 > nfsv4gracetime; echo 1 > threads
+ip link set lo up
+echo "-3 +4" > versions
+echo 10 > nfsv4gracetime
+echo 1 > threads
 echo "nfsd 127.0.0.1 2147483647 client" > /proc/net/rpc/auth.unix.ip/channel
 echo "client $0/export 2147483647 9218 65534 65534 0" > /proc/net/rpc/nfsd.export/channel
 printf '%s\\n' "client 1 \\\\x00000000 2147483647 $0/export" > /proc/net/rpc/nfsd.fh/channel`;

@@ -28,7 +28,7 @@ type RunOptions = SandboxValues &
 /** `weft run`. */
 export function runCommand(command: Command, context: CliContext): void {
   const { environment } = context;
-  const when = new Option("--pull <when>", "Pull the image: missing (default), always or never");
+  const when = new Option("--pull <when>", "When to pull the image; by default if it is missing");
   markPlannable(command)
     .usage("[options] IMAGE [COMMAND [ARG…]]")
     .argument("<command...>", "Image and its command; with --rootfs, only the command")

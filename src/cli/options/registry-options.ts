@@ -17,7 +17,7 @@ export function addRegistryOptions(command: Command, form: "service" | "stack"):
   if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");
   const resolve = new Option(
     "--resolve-image <when>",
-    "Pin images to their digests: always (default), changed or never",
+    "When to pin images to their digests; by default always",
   );
   return command.addOption(resolve.choices(["always", "changed", "never"]));
 }
