@@ -28,3 +28,8 @@ export function discoverySocketPath(run: string): string {
 export function isDockerSocket(path: string): boolean {
   return /^(\/var)?\/run\/docker\.sock\/?$/.test(path);
 }
+
+/** Whether a path is that of a daemon's discovery socket. */
+export function isDiscoverySocket(path: string): boolean {
+  return path.endsWith(discoverySocketPath("/"));
+}

@@ -1,5 +1,6 @@
 import { mkdirSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { dirname } from "node:path";
 import { listenOnPath, type Mount, statusOf } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
@@ -19,7 +20,8 @@ export interface DiscoverySocketInit {
 
 /** How long one look at the cluster serves all requests, in ms. Traefik asks once for each service and for each task. */
 const freshMs = 1000;
-const mostConnections = 256;
+/** Each connection can hold one answer in the daemon's memory. Traefik and Prometheus have a few. */
+const mostConnections = 64;
 
 /**
  * The socket that stands in for Docker's. Its clients face the Internet, so it tells them no variables, commands, mounts or secrets, and
@@ -29,13 +31,15 @@ export class DiscoverySocket {
   readonly #init: DiscoverySocketInit;
   readonly #path: string;
   readonly #server = createServer({ requireHostHeader: false, requestTimeout: 10_000 });
+  /** The connections, the oldest first, with whether each waits for an answer. */
+  readonly #connections = new Map<Socket, boolean>();
   #removeFile = () => {};
   #last: { readonly swarm: Promise<Swarm>; until: number } | undefined;
 
   constructor(init: DiscoverySocketInit) {
     this.#init = init;
     this.#path = discoverySocketPath(init.run);
-    this.#server.maxConnections = mostConnections;
+    this.#server.on("connection", (socket) => this.#admit(socket));
     this.#server.on("request", (request, response) => void this.#answer(request, response));
   }
 
@@ -64,7 +68,23 @@ export class DiscoverySocket {
           .attempt(() => renewBindMount(pid, Source, Target));
   }
 
+  /** A new connection pushes the oldest one out, so that idle connections lock nobody out. */
+  #admit(socket: Socket): void {
+    this.#connections.set(
+      socket.once("close", () => this.#connections.delete(socket)),
+      false,
+    );
+    const [oldest] = this.#connections.keys();
+    if (oldest !== undefined && this.#connections.size > mostConnections)
+      this.#connections.delete(oldest.destroy());
+  }
+
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { socket } = request;
+    // A client that sends requests ahead and reads nothing would fill the daemon's memory with answers.
+    if (this.#connections.get(socket) !== false) return void socket.destroy();
+    this.#connections.set(socket, true);
+    response.once("finish", () => this.#connections.has(socket) && this.#connections.set(socket, false));
     const { status, body } = await answerTo(request, () => this.#swarm()).then(
       (answer) => ({ status: 200, body: answer }),
       (error: unknown) => ({ status: statusOf(error), body: { message: messageOf(error) } }),

@@ -2,8 +2,8 @@ import { existsSync, fstatSync, type Stats } from "node:fs";
 import * as sys from "./syscalls.ts";
 
 /**
- * Lets a container's bind mount at `target` show the socket that is at `source` now, if it still shows an earlier one. `pid` is a process
- * of the container. Does nothing if that has ended. Throws KernelError.
+ * Lets a container's bind mount at `target` show the socket that is at `source` now, if it still shows an earlier one. The new mount is read-only.
+ * `pid` is a process of the container. Does nothing if that has ended. Throws KernelError.
  */
 export function renewBindMount(pid: number, source: string, target: string): void {
   const descriptors: number[] = [];
@@ -22,6 +22,7 @@ export function renewBindMount(pid: number, source: string, target: string): voi
     inMountNamespace(namespace, () => {
       sys.umount(target, sys.MNT_DETACH | sys.UMOUNT_NOFOLLOW);
       sys.attachMount(copy, target);
+      sys.mount(null, target, null, sys.MS_REMOUNT | sys.MS_BIND | sys.MS_RDONLY, null);
     });
   } catch (error) {
     if (existsSync(`/proc/${pid}/root/.`)) throw error;

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { request } from "node:http";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -11,6 +13,7 @@ import { answerTo } from "../../src/discovery/routes.ts";
 import { readSwarm } from "../../src/discovery/swarm.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 import { testJobs } from "../core/job-fixture.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
 
 /** Returns a function that asks a cluster with the services `web` and `db` for a path. */
 async function twoServices() {
@@ -136,4 +139,30 @@ test("the socket is open to every user of a container, and a worker's says what 
   assert.equal(await get("/_ping"), "200 1.44 OK");
   assert.match(await get("/v1.24/version"), /^200 .*"ApiVersion":"1.44"/);
   assert.match(await get("/services"), /^403 .*give the service the constraint node.role==manager/);
+});
+
+test("no client piles answers up, or locks others out", async (t) => {
+  const { node } = (await ServiceScene.create(1)).host(1);
+  const run = temporaryFolder(t);
+  const socket = new DiscoverySocket({ run, node, clock: { monotonic: () => 0 }, jobs: testJobs() });
+  t.after(() => socket.close());
+  await socket.listen();
+  const open = async () => {
+    const client = connect(discoverySocketPath(run));
+    await once(client, "connect");
+    return client;
+  };
+  const ping = "GET /_ping HTTP/1.1\r\n\r\n";
+  const hasty = await open();
+  hasty.write(ping.repeat(2));
+  assert.equal(await text(hasty), "");
+
+  const oldest = text(await open());
+  for (let count = 0; count < 63; count++) await open();
+  const newest = await open();
+  assert.equal(await oldest, "");
+  for (const _ of ["first", "second"]) {
+    newest.write(ping);
+    assert.match(String(await once(newest, "data")), /^HTTP\/1.1 200/);
+  }
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readlinkSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, readlinkSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -31,6 +31,7 @@ test("a container gets the new socket in place of the old one, and keeps its oth
     [inside("socket").ino, inside("hidden").isCharacterDevice(), statSync(at("socket")).isFile(), place()],
     [statSync(at("new")).ino, true, true, before],
   );
+  assert.throws(() => chmodSync(`/proc/${pid}/root${at("socket")}`, 0), /EROFS/);
   assert.throws(() => renewBindMount(pid, at("new"), at("missing")), /ENOENT/);
   container.kill();
   await once(container, "exit");

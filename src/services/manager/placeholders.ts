@@ -1,7 +1,7 @@
 import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { checkHostname } from "../../cnm/index.ts";
-import { type Id, shortId, stackLabel, WeftError } from "../../core/index.ts";
+import { type Id, isDiscoverySocket, shortId, stackLabel, WeftError } from "../../core/index.ts";
 import { type ServiceRecord, type TaskRecord, taskLabel, taskName } from "../records.ts";
 
 /** A task that has got its node. */
@@ -76,6 +76,7 @@ export function filledSandbox(placed: PlacedTask): TaskSandbox {
   const Mounts = Command.Mounts.map(({ Volume, ...mount }) => ({
     ...mount,
     Source: fill(mount.Source),
+    ReadOnly: mount.ReadOnly || isDiscoverySocket(mount.Source), // or the task could change the socket's mode for all others
     ...(Volume && {
       Volume: {
         ...Volume,

@@ -1,6 +1,12 @@
 import type { Mount, ServiceSpec } from "../../api/index.ts";
 import { mtuProblemIn, nodeTable, overlayTable } from "../../cluster/index.ts";
-import { defaultFolders, discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
+import {
+  defaultFolders,
+  discoverySocketPath,
+  isDiscoverySocket,
+  isDockerSocket,
+  stackLabel,
+} from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, virtualTable } from "../records.ts";
 import { mayRunOn } from "./constraints.ts";
@@ -50,7 +56,7 @@ function blindSockets(reader: StoreReader, service: ServiceRecord): readonly str
     ];
   const mayRunOnWorker = () =>
     nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node));
-  if (!sources.some((path) => path.endsWith(discoverySocketPath("/"))) || !mayRunOnWorker()) return [];
+  if (!sources.some(isDiscoverySocket) || !mayRunOnWorker()) return [];
   return [
     `the discovery socket of service ${Name} answers only on managers: add the constraint node.role==manager`,
   ];

@@ -90,7 +90,10 @@ test("a task gets values for its placeholders, and Docker's labels", async () =>
   const Command = {
     Image: "app",
     Env,
-    Mounts: [{ Type: "volume", Source: "data{{.Task.Slot}}", Target: "/data", Volume }],
+    Mounts: [
+      { Type: "volume", Source: "data{{.Task.Slot}}", Target: "/data", Volume },
+      { Type: "bind", Source: "/run/weft/discovery/docker.sock", Target: "/socket" },
+    ],
   };
   const spec = ServiceSpec.parse({ Name: "app_web", Labels: { tier: "front" }, Sandbox: { Command } });
   await world.services.deploy({ name: "app", networks: [], services: [spec], prune: false });
@@ -98,8 +101,11 @@ test("a task gets values for its placeholders, and Docker's labels", async () =>
   const { id, name, node, service, sandbox } = world.running[0] ?? assert.fail();
   assert.deepEqual(sandbox.Command.Env, ["A=app", "B=front", "C=linux/arm64", "D={{.Level}}"]);
   assert.deepEqual(
-    sandbox.Command.Mounts.map((mount) => [mount.Source, mount.Volume?.Options.device]),
-    [["data1", "/srv/host1"]],
+    sandbox.Command.Mounts.map((mount) => [mount.Source, mount.Volume?.Options.device, mount.ReadOnly]),
+    [
+      ["data1", "/srv/host1", false],
+      ["/run/weft/discovery/docker.sock", undefined, true],
+    ],
   );
   const labels = [
     "stack.namespace",
