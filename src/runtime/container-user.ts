@@ -1,4 +1,4 @@
-import { closeSync, fstatSync, readSync } from "node:fs";
+import { closeSync, fstatSync, readFileSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
 import { isKernelError, sys } from "../kernel/index.ts";
 
@@ -22,7 +22,7 @@ const longestFile = 1024 * 1024;
 
 /**
  * Reads /etc/passwd and /etc/group below `root`. An attacker may control that folder, so symbolic links cannot lead out
- * of it, and opening a file never blocks. A missing file counts as empty. Throws INVALID_COMMAND for anything but a
+ * of it, and only a regular file is opened: to open a device can already have an effect. A missing file counts as empty. Throws INVALID_COMMAND for anything but a
  * regular file of up to 1 MiB. The OCI runtime reads these files too, and would wait for ever on a FIFO.
  */
 export function readUserFiles(root: string): UserFiles {
@@ -37,7 +37,7 @@ export function readUserFiles(root: string): UserFiles {
 function textIn(folder: number, path: string): string {
   let fd: number;
   try {
-    fd = sys.openInRoot(folder, path, sys.O_RDONLY | sys.O_NONBLOCK | sys.O_NOCTTY);
+    fd = sys.openInRoot(folder, path, sys.O_PATH);
   } catch (error) {
     if (isKernelError(error, "ENOENT", "ENOTDIR")) return "";
     throw unreadable(path, error);
@@ -45,8 +45,7 @@ function textIn(folder: number, path: string): string {
   try {
     const found = fstatSync(fd);
     if (!found.isFile() || found.size > longestFile) throw unreadable(path);
-    const bytes = Buffer.alloc(found.size);
-    return bytes.toString("utf8", 0, readSync(fd, bytes, 0, bytes.length, 0));
+    return readFileSync(`/proc/self/fd/${fd}`, "utf8");
   } finally {
     closeSync(fd);
   }

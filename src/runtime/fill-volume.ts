@@ -9,22 +9,33 @@ import { isKernelError, sys } from "../kernel/index.ts";
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
 const asFolder = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
 
+/** A file gets its name only when it is whole. */
+const partialName = "/.weft-partial";
+
 /**
  * Copies the folder `target` of a container's `root` into a volume, if the volume is empty. A mark beside the volume's folder lets the
- * next call complete a copy that has failed. Devices, sockets and FIFOs are left out. Throws the errors of the file system.
+ * next call complete a copy that has failed. No call replaces a file. Devices, sockets and FIFOs are left out. Throws the errors of the
+ * file system.
  */
 export async function fillVolume(root: string, target: string, volume: string): Promise<void> {
-  const mark = join(dirname(volume), "filling");
-  if (!existsSync(mark) && !(await isEmpty(volume))) return;
+  if (!existsSync(markOf(volume)) && !(await isEmpty(volume))) return;
   const source = openFolderIn(root, target);
-  if (source === undefined) return;
   try {
-    writeFileSync(mark, "");
-    await copyFolder(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
-    rmSync(mark);
+    writeFileSync(markOf(volume), "");
+    if (source !== undefined) await copyFolder(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
+    endFilling(volume);
   } finally {
-    sys.close(source);
+    if (source !== undefined) sys.close(source);
   }
+}
+
+/** Leaves a volume as it is from now on, also if a copy has failed. Whatever a container finds there is the user's. */
+export function endFilling(volume: string): void {
+  rmSync(markOf(volume), { force: true });
+}
+
+function markOf(volume: string): string {
+  return join(dirname(volume), "filling");
 }
 
 async function isEmpty(folder: string): Promise<boolean> {
@@ -46,29 +57,37 @@ function openFolderIn(root: string, path: string): number | undefined {
 
 function copyFolder(from: Buffer, to: Buffer): Promise<void> {
   return copyOpened(from, asFolder, to, asFolder, async (source, copy) => {
+    const partial = pathOf(copy, partialName);
+    await fs.rm(partial, { force: true });
     for (const name of await fs.readdir(pathOf(source), { encoding: "buffer" }))
-      await copyEntry(Buffer.concat([pathOf(source, "/"), name]), Buffer.concat([pathOf(copy, "/"), name]));
+      await copyEntry(
+        Buffer.concat([pathOf(source, "/"), name]),
+        Buffer.concat([pathOf(copy, "/"), name]),
+        partial,
+      );
   });
 }
 
-async function copyEntry(from: Buffer, to: Buffer): Promise<void> {
+async function copyEntry(from: Buffer, to: Buffer, partial: Buffer): Promise<void> {
   const found = await fs.lstat(from);
-  const former = await fs.lstat(to).catch(() => undefined); // only an interrupted copy has left one
-  if (former?.isDirectory() === false) await fs.unlink(to);
-  if (found.isDirectory()) {
-    if (former?.isDirectory() !== true) await fs.mkdir(to, 0o700);
-    await copyFolder(from, to);
-  } else if (found.isSymbolicLink()) {
+  const former = await fs.lstat(to).catch(() => undefined); // of an interrupted copy, or of the user
+  if (found.isDirectory() && former?.isDirectory() !== false) {
+    if (former === undefined) await fs.mkdir(to, 0o700);
+    return copyFolder(from, to);
+  }
+  if (former !== undefined) return;
+  if (found.isSymbolicLink()) {
     await fs.symlink(await fs.readlink(from, { encoding: "buffer" }), to);
     await fs.lchown(to, found.uid, found.gid);
   } else if (found.isFile()) {
     await copyOpened(
       from,
       O_RDONLY | O_NOFOLLOW | O_NONBLOCK,
-      to,
+      partial,
       O_WRONLY | O_CREAT | O_EXCL,
       (source, copy) => fs.copyFile(pathOf(source), pathOf(copy)),
     );
+    await fs.rename(partial, to);
   }
 }
 

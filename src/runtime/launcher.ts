@@ -25,7 +25,7 @@ import { findUser, readUserFiles } from "./container-user.ts";
 import { findDevices } from "./devices.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
-import { fillVolume } from "./fill-volume.ts";
+import { endFilling, fillVolume } from "./fill-volume.ts";
 import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
 import { createTimeoutMs, endMonitor, hasMonitor, startMonitor } from "./monitor.ts";
 import { type ContainerFacts, ociConfig } from "./oci-config.ts";
@@ -56,13 +56,14 @@ export type FoundContainer =
 type BindInit = Extract<MountInit, { readonly type: "bind" }>;
 type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
 
-/** Folders of the host with the data and secrets of other engines' containers. Commands see them empty. */
-const otherEngines = [
+/** Folders of the host with the data and secrets of other engines' containers, and with the logins of `weft login`. Commands see them empty. */
+const secretFolders = [
   "/var/lib/docker",
   "/var/lib/containerd",
   "/var/lib/containers",
   "/var/lib/kubelet",
   defaultLabFolder,
+  "/root/.config/weft",
 ];
 
 /** How long a monitor may keep running after its container has ended, in ms. */
@@ -241,7 +242,7 @@ export class Launcher {
     const layers = prepareLayers(folder, {
       rootfs: init.rootfs,
       cwd: init.cwd ?? "/",
-      hidden: [this.#root, ...otherEngines],
+      hidden: [this.#root, ...secretFolders],
     });
     mountRoot(layers, rootPath);
     try {
@@ -271,12 +272,14 @@ export class Launcher {
     const source = mount.source ?? own;
     if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
     try {
-      if (!noCopy) await this.#volumes.run(source, () => fillVolume(rootPath, target, source));
+      await this.#volumes.run(source, async () =>
+        noCopy ? endFilling(source) : fillVolume(rootPath, target, source),
+      );
     } catch (cause) {
       const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // Node's paths are those of descriptors
       throw new WeftError(
         "LAUNCH",
-        `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy leaves it empty`,
+        `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
         { cause },
       );
     }

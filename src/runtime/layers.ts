@@ -74,7 +74,10 @@ export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersIni
   if (rootfs !== undefined) {
     const [top, ...below] = [rootfs].flat();
     const root = { ...layerAt("/", top), ...(below.length > 0 && { below }) };
-    makeLayer(root, () => makeMountPoints(root));
+    makeLayer(root, () => {
+      makeMountPoints(root);
+      if (typeof rootfs !== "string") chmodSync(root.upper, 0o755); // skopeo gives the folder of a layer the mode 0555
+    });
     return [root];
   }
   const layers = ["/", ...furtherPoints(cwd, hidden)].map((point) => layerAt(point));
@@ -208,6 +211,8 @@ function copyOwnerAndMode(folder: string, other: string): void {
 function makeMountPoints(root: Layer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
     makeCoveringFolder(root, path);
+  // Otherwise an image could fill a volume at /dev with links, which the OCI runtime follows (CVE-2025-31133).
+  for (const path of kernelFolders) makeOpaque(join(root.upper, path));
   for (const file of mountedFiles) writeFileSync(join(root.upper, file), "");
 }
 
@@ -230,7 +235,12 @@ function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: st
 /** Hides the files of a host's folder from the command by covering it with an opaque folder. */
 function hide(layer: Layer, path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return;
-  sys.setxattr(makeCoveringFolder(layer, path), "trusted.overlay.opaque", "y");
+  makeOpaque(makeCoveringFolder(layer, path));
+}
+
+/** Lets a folder of an upper layer show nothing of the layers below. */
+function makeOpaque(folder: string): void {
+  sys.setxattr(folder, "trusted.overlay.opaque", "y");
 }
 
 /** Creates the host's folders of /run, but no files. Services expect their folder there, usually made at boot. */

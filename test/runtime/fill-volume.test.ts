@@ -55,11 +55,17 @@ fillTest("a link in the image does not lead to the host's files", async (sh, fil
 });
 
 fillTest(
-  "an interrupted copy is completed, and follows no link that another container has put in its way",
+  "an interrupted copy is completed, replaces nothing, and follows no link that another container has put in its way",
   async (sh, fill) => {
-    sh(`touch volume/filling; echo whole > root/data/half; echo wh > volume/_data/half; echo new > root/data/file
-    ln -s "$PWD/outside" volume/_data/sub; ln -s "$PWD/outside/file" volume/_data/file`);
+    sh(`touch volume/filling; echo whole > root/data/half; echo new | tee root/data/file root/data/own; cd volume/_data
+    echo mine > own; ln -s ../../outside sub; ln -s ../../outside/file file; ln -s ../../outside/file .weft-partial`);
     await fill("/data");
-    assert.equal(sh("cd volume/_data; cat half file sub/file"), "whole\nnew\nrow");
+    assert.equal(sh("cd volume/_data; cat half own; ls -A"), "whole\nmine\nfile\nhalf\nown\nsub");
   },
 );
+
+fillTest("no later image completes a copy once a container has had the volume", async (sh, fill) => {
+  sh("touch volume/filling volume/_data/own");
+  for (const target of ["/missing", "/data"]) await fill(target);
+  assert.equal(sh("ls volume/_data"), "own");
+});

@@ -165,3 +165,12 @@ suite("a root folder of the command's own", () => {
     }
   });
 });
+
+test("root can write to the top folder of an image, and nobody sees the image's own /dev", (t) => {
+  const layer = temporaryFolder(t);
+  mkdirSync(join(layer, "dev"));
+  symlinkSync("/proc/sys/kernel/core_pattern", join(layer, "dev/null"));
+  chmodSync(layer, 0o555);
+  const look = (root: string) => [lstatSync(root).mode & 0o777, readdirSync(join(root, "dev"))];
+  assert.deepEqual(see(temporaryFolder(t), { rootfs: [layer] }, look), [0o755, []]);
+});
