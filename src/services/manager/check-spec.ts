@@ -1,6 +1,6 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { checkHostname, checkName } from "../../cnm/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { deepEqual, WeftError } from "../../core/index.ts";
 import { parseImageName } from "../../images/index.ts";
 import { parseConstraint } from "./constraints.ts";
 
@@ -28,6 +28,18 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
     );
   checkCommand(spec);
   checkNetworks(spec);
+  checkVolumes(spec, previous);
+}
+
+/** The nodes have the volume already. They would refuse the new tasks when the old ones have stopped, or keep the old options in silence. */
+function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
+  for (const { Source, Volume } of spec.Sandbox.Command.Mounts) {
+    const former = previous.Sandbox.Command.Mounts.find(
+      (mount) => mount.Source === Source && mount.Volume,
+    )?.Volume;
+    if (Volume !== undefined && former !== undefined && !deepEqual(Volume.Options, former.Options))
+      refuse(`the options of volume ${Source} cannot change: give the volume another name`);
+  }
 }
 
 function refuse(why: string): never {

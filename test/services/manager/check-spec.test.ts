@@ -55,3 +55,19 @@ test("a service keeps its name and its mode", () => {
   for (const fields of [{ Name: "www" }, { Mode: "global" }] as const)
     assert.throws(() => checkSpec(spec(fields), spec({})), /cannot change/);
 });
+
+test("the options of a volume change only with its name", () => {
+  const having = (Source: string, Options?: Record<string, string>) =>
+    spec({
+      Sandbox: {
+        Command: {
+          Image,
+          Mounts: [{ Type: "volume", Source, Target: "/a", Volume: Options && { Options } }],
+        },
+      },
+    });
+  const before = having("data", { device: "/a" });
+  for (const after of [before, having("data"), having("other", { device: "/b" })]) checkSpec(after, before);
+  for (const after of [having("data", { device: "/b" }), having("data", {})])
+    assert.throws(() => checkSpec(after, before), /options of volume data cannot change/);
+});
