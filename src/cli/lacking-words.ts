@@ -92,7 +92,6 @@ const lacking: Readonly<Record<string, Advice>> = {
   "weft stop": stop,
   "weft restart": stop,
   "weft rm": {
-    "--volumes -v": "weft rm always removes a sandbox's own files, with its volumes that have no name",
     "--link -l": lacksOption,
   },
   "weft network create": {

@@ -51,7 +51,7 @@ export async function digestByDocker(
 }
 
 function withLogin(api: EngineApi, image: string, given: Login | undefined): EngineApi {
-  const login = given ?? findLogin(parseImageName(image).registry, process.env);
+  const login = given ?? findLogin(parseImageName(image), process.env);
   if (login === undefined) return api;
   const serveraddress = login.Registry === hub ? "https://index.docker.io/v1/" : login.Registry;
   const json = JSON.stringify({ username: login.Username, password: login.Password, serveraddress });

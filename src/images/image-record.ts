@@ -96,12 +96,12 @@ export const ImageConfiguration = z.object({
       z.object({
         User: Text,
         Env: Texts.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
-        Entrypoint: Texts,
+        Entrypoint: Texts.transform((words) => (words.join() === "" ? [] : words)), // [""] takes away that of the base image
         Cmd: Texts,
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,
         Volumes: Keys.transform((paths) => [...new Set(paths.map((path) => resolve("/", path)))]),
-        ExposedPorts: Keys,
+        ExposedPorts: Keys.transform((ports) => ports.filter((port) => !/^0(\/|$)/.test(port))), // Docker builds with EXPOSE 0
         Labels: z.preprocess((labels) => labels ?? {}, z.record(z.string(), z.string())),
         Healthcheck: ImageHealth,
       }),

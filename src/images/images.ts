@@ -31,8 +31,8 @@ import { unpack } from "./unpack.ts";
 
 /** The images of a Docker Engine on this host. */
 export interface LocalDocker {
-  /** Returns Docker's id of an image. Undefined if Docker lacks the image, or does not answer. */
-  find(name: string): Promise<{ readonly id: string; readonly isFromRegistry: boolean } | undefined>;
+  /** Returns Docker's id of an image, and its names with a digest. Undefined if Docker lacks the image, or does not answer. */
+  find(name: string): Promise<{ readonly id: string; readonly digests: readonly string[] } | undefined>;
   /** Returns an image as the archive of `docker save`. Throws ENGINE. */
   save(id: string, signal: AbortSignal): Promise<Readable>;
 }
@@ -188,10 +188,18 @@ export class Images implements ImageOperations {
    * the same name.
    */
   async isHomemade(text: string): Promise<boolean> {
-    if (parseImageName(text).registry !== hub) return false;
+    const { registry, repository } = parseImageName(text);
+    if (registry !== hub) return false;
     const own = lookUp(this.#init.records, text);
-    if (own !== undefined && own.dockerId === undefined) return own.names.every(isTag);
-    return (await this.#init.docker.find(text))?.isFromRegistry === false;
+    const digests =
+      own !== undefined && own.dockerId === undefined
+        ? own.names.filter((name) => !isTag(name))
+        : (await this.#init.docker.find(text))?.digests;
+    // The image may have come from another registry, and have got this name later.
+    return (
+      digests?.every((name) => !shortName(name).startsWith(`${shortName(`${registry}/${repository}`)}@`)) ===
+      true
+    );
   }
 
   async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {
@@ -208,7 +216,7 @@ export class Images implements ImageOperations {
     return naming(`load ${Path}`, () =>
       this.#changes.add(signal, async (unpacking) => {
         const loaded: (readonly [ImageRecord, readonly string[]])[] = [];
-        for (const source of await imagesIn(plainPath(Path, unpacking), unpacking))
+        for (const source of await imagesIn(Path, unpacking))
           loaded.push([await unpack(unpacking, source), source.names]);
         const images = await this.#init.records.transact((transaction) =>
           loaded.map(([image, names]) => putImage(transaction, image, names)),

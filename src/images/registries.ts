@@ -59,7 +59,7 @@ export class Registries {
       const sourceOf = (digest: string | undefined): ImageSource => ({
         reference: `docker://${fullName({ ...name, registry, digest })}`,
         isInsecure: server.startsWith("http://") || this.#isInsecure(registry),
-        login: login?.Registry === registry ? login : findLogin(registry, process.env),
+        login: login?.Registry === registry ? login : findLogin({ ...name, registry }, process.env),
       });
       const digest = name.digest ?? (await this.#digestAt(sourceOf(undefined), signal));
       return use(digest, sourceOf(digest));

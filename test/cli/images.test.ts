@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { PullProgress, RegistryAccess, StackSpec } from "../../src/api/index.ts";
+import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { type Call, sampleImage } from "../api/fake-service.ts";
+import { type Call, sampleImage, sampleWebService } from "../api/fake-service.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 import { type Use, weft } from "./cli-fixture.ts";
 
@@ -33,6 +33,7 @@ for (const [line, ...expected] of [
   ["volume prune -af --filter label=a", ["pruneVolumes", { label: ["a"] }]],
   ["secret create -l a=b key -", ["createSecret", { Name: "key", Labels: { a: "b" }, Data: hello }]],
   ["config create site -", ["createConfig", { Name: "site", Labels: {}, Data: hello }]],
+  ["rm -fv web", ["removeSandbox", "web", { force: true }]],
   ["config rm site", ["removeConfig", "site"]],
 ] satisfies (readonly [string, ...Call[]])[])
   test(`the requests of weft ${line}`, async () => {
@@ -134,6 +135,8 @@ test("a login that the registry accepts is kept for the user alone, and goes onl
 });
 
 for (const [line, why] of [
+  ["run -v a/b:/data nginx", /for a path, write .\/a\/b/],
+  ["service create --name a --secret source=a,mode=4755 nginx", /like source=NAME/],
   ["login --password-stdin", /needs --username/],
   ["login -u a -p b --password-stdin", /cannot be combined/],
   ["login -u a --password-stdin", /needs a user name and a password/],
@@ -184,4 +187,19 @@ test("stack config prints the files as one, and needs no daemon", async (t) => {
   });
   assert.match(stdout, /image: "?door:2.*\/srv:\/srv/s);
   assert.deepEqual(calls, []);
+});
+
+test("an update to the image that a service has says how to get a new build", async () => {
+  const Spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image: "mine" } } });
+  const service = { service: async () => ({ ...sampleWebService, Spec }) };
+  for (const [options, isTold] of [
+    ["--image mine", true],
+    ["--image mine --force", false],
+    ["--image other", false],
+  ] as const)
+    assert.equal(
+      /add --force/.test((await typed(`service update -d ${options} web`, { service })).stderr),
+      isTold,
+      options,
+    );
 });

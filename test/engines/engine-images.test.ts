@@ -53,8 +53,8 @@ test("Docker's own images are told from those of a registry, and a missing Docke
   });
   const images = new DockerImages(() => socket);
   assert.deepEqual(await Promise.all(["built", "pulled", "other"].map((name) => images.find(name))), [
-    { id: "i1", isFromRegistry: false },
-    { id: "i2", isFromRegistry: true },
+    { id: "i1", digests: [] },
+    { id: "i2", digests: ["pulled@sha256:1"] },
     undefined,
   ]);
   await assert.rejects(images.save("i1", signal), /has just removed/);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { wholeCheck } from "../../src/containers/index.ts";
+import { ImageConfiguration } from "../../src/images/image-record.ts";
 import { ImageHealth } from "../../src/images/index.ts";
 
 test("an image's health check is read in seconds, with Docker's defaults", () => {
@@ -18,4 +19,10 @@ test("an image's health check is read in seconds, with Docker's defaults", () =>
     ],
   ])
     assert.deepEqual(wholeCheck({}, ImageHealth.parse(Healthcheck)), expected);
+});
+
+test("an empty entry point and the port 0 mean nothing", () => {
+  const given = { Entrypoint: [""], ExposedPorts: { "0/tcp": {}, "80/tcp": {} } };
+  const { config } = ImageConfiguration.parse({ rootfs: {}, config: given });
+  assert.deepEqual([config.Entrypoint, config.ExposedPorts], [[], ["80/tcp"]]);
 });

@@ -111,6 +111,8 @@ test("the images of Docker Hub come from the first mirror that has them", () =>
     assert.equal((await scene.pull("nginx:1.27")).id, image.id);
     assert.deepEqual(scene.images.image("docker.io/library/nginx:1.27").RepoTags, ["nginx:1.27"]);
     assert.equal(await scene.images.isHomemade("nginx:1.27"), false);
+    await scene.images.tagImage("nginx:1.27", "mine");
+    assert.equal(await scene.images.isHomemade("mine"), true);
     await assert.rejects(scene.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
 
@@ -219,7 +221,7 @@ test("archives become images: a root folder, the images of docker save, and an O
     writeFileSync(Path, gzipSync(tarOf(base)));
     assert.deepEqual((await images.importImage({ Path, Name: "mine" }, signal)).RepoTags, ["mine:latest"]);
     assert.equal(await images.isHomemade("mine"), true);
-    writeFileSync(Path, savedByDocker({ "a:1 team/a:2": layer("a"), "": layer("nameless") }));
+    writeFileSync(Path, gzipSync(savedByDocker({ "a:1 team/a:2": layer("a"), "": layer("nameless") })));
     assert.deepEqual(
       (await images.loadImages({ Path }, signal)).map(({ RepoTags }) => RepoTags),
       [["a:1", "team/a:2"], []],
@@ -231,7 +233,10 @@ test("archives become images: a root folder, the images of docker save, and an O
       [image.id],
     );
     writeFileSync(Path, "no archive");
-    await assert.rejects(images.loadImages({ Path }, signal), /cannot load .*odd: name: /);
+    await assert.rejects(
+      images.loadImages({ Path }, signal),
+      /cannot load .*odd: name: it is no archive of docker save/,
+    );
     await assert.rejects(images.importImage({ Path: "/no/file", Name: "x" }, signal), /no such file/);
     await assert.rejects(images.importImage({ Path, Name: `x@${image.digest}` }, signal), {
       code: "INVALID_NAME",
@@ -244,7 +249,7 @@ test("an image of the host's Docker comes before the registry, and follows a new
   withImages(async (scene) => {
     let build = "first";
     const saved: string[] = [];
-    scene.docker.find = async () => ({ id: build, isFromRegistry: false });
+    scene.docker.find = async () => ({ id: build, digests: ["example.org/app@sha256:1"] });
     scene.docker.save = async (id) => {
       saved.push(id);
       return Readable.from([savedByDocker({ "": layer(id) })]);

@@ -37,7 +37,7 @@ export async function pull(
   Name: string,
   { IfMissing, quiet = false }: { readonly IfMissing: boolean; readonly quiet?: boolean | undefined },
 ): Promise<string> {
-  const Login = findLogin(parseImageName(Name).registry, environment.env);
+  const Login = findLogin(parseImageName(Name), environment.env);
   const progress = new Progress(environment);
   const showsBytes = environment.terminals().stderr; // a log would get a line for each number
   for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, Login, IfMissing })) {

@@ -1,4 +1,4 @@
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
 import { addFieldOptions, count, markPlannable, renamed } from "../weft-command.ts";
 
@@ -45,6 +45,7 @@ export function killCommand(command: Command, context: CliContext): void {
 /** `weft rm` and `weft sandbox rm`. */
 export function rmCommand(command: Command, context: CliContext): void {
   command.option("-f, --force", "Kill and remove running sandboxes too");
+  command.addOption(new Option("-v, --volumes").hideHelp()); // Docker's scripts ask for what weft does anyway
   changeEach(command, context, (sandbox, { force = false }: { readonly force?: boolean }) =>
     context.client.removeSandbox(sandbox, { force }),
   );

@@ -70,7 +70,7 @@ export function logoutCommand(command: Command, context: CliContext): void {
           ? `Removed the login at ${registry}\n`
           : `weft has no login at ${registry}\n`,
       );
-      if (findLogin(registry, env) !== undefined)
+      if (findLogin({ registry, repository: "" }, env) !== undefined)
         await context.printWarnings([
           `weft still uses the login of Docker or Podman: run docker logout or podman logout ${registry}`,
         ]);

@@ -215,6 +215,11 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
           { version: Version },
         );
         await context.printWarnings(Warnings);
+        const { Image } = Spec.Sandbox.Command;
+        if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
+          await context.printWarnings([
+            `service ${name} has the image ${Image} already: if the nodes have a new image with this name, add --force`,
+          ]);
       }
       await context.print(`${name}\n`);
       await waitForServices(context, [name], given);

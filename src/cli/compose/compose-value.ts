@@ -129,7 +129,9 @@ export class ComposeValue {
   /** Reads the permissions of a file. Docker prints them in decimal, and people write them in octal. */
   mode(): number | undefined {
     return this.#expect("a file's mode, such as 0440", (text) => {
-      const isDecimal = /^[1-9]\d*$/.test(text) && Number(text) <= 0o777;
+      const isQuoted = this.#node.form === "text" && this.#node.isQuoted === true;
+      // As decimal numbers, these four would let the group write.
+      const isDecimal = !isQuoted && /^(?!400|440|444|500)[1-9]\d*$/.test(text) && Number(text) <= 0o777;
       const octal = /^(?:0o)?([0-7]{1,5})$/.exec(text)?.[1];
       return isDecimal ? Number(text) : octal === undefined ? undefined : Number.parseInt(octal, 8);
     });

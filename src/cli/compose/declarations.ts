@@ -101,7 +101,9 @@ function secretOf({ stack, variables }: StackOrigin, key: string, secret: Compos
   });
   if (isExternal) return { name };
   if (given.length !== 1) secret.refuse("it needs exactly one of file, content, environment and external");
-  return { name, request: { Name: name, Labels, Data: given[0]?.()?.toString("base64") ?? "" } };
+  const Data = given[0]?.()?.toString("base64");
+  if (Data === "") secret.refuse("its data is empty");
+  return { name, request: { Name: name, Labels, Data: Data ?? "" } };
 }
 
 function identityOf(stack: string, key: string, value?: ComposeValue) {

@@ -110,6 +110,10 @@ function withAbsolutePaths(file: ComposeNode, folder: string): ComposeNode {
     ["services * env_file [] path", path],
     ["secrets * file", path],
     ["configs * file", path],
+    [
+      "volumes * driver_opts device",
+      (node: ComposeNode) => (/^[.~]/.test(textOf(node) ?? "") ? path(node) : node),
+    ],
   ] as const;
   return changes.reduce((tree, [steps, change]) => changeAt(tree, steps.split(" "), change), file);
 }

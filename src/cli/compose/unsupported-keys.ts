@@ -57,7 +57,7 @@ export function reportUnsupported(unread: readonly ComposeValue[]): void {
   );
   for (const value of values.filter((one) => !ignored.has(keyOf(one))))
     value.refuse(
-      `weft does not support this key: ${advice.get(value.path.at(-1) ?? "") ?? "check its spelling, or remove it"}`,
+      `weft does not support this key: ${advice.get(value.path.at(-1) ?? "") ?? "remove it, unless it is misspelt"}`,
     );
   for (const [key, reason] of ignored) {
     const [first, ...others] = values.filter((value) => keyOf(value) === key);

@@ -15,7 +15,9 @@ export function volumeMount(text: string, { cwd }: CliEnvironment): Mount {
     /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
   try {
     if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:ro]");
-    if (!source.includes("/") && !source.startsWith("."))
+    if (/^[^./].*\//.test(source))
+      throw new Error(`a volume's name has no slash; for a path, write ./${source}`);
+    if (!/^[./]/.test(source))
       return { Type: "volume", Source: source, Target, ...mountOptionsOf("volume", options) };
     return {
       Type: "bind",

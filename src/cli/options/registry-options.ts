@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
-import type { Login, RegistryAccess } from "../../api/index.ts";
+import type { RegistryAccess } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import { findLogin, parseImageName } from "../../images/registry/index.ts";
+import { findLogin, type ImageName, parseImageName } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 
 /** The options of commands that give services their images. */
@@ -28,10 +28,10 @@ export async function registryAccess(
   images: readonly (string | undefined)[],
   { withRegistryAuth = false, resolveImage = true }: RegistryOptions,
 ): Promise<RegistryAccess> {
-  const registries = [...new Set(images.flatMap(registriesOf))];
-  const Logins: Login[] = registries.flatMap(
-    (registry) => findLogin(registry, context.environment.env) ?? [],
-  );
+  const names = images.flatMap(namesOf);
+  const registries = [...new Set(names.map(({ registry }) => registry))];
+  const found = names.flatMap((name) => findLogin(name, context.environment.env) ?? []);
+  const Logins = [...new Map(found.map((login) => [login.Registry, login])).values()];
   if (withRegistryAuth && Logins.length === 0 && registries.length > 0)
     await context.printWarnings([
       `you have no login at ${registries.join(" or ")} for --with-registry-auth, or only in a credential helper: run weft login`,
@@ -40,9 +40,9 @@ export async function registryAccess(
   return { Logins, ShareLogins: withRegistryAuth, Resolve };
 }
 
-function registriesOf(image: string | undefined): readonly string[] {
+function namesOf(image: string | undefined): readonly ImageName[] {
   try {
-    return image === undefined ? [] : [parseImageName(image).registry];
+    return image === undefined ? [] : [parseImageName(image)];
   } catch (error) {
     if (isWeftError(error, "INVALID_NAME")) return []; // the daemon refuses it, and names the service
     throw error;

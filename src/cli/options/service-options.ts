@@ -243,7 +243,7 @@ function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]
     mode,
     ...unknown
   } = Object.fromEntries(csvFields(value).map(splitAtEquals));
-  if (source === undefined || Object.keys(unknown).length > 0 || !/^[0-7]{1,4}$/.test(mode ?? "0"))
+  if (source === undefined || Object.keys(unknown).length > 0 || !/^0?[0-7]{1,3}$/.test(mode ?? "0"))
     throw new InvalidArgumentError(
       "It should be NAME, or like source=NAME,target=FILE,uid=33,gid=33,mode=0400.",
     );

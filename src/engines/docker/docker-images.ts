@@ -19,7 +19,7 @@ export class DockerImages implements LocalDocker {
     if (!existsSync(this.#socket())) return undefined;
     const asked = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
     const image = await asked.catch(() => undefined); // a Docker that has ended leaves its socket
-    return image && { id: image.Id, isFromRegistry: (image.RepoDigests ?? []).length > 0 };
+    return image && { id: image.Id, digests: image.RepoDigests ?? [] };
   }
 
   async save(id: string, signal: AbortSignal): Promise<Readable> {

@@ -5,22 +5,41 @@ import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import type { Login } from "../../api/index.ts";
 import { WeftError } from "../../core/index.ts";
-import { registryOf } from "./image-name.ts";
+import { type ImageName, registryOf } from "./image-name.ts";
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** Returns the user's login at a registry: that of `weft login`, or else of `docker login` or `podman login`. Throws INVALID_CONFIG. */
-export function findLogin(Registry: string, variables: Variables): Login | undefined {
+/** Returns the user's login for a repository: that of `weft login`, or else of `docker login` or `podman login`. Throws INVALID_CONFIG. */
+export function findLogin(
+  { registry: Registry, repository }: Pick<ImageName, "registry" | "repository">,
+  variables: Variables,
+): Login | undefined {
   const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = variables;
   const ofPodman = XDG_RUNTIME_DIR
     ? `${XDG_RUNTIME_DIR}/containers`
     : `/run/containers/${process.geteuid?.()}`;
-  for (const file of [ownFile(variables), join(DOCKER_CONFIG, "config.json"), join(ofPodman, "auth.json")])
-    for (const [server, auth] of readLogins(file)) {
+  const files = [
+    readLogins(ownFile(variables)),
+    ...[join(DOCKER_CONFIG, "config.json"), join(ofPodman, "auth.json")].map(readOthersLogins),
+  ];
+  // Podman's logins may be for a part of a registry. The narrowest one counts. The path of a URL names no such part.
+  const partOf = (server: string) => /^[^/]+\/([^/].*?)\/*$/.exec(server)?.[1] ?? "";
+  for (const logins of files)
+    for (const [server, auth] of [...logins].sort(([a], [b]) => partOf(b).length - partOf(a).length)) {
       const [, Username, Password] = /^([^:]+):(.+)$/s.exec(Buffer.from(auth, "base64").toString()) ?? [];
-      if (registryOf(server) === Registry && Username && Password) return { Registry, Username, Password };
+      const fits = partOf(server) === "" || `${repository}/`.startsWith(`${partOf(server)}/`);
+      if (registryOf(server) === Registry && fits && Username && Password)
+        return { Registry, Username, Password };
     }
   return undefined;
+}
+
+function readOthersLogins(file: string): Map<string, string> {
+  try {
+    return readLogins(file);
+  } catch {
+    return new Map(); // another program's broken file must not stop each `weft run`. A pull that needs a login says so
+  }
 }
 
 /** Writes a login to weft's own file, which only the user can read. Returns the file's path. Throws INVALID_CONFIG. */

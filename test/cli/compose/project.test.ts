@@ -139,6 +139,17 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     0o440,
   ],
   ["configs: [{ source: a, mode: 288 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o440],
+  ["configs: [{ source: a, mode: 440 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o440],
+  [
+    "configs: [{ source: a, mode: '420' }]\nconfigs: { a: { content: b } }",
+    "Services.0.Configs.0.Mode",
+    0o420,
+  ],
+  [
+    "volumes: [a:/a]\nvolumes: { a: { driver_opts: { device: ../../../../../a } } }",
+    `${mount}.Volume.Options.device`,
+    "/a",
+  ],
   ["configs: [{ source: a, mode: 755 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o755],
 ];
 
@@ -158,6 +169,7 @@ const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: t
   ["secrets: [a]", /^a.yml:4: .*undefined secret a/],
   ["secrets: [a]\nsecrets:\n  a:\n    file: missing", /^a.yml:7: .*cannot read \/srv\/missing/],
   ["secrets: [a]\nsecrets: { a: { environment: UNSET } }", /variable UNSET is not set/],
+  ["configs: [a]\nconfigs: { a: { file: /dev/null } }", /its data is empty/],
   ["configs: [a]\nconfigs: { a: }", /exactly one of file/],
   [
     "configs: [a]\nconfigs: { a: { content: a, template_driver: golang } }",

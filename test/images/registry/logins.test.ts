@@ -13,7 +13,8 @@ test("weft's own login comes before Docker's, and Docker's before Podman's", (t)
     mkdirSync(dirname(join(HOME, path)), { recursive: true });
     writeFileSync(join(HOME, path), content);
   };
-  const user = (registry = "docker.io") => findLogin(registry, variables)?.Username;
+  const user = (registry = "docker.io", repository = "a") =>
+    findLogin({ registry, repository }, variables)?.Username;
   assert.equal(user(), undefined);
   write("run/containers/auth.json", JSON.stringify({ auths: { "docker.io": { auth: btoa("podman:p") } } }));
   write(
@@ -29,15 +30,23 @@ test("weft's own login comes before Docker's, and Docker's before Podman's", (t)
 
   const login = { Registry: "docker.io", Username: "own", Password: "a:b" };
   assert.equal(statSync(saveLogin(login, variables)).mode & 0o777, 0o600);
-  assert.deepEqual(findLogin("docker.io", variables), login);
+  assert.deepEqual(findLogin({ registry: "docker.io", repository: "a" }, variables), login);
   assert.deepEqual(
     [forgetLogin("docker.io", variables), forgetLogin("docker.io", variables), user()],
     [true, false, "docker"],
   );
 
-  write(".docker/config.json", '{"auths": secret');
-  assert.throws(
-    user,
-    /^WeftError: \S+config.json is not valid JSON: mend it, or remove it and log in again$/,
+  const teams = ["quay.io", "quay.io/a", "quay.io/a/b"].map((server) => [
+    server,
+    { auth: btoa(`${server}:p`) },
+  ]);
+  write("run/containers/auth.json", JSON.stringify({ auths: Object.fromEntries(teams) }));
+  write(".docker/config.json", "broken");
+  assert.deepEqual(
+    ["ab", "a/x", "a/b"].map((repository) => user("quay.io", repository)),
+    ["quay.io", "quay.io/a", "quay.io/a/b"],
   );
+
+  write(".config/weft/auth.json", '{"auths": secret');
+  assert.throws(user, /^WeftError: \S+auth.json is not valid JSON: mend it, or remove it and log in again$/);
 });
