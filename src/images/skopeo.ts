@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { Login } from "../api/index.ts";
-import { WeftError } from "../core/index.ts";
+import { type Clock, WeftError } from "../core/index.ts";
 import { findProgram, loggedMessage } from "../runtime/index.ts";
 
 /** One run of skopeo(1). */
@@ -71,10 +71,17 @@ export class Skopeo {
     }
   }
 
-  /** Kills the processes of skopeo that have outlived an earlier daemon. They would go on writing to the store. */
-  killOrphans(): void {
-    for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name)))
-      if (environmentOf(pid).includes(`${settingsVariable}=${this.#settings}`)) killProcess(Number(pid));
+  /** Kills the processes of skopeo that have outlived an earlier daemon, and waits for their end. They would go on writing to the store. */
+  async killOrphans(clock: Pick<Clock, "sleep">): Promise<void> {
+    const isOrphan = (pid: string) =>
+      /^\d+$/.test(pid) && environmentOf(pid).includes(`${settingsVariable}=${this.#settings}`);
+    // An orphan can start another process just before it dies.
+    for (let look = 0; look < mostLooks; look++) {
+      const orphans = readdirSync("/proc").filter(isOrphan);
+      if (orphans.length === 0) break;
+      for (const pid of orphans) killProcess(Number(pid));
+      await clock.sleep(lookAgainMs);
+    }
     rmSync(this.#memory, { recursive: true, force: true });
   }
 
@@ -103,6 +110,10 @@ export class Skopeo {
     return folder;
   }
 }
+
+/** A process that hangs in the kernel must not keep the daemon from starting. */
+const mostLooks = 200;
+const lookAgainMs = 10;
 
 /** A registry can put a whole page into skopeo's message. The cause comes last. */
 const longestReason = 350;

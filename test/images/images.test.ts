@@ -5,8 +5,11 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { hostArchitecture } from "../../src/core/index.ts";
+import { hostArchitecture, systemClock } from "../../src/core/index.ts";
 import { parseImageName } from "../../src/images/index.ts";
+import { LayerStore } from "../../src/images/layer-store.ts";
+import { Skopeo } from "../../src/images/skopeo.ts";
+import { unpack } from "../../src/images/unpack.ts";
 import { until } from "../e2e/until.ts";
 import {
   archiveOf,
@@ -202,15 +205,18 @@ test("a new daemon ends the pull of a dead one, and forgets the images whose lay
     const lost = await scene.pull(registry.push("lost:1", imageOf([layer("lost")])));
     const large = layer("large", randomBytes(100_000));
     registry.stalled = blobOf(large);
-    const pull = scene.pull(registry.push("slow:1", imageOf([base, large])));
-    pull.catch(() => {}); // awaited below
+    // Only skopeo is left of the dead daemon, so nobody sweeps when this pull fails.
+    const store = new LayerStore(join(scene.root, "images"));
+    const skopeo = new Skopeo(store.folder, join(scene.root, "run/images"));
+    const pull = unpack(
+      { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: scene.signal },
+      { reference: `docker://${registry.push("slow:1", imageOf([base, large]))}`, isInsecure: true },
+    );
+    const killed = assert.rejects(pull, /ended by SIGKILL/);
     await until("the first layer is unpacked", () => scene.layers().length === 2);
     rmSync(scene.images.layersOf(lost.id)[0] ?? "", { recursive: true });
-    // The old daemon is still here and sweeps too, so the new one only has to have begun.
-    const restored = scene.open().restore();
-    await assert.rejects(pull, /ended by SIGKILL/);
-    await restored;
     await scene.open().restore();
+    await killed;
     assert.deepEqual(scene.images.images({}), []);
   }));
 
