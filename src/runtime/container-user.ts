@@ -1,4 +1,4 @@
-import { closeSync, fstatSync, readFileSync } from "node:fs";
+import { closeSync, fstatSync, readSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
 import { isKernelError, sys } from "../kernel/index.ts";
 
@@ -22,8 +22,9 @@ const longestFile = 1024 * 1024;
 
 /**
  * Reads /etc/passwd and /etc/group below `root`. An attacker may control that folder, so symbolic links cannot lead out
- * of it, and only a regular file is opened: to open a device can already have an effect. A missing file counts as empty. Throws INVALID_COMMAND for anything but a
- * regular file of up to 1 MiB. The OCI runtime reads these files too, and would wait for ever on a FIFO.
+ * of it, and opening a file never blocks. Only a regular file is opened, because opening a device can already have an effect.
+ * A missing file counts as empty. Throws INVALID_COMMAND for anything but a regular file of up to 1 MiB. The OCI runtime reads these
+ * files too, and would wait for ever on a FIFO.
  */
 export function readUserFiles(root: string): UserFiles {
   const folder = sys.open(root, sys.O_PATH);
@@ -45,7 +46,23 @@ function textIn(folder: number, path: string): string {
   try {
     const found = fstatSync(fd);
     if (!found.isFile() || found.size > longestFile) throw unreadable(path);
-    return readFileSync(`/proc/self/fd/${fd}`, "utf8");
+    return firstBytes(fd, found.size, path).toString();
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Reads the file of an O_PATH descriptor. A container can let the file grow meanwhile, or hold a lease on it, which blocks a usual open. */
+function firstBytes(pathFd: number, length: number, path: string): Buffer {
+  let fd: number;
+  try {
+    fd = sys.open(`/proc/self/fd/${pathFd}`, sys.O_RDONLY | sys.O_NONBLOCK);
+  } catch (error) {
+    throw unreadable(path, error);
+  }
+  try {
+    const bytes = Buffer.alloc(length);
+    return bytes.subarray(0, readSync(fd, bytes, 0, length, 0));
   } finally {
     closeSync(fd);
   }
