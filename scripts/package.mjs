@@ -213,6 +213,8 @@ function addTexts(root) {
   // As in the repository, so that the pages' links work.
   for (const file of [
     "docs",
+    "examples/shop",
+    "examples/front-door",
     "systemd",
     "README.md",
     "CHANGELOG.md",
