@@ -46,6 +46,8 @@ test("Serf's and weft's agents form one cluster: members, leaves, a partition an
     // weft does not pass that message on either, so by chance it reaches no other Serf agent.
     await seen(without(serf, serf[2]), [serf[2]], "left or failed");
     await weft[2].start(serf[1].address);
+    // An agent that joins while this news still spreads can miss it, until its first exchange of the whole state a minute later.
+    await seen(without(all, serf[2]), [weft[2]], "alive");
     await serf[2].start(weft[0].address);
     await seen(all, all, "alive");
 
@@ -62,6 +64,7 @@ test("Serf's and weft's agents form one cluster: members, leaves, a partition an
     await serf[2].kill();
     await seen(without(all, weft[1], serf[2]), [serf[2]], "failed", suspicionTime);
     await weft[1].start(serf[0].address);
+    await seen(without(all, serf[2]), [weft[1]], "alive");
     await serf[2].start(serf[0].address);
     await seen(all, all, "alive");
   });
