@@ -17,7 +17,7 @@ export function renewBindMount(pid: number, source: string, target: string): voi
     const current = fstatSync(kept(sys.openInRoot(root, target, sys.O_PATH)));
     const copy = kept(sys.cloneMount(source));
     if (isSameFile(current, fstatSync(copy))) return;
-    // The container decides where its path leads. It must not get rid of another of its mounts, such as one that hides a file.
+    // The container can let `target` lead to a mount that hides a file of the host. So weft unmounts only a socket.
     if (!current.isSocket()) return;
     inMountNamespace(namespace, () => {
       sys.umount(target, sys.MNT_DETACH | sys.UMOUNT_NOFOLLOW);

@@ -29,7 +29,7 @@ export interface Layer {
 
 /** The input of {@link prepareLayers}. */
 export interface LayersInit {
-  /** The command's `/` is a copy of this folder, or of these layers; of the host's `/` when not given. */
+  /** The folder, or the image's layers, of which the command's `/` is a copy. Default: the host's `/`. */
   readonly rootfs?: string | readonly string[] | undefined;
   /** The working directory. Without `rootfs`, it contains the host's files. */
   readonly cwd: string;
