@@ -50,18 +50,7 @@ async function cutNode(lab: TestLab): Promise<Recovery> {
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
   if (one === undefined || two === undefined) throw new Error("the lab has too few nodes");
   for (const { name } of lab.nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
-  const command = [
-    "--rootfs",
-    "/var/lib/rootfs",
-    "nc",
-    "-ll",
-    "-p",
-    "80",
-    "-e",
-    "sh",
-    "-c",
-    "read x; hostname",
-  ];
+  const command = [..."--rootfs /var/lib/rootfs nc -ll -p 80 -e sh -c".split(" "), "read x; hostname"];
   await one.ok("service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", ...command);
   const outside = placeAt("outside", join(lab.folder, "run/netns/switch"));
   const request = ({ ipv4 }: TestNode) =>

@@ -28,6 +28,7 @@ import {
 } from "./container-request.ts";
 import { imageWarnings, withImage } from "./image-defaults.ts";
 import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
+import { restoreContainers } from "./restore-containers.ts";
 
 /** The parts of a daemon that {@link ContainerManager} uses. */
 export interface ContainerManagerInit {
@@ -298,23 +299,17 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Restores the containers of an earlier daemon. Follows running commands, and restarts or closes the others. */
-  async restore(): Promise<void> {
-    const { registry } = this.#init;
-    const left = this.#openSandboxes.restore();
-    for (const record of [...registry.all()])
-      await this.#attempt(`restore sandbox ${record.name}`, () =>
-        this.#lock.run(record.id, () => this.#restoreOne(record)),
-      );
-    // A crash interrupted the creation or removal of the sandboxes that are left.
-    for (const sandbox of left)
-      await this.#attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
-    for (const { endpoint, network } of this.#networks.unjoined())
-      await this.#attempt(`remove endpoint ${endpoint.record().name} of network ${network}`, () =>
-        endpoint.delete(),
-      );
-    await this.#attempt("remove the remains of unknown containers", () =>
-      this.#init.runner.removeOthers((id) => registry.get(id) !== undefined),
-    );
+  restore(): Promise<void> {
+    const { registry, runner, onError } = this.#init;
+    return restoreContainers({
+      registry,
+      runner,
+      onError,
+      openSandboxes: this.#openSandboxes,
+      networks: this.#networks,
+      commands: this.#commands,
+      lock: this.#lock,
+    });
   }
 
   /**
@@ -362,36 +357,6 @@ export class ContainerManager implements ContainerOperations {
       this.#drafts.delete(draft.id);
       await this.#commands.removeFiles(draft);
       throw error;
-    }
-  }
-
-  async #restoreOne(record: ContainerRecord): Promise<void> {
-    const { name } = record;
-    await this.#attempt(`disconnect sandbox ${name}`, () => this.#networks.removeUnrecorded(record));
-    if (record.process !== undefined) {
-      const found = await this.#init.runner.find(record.id, record.process.identity);
-      if (found.state === "running") return this.#commands.follow(record, found.container);
-      if (found.state === "ended") return this.#commands.ended(record, found.status);
-      return this.#commands.start(record);
-    }
-    await this.#init.runner.clear(record.id); // an earlier daemon may have died while it created the container
-    if (record.restarting === true) return this.#commands.restartAfter(record.id, 0);
-    if (record.config.Command === undefined) {
-      // The controller has deleted the sandboxes whose existing namespace is gone.
-      if (record.config.Netns !== "" && this.#openSandboxes.get(record.id) === undefined)
-        return this.#commands.drop(record);
-      await this.#openSandboxes.open(record);
-      return;
-    }
-    await this.#commands.save(record.id);
-  }
-
-  /** Runs one step of the restoration. An error does not prevent the other steps. */
-  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
-    try {
-      await work();
-    } catch (error) {
-      this.#init.onError(what, error);
     }
   }
 

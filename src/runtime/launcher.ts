@@ -1,13 +1,11 @@
 import { execFile } from "node:child_process";
-import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import {
   type Clock,
   ConcurrencyLimit,
-  defaultLabFolder,
   type Id,
   isId,
   KeyedLock,
@@ -17,24 +15,19 @@ import {
   systemRandom,
   WeftError,
 } from "../core/index.ts";
-import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
-import { CommandStreams, endInput } from "./command-streams.ts";
+import { CommandStreams } from "./command-streams.ts";
 import { type Container, OciContainer } from "./container.ts";
-import type { ContainerInit, MountInit } from "./container-init.ts";
-import { findUser, readUserFiles } from "./container-user.ts";
-import { findDevices } from "./devices.ts";
+import type { ContainerInit } from "./container-init.ts";
+import { createContainer } from "./create-container.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
-import { endFilling, fillVolume } from "./fill-volume.ts";
-import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
-import { createTimeoutMs, endMonitor, hasMonitor, startMonitor } from "./monitor.ts";
-import { type ContainerFacts, ociConfig } from "./oci-config.ts";
+import { unmountFurtherLayers, unmountRoot } from "./layers.ts";
+import { createTimeoutMs, endMonitor, hasMonitor } from "./monitor.ts";
 import { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
-import { findProgram, findPrograms, type Programs } from "./programs.ts";
+import { findPrograms, type Programs } from "./programs.ts";
 import { removeTree } from "./remove-tree.ts";
 import { startCommand } from "./start-command.ts";
 import { startError } from "./start-error.ts";
-import { entersUserNamespace } from "./user-namespace.ts";
 
 const run = promisify(execFile);
 
@@ -52,19 +45,6 @@ export type FoundContainer =
   | { readonly state: "ended"; readonly status: number | null }
   /** weft died before it started the command. Nothing of the container runs. */
   | { readonly state: "never started" };
-
-type BindInit = Extract<MountInit, { readonly type: "bind" }>;
-type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
-
-/** Folders of the host with the data and secrets of other engines' containers, and with the logins of `weft login`. Commands see them empty. */
-const secretFolders = [
-  "/var/lib/docker",
-  "/var/lib/containerd",
-  "/var/lib/containers",
-  "/var/lib/kubelet",
-  defaultLabFolder,
-  "/root/.config/weft",
-];
 
 /** How long a monitor may keep running after its container has ended, in ms. */
 const monitorTimeoutMs = 1000;
@@ -231,99 +211,18 @@ export class Launcher {
     rmSync(this.exitFile(id), { force: true });
     rmSync(join(folder, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
     writeFileSync(this.#mark(id), "");
-    const rootPath = join(folder, "root");
-    const initProgram = init.init === true ? findInit() : undefined;
-    if (
-      typeof init.rootfs === "string" &&
-      statSync(init.rootfs, { throwIfNoEntry: false })?.isDirectory() !== true
-    )
-      throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
-    for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
-    const layers = prepareLayers(folder, {
-      rootfs: init.rootfs,
-      cwd: init.cwd ?? "/",
-      hidden: [this.#root, ...secretFolders],
-    });
-    mountRoot(layers, rootPath);
-    try {
-      const user = findUser(init.user ?? "", readUserFiles(rootPath));
-      const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
-      const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices };
-      const mounts: MountInit[] = [];
-      for (const mount of init.mounts ?? [])
-        mounts.push(mount.type === "volume" ? await this.#prepareVolume(folder, rootPath, mount) : mount);
-      return await (entersUserNamespace(init, init.sandbox.info())
-        ? this.#launchInUserNamespace(id, { ...init, mounts }, facts, programs)
-        : this.#launch(id, { ...init, mounts }, facts, programs));
-    } finally {
-      unmountRoot(rootPath);
-    }
-  }
-
-  /** Returns a volume's mount with its folder. An empty volume has got the files that the container has at its place. */
-  async #prepareVolume(folder: string, rootPath: string, mount: VolumeInit): Promise<VolumeInit> {
-    const { target, noCopy = false } = mount;
-    const own = join(
-      folder,
-      "volumes",
-      createHash("sha256").update(target).digest("hex").slice(0, 16),
-      "_data",
-    );
-    const source = mount.source ?? own;
-    if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
-    try {
-      await this.#volumes.run(source, async () =>
-        noCopy ? endFilling(source) : fillVolume(rootPath, target, source),
-      );
-    } catch (cause) {
-      const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // Node's paths are those of descriptors
-      throw new WeftError(
-        "LAUNCH",
-        `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
-        { cause },
-      );
-    }
-    return { ...mount, source };
-  }
-
-  /** Has the OCI runtime create a container. Returns the pid of its first process. */
-  #launch(id: Id, init: ContainerInit, facts: ContainerFacts, programs: Programs): Promise<number> {
-    const folder = this.folderOf(id);
-    writeFileSync(join(folder, "config.json"), JSON.stringify(ociConfig(init, facts)), { mode: 0o600 });
-    return startMonitor({
-      id,
-      init,
-      programs,
-      folder,
-      runtimeOptions: this.#runtimeOptions(),
-      exitFolder: join(this.#run, "exits"),
-      clock: this.#clock,
-    });
-  }
-
-  async #launchInUserNamespace(
-    id: Id,
-    init: ContainerInit,
-    facts: ContainerFacts,
-    programs: Programs,
-  ): Promise<number> {
-    // A command without input gets an ended pipe. Through a descriptor of /dev/null, it could change the host's file.
-    const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
-    const owner = openOwnerOfNetns(init.sandbox.key);
-    try {
-      mountFurtherLayers(facts.layers);
-      const pid = await this.#launch(
+    return createContainer(
+      {
         id,
-        hasNoInput ? { ...init, input: "attached" } : init,
-        { ...facts, userNamespace: `/proc/${process.pid}/fd/${owner}` },
+        init,
         programs,
-      );
-      if (hasNoInput) endInput(join(this.folderOf(id), "attach"));
-      return pid;
-    } finally {
-      closeFd(owner);
-      unmountFurtherLayers(this.folderOf(id));
-    }
+        folder,
+        runtimeOptions: this.#runtimeOptions(),
+        exitFolder: join(this.#run, "exits"),
+        clock: this.#clock,
+      },
+      { root: this.#root, volumeLock: this.#volumes },
+    );
   }
 
   #follow(id: Id, process: ProcessIdentity, hasBegun: boolean): Container {
@@ -412,26 +311,6 @@ export class Launcher {
       throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));
     }
   }
-}
-
-/** Checks that the source of a bind mount exists, or creates it if `createSource` is set. Throws INVALID_OPTION. */
-function ensureSource({ source, createSource = false }: BindInit): void {
-  if (existsSync(source)) return;
-  if (!createSource)
-    throw new WeftError("INVALID_OPTION", `invalid mount config: bind source path does not exist: ${source}`);
-  mkdirSync(source, { recursive: true });
-}
-
-/** Finds a small init program. All candidates are static, so they run in any root. Throws RUNTIME_MISSING. */
-function findInit(): string {
-  const found = ["tini-static", "catatonit", "docker-init"]
-    .map(findProgram)
-    .find((path) => path !== undefined);
-  if (found !== undefined) return found;
-  throw new WeftError(
-    "RUNTIME_MISSING",
-    "--init needs tini or catatonit: install one of them, on Debian by `apt-get install tini`",
-  );
 }
 
 function entriesOf(folder: string): readonly string[] {

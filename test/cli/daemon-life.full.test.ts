@@ -50,21 +50,7 @@ test("down --purge leaves nothing on the host, with and without a running daemon
     for (const downFirst of [false, true]) {
       assert.deepEqual(await weft("up", ...folders, "--netns", host.path), nothing);
       assert.equal(
-        (
-          await weft(
-            "run",
-            "-d",
-            "--name",
-            "hello",
-            "-p",
-            "8080:80",
-            "--rootfs",
-            "/",
-            "busybox",
-            "sleep",
-            "600",
-          )
-        ).status,
+        (await weft(..."run -d --name hello -p 8080:80 --rootfs / busybox sleep 600".split(" "))).status,
         0,
       );
       if (downFirst) assert.deepEqual(await weft("down", ...folders), nothing);

@@ -150,16 +150,7 @@ clusterTest(
     const create = ["service", "create", "-q", "--network", "watched", "--stop-grace-period", "0s"];
     await one.ok(
       ...create,
-      "--name",
-      "web",
-      "--replicas",
-      "3",
-      "--label",
-      "job=shop",
-      "--rootfs",
-      "/var/lib/rootfs",
-      "sh",
-      "-c",
+      ..."--name web --replicas 3 --label job=shop --rootfs /var/lib/rootfs sh -c".split(" "),
       serve,
     );
     const jobs = ["nodes", "services", "tasks"].map((role) => ({
@@ -195,10 +186,7 @@ clusterTest(
       ...[
         "-v",
         `${join(condaFolder("prometheus"), "bin/prometheus")}:/prometheus`,
-        "--rootfs",
-        "/",
-        "/prometheus",
-        "--config.file=/prometheus.yml",
+        ..."--rootfs / /prometheus --config.file=/prometheus.yml".split(" "),
       ],
     );
     for (const [query, count] of [

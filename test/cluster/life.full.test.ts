@@ -127,18 +127,7 @@ clusterTest("a node that died is hidden, and can be removed", async ({ nodes }) 
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
   const agent = await stays.agent;
-  await three.ok(
-    "run",
-    "-d",
-    "--name",
-    "dies",
-    "--network",
-    "app",
-    "--rootfs",
-    "/var/lib/rootfs",
-    "sleep",
-    "100000",
-  );
+  await three.ok(..."run -d --name dies --network app --rootfs /var/lib/rootfs sleep 100000".split(" "));
   const isFound = async () => (await agent.name("dies")).data.length > 0;
   await until("its name is found", isFound);
   process.kill(three.pid, "SIGKILL"); // ends everything on the node

@@ -93,17 +93,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
 
   // Each host has an address of its own, so three of the six are left for containers.
   const last = await Promise.all([one, two, three].map((node) => node.run("last", "--network", "app")));
-  const another = [
-    "run",
-    "-d",
-    "--name",
-    "another",
-    "--network",
-    "app",
-    "--rootfs",
-    "/var/lib/rootfs",
-    "true",
-  ];
+  const another = [..."run -d --name another --network app --rootfs /var/lib/rootfs true".split(" ")];
   assert.match(await two.refusal(...another), /no available IPv4 addresses/);
   assert.deepEqual(
     (await two.client.sandboxes({ all: true })).map(({ Name }) => Name),

@@ -32,10 +32,7 @@ test("a lab's nodes run containers, reach each other unless they are cut, and su
     // The guest's root is an overlay already, and the kernel supports only one more level for the nodes.
     for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.folder, "nodes", name));
     const weftRun = (...options: readonly string[]) => [
-      "weft",
-      "run",
-      "--rootfs",
-      "/var/lib/rootfs",
+      ..."weft run --rootfs /var/lib/rootfs".split(" "),
       ...options,
     ];
     await lab.ok(

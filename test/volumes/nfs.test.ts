@@ -30,17 +30,7 @@ test("a volume on an NFS server that is known by its name keeps a container's fi
     try {
       const options = ["type=nfs", "o=addr=localhost,nfsvers=4,soft", "device=:/"];
       await daemon.ok("volume", "create", ...options.flatMap((option) => ["-o", option]), "shared");
-      await daemon.ok(
-        "run",
-        "--rm",
-        "-v",
-        "shared:/data",
-        "--rootfs",
-        "/",
-        "sh",
-        "-c",
-        "echo hello > /data/file",
-      );
+      await daemon.ok(..."run --rm -v shared:/data --rootfs / sh -c".split(" "), "echo hello > /data/file");
       await daemon.ok("volume", "rm", "shared");
       assert.equal(readFileSync(join(folder, "export/file"), "utf8"), "hello\n");
     } finally {

@@ -49,10 +49,7 @@ suite("addresses", () => {
           "--network",
           "net",
           ...options,
-          "--rootfs",
-          "/",
-          "sleep",
-          "1000",
+          ..."--rootfs / sleep 1000".split(" "),
         );
       const addressOf = async (name: string) => (await daemon.client.sandbox(name)).Networks.net?.IPAddress;
       await run("fixed", "--ip", "10.9.0.2");

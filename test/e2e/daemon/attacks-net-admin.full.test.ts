@@ -94,11 +94,7 @@ suite("a container with NET_ADMIN", () => {
         "run",
         "--rm",
         ...netAdmin,
-        "--cap-add",
-        "MKNOD",
-        "--rootfs",
-        "/",
-        "true",
+        ..."--cap-add MKNOD --rootfs / true".split(" "),
       );
       assert.match(stderr, /MKNOD will have no effect/);
     }));

@@ -38,19 +38,7 @@ suite("the care of a host", () => {
         const config = join(daemon.folder, "config.json");
         writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
         await daemon.start("--config", config);
-        await daemon.ok(
-          "run",
-          "-d",
-          "--name",
-          "web",
-          "-p",
-          "8080:80",
-          "--rootfs",
-          "/",
-          "busybox",
-          "sleep",
-          "1000",
-        );
+        await daemon.ok(..."run -d --name web -p 8080:80 --rootfs / busybox sleep 1000".split(" "));
         assert.equal(await daemon.ok("drift"), "");
         const rules = daemon.netns.exec("nft", "list", "ruleset");
         daemon.netns.exec("nft", "flush", "ruleset");
@@ -77,19 +65,7 @@ suite("the care of a host", () => {
     withDaemon(async (daemon) => {
       const backup = join(daemon.folder, "backup");
       await daemon.ok("network", "create", "before");
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "web",
-        "--network",
-        "before",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000",
-      );
+      await daemon.ok(..."run -d --name web --network before --rootfs / busybox sleep 1000".split(" "));
       await daemon.ok("store", "backup", backup);
       await daemon.ok("network", "create", "after");
       const checked = JSON.parse(await daemon.ok("store", "check", ...daemon.folders, "--format", "json"));

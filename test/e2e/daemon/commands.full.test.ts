@@ -36,12 +36,7 @@ suite("commands by the command line", () => {
   test("logs, wait, stop, kill, restart, attach, a terminal in the background, and --rm", () =>
     withDaemon(async (daemon) => {
       await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "talker",
-        "--rootfs",
-        "/",
+        ..."run -d --name talker --rootfs /".split(" "),
         ...shell("echo one; echo two >&2; sleep 1000"),
       );
       await until(
@@ -65,12 +60,7 @@ suite("commands by the command line", () => {
       await daemon.ok("rm", "talker");
 
       await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "ticker",
-        "--rootfs",
-        "/",
+        ..."run -d --name ticker --rootfs /".split(" "),
         ...shell("while sleep 0.1; do echo tick; done"),
       );
       const attached = daemon.open("attach", "--no-stdin", "ticker");
@@ -92,32 +82,13 @@ suite("commands by the command line", () => {
   test("a command is restarted as often as its policy says", () =>
     withDaemon(async (daemon) => {
       await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "flaky",
-        "--restart",
-        "on-failure:2",
-        "--rootfs",
-        "/",
+        ..."run -d --name flaky --restart on-failure:2 --rootfs /".split(" "),
         ...shell("echo x; exit 1"),
       );
       assert.equal(await daemon.ok("wait", "flaky"), "1");
       assert.equal((await stateOf(daemon, "flaky")).RestartCount, 2);
       assert.equal(await daemon.ok("logs", "flaky"), "x\nx\nx");
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "lasting",
-        "--restart",
-        "always",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000",
-      );
+      await daemon.ok(..."run -d --name lasting --restart always --rootfs / busybox sleep 1000".split(" "));
       const { Pid } = await stateOf(daemon, "lasting");
       process.kill(Pid, "SIGKILL");
       await until("the command runs again", async () => {

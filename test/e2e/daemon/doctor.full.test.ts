@@ -43,19 +43,7 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
       writeFileSync(config, JSON.stringify({ dns: [outsideAddresses.ipv4] }));
       await daemon.start("--config", config);
       await daemon.ok("network", "create", "front");
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "web",
-        "--network",
-        "front",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000000",
-      );
+      await daemon.ok(..."run -d --name web --network front --rootfs / busybox sleep 1000000".split(" "));
       assert.deepEqual(await complaints(daemon), []);
 
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "0");

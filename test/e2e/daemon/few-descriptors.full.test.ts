@@ -9,34 +9,12 @@ const most = 256;
 
 test("a request that needs too many descriptors is refused with a message, leaves nothing behind, and harms nobody", () =>
   withDaemon(async (daemon) => {
-    await daemon.ok(
-      "run",
-      "-d",
-      "--name",
-      "before",
-      "-p",
-      "19999:80",
-      "--rootfs",
-      "/",
-      "busybox",
-      "sleep",
-      "1000",
-    );
+    await daemon.ok(..."run -d --name before -p 19999:80 --rootfs / busybox sleep 1000".split(" "));
     execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${most}:${most}`]);
     const descriptors = () => readdirSync(`/proc/${daemon.pid}/fd`).length;
     const held = descriptors();
     const many = [
-      "run",
-      "-d",
-      "--name",
-      "many",
-      "-p",
-      "20000-20299:20000-20299",
-      "--rootfs",
-      "/",
-      "busybox",
-      "sleep",
-      "1000",
+      ..."run -d --name many -p 20000-20299:20000-20299 --rootfs / busybox sleep 1000".split(" "),
     ];
     for (let round = 0; round < 3; round++) {
       const { status, stderr } = await daemon.weft(...many);
@@ -47,17 +25,7 @@ test("a request that needs too many descriptors is refused with a message, leave
     // The first error may open descriptors that stay open, such as a thread's. Further errors open none.
     assert.ok(descriptors() < held + 20, `${held} descriptors before, ${descriptors()} after`);
     await daemon.ok(
-      "run",
-      "-d",
-      "--name",
-      "few",
-      "-p",
-      "20000-20009:20000-20009",
-      "--rootfs",
-      "/",
-      "busybox",
-      "sleep",
-      "1000",
+      ..."run -d --name few -p 20000-20009:20000-20009 --rootfs / busybox sleep 1000".split(" "),
     );
     const names = (await daemon.client.sandboxes()).map(({ Name }) => Name);
     assert.deepEqual(names.sort(), ["before", "few"]);

@@ -36,32 +36,8 @@ suite("first steps", () => {
         const printed = await daemon.ok("run", "--net=brnet", "--rootfs", "/", "busybox", "ifconfig");
         assert.match(printed, /eth0 .*\n +inet addr:172\.18\.0\.2 /);
 
-        await daemon.ok(
-          "run",
-          "-d",
-          "--name",
-          "web",
-          "--network",
-          "brnet",
-          "-p",
-          "8080:80",
-          "--rootfs",
-          "/",
-          ...server,
-        );
-        await daemon.ok(
-          "run",
-          "-d",
-          "--name",
-          "asker",
-          "--network",
-          "brnet",
-          "--rootfs",
-          "/",
-          "busybox",
-          "sleep",
-          "1000",
-        );
+        await daemon.ok(..."run -d --name web --network brnet -p 8080:80 --rootfs /".split(" "), ...server);
+        await daemon.ok(..."run -d --name asker --network brnet --rootfs / busybox sleep 1000".split(" "));
         const text = await fetched(daemon, "asker", "web");
         assert.notEqual(text, "");
         const address = `${hostAddresses.ipv4}:8080`;

@@ -70,11 +70,7 @@ suite("commands in the foreground", () => {
       catching.child.kill("SIGHUP");
       assert.deepEqual(await catching.end(), { status: 9, stdout: "ready\ncaught\n", stderr: "" });
       const plain = daemon.open(
-        "run",
-        "--rm",
-        "--init",
-        "--rootfs",
-        "/",
+        ..."run --rm --init --rootfs /".split(" "),
         ...shell("echo ready; exec sleep 1000"),
       );
       await spoken(plain);

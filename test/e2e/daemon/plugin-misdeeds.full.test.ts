@@ -128,18 +128,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
           const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
           await tempt(daemon, plugin, inNetworks, create);
           await daemon.ok(...create);
-          const run = [
-            "run",
-            "--rm",
-            "--name",
-            "web",
-            "--network",
-            "net",
-            "--rootfs",
-            "/",
-            "busybox",
-            "true",
-          ];
+          const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
           await tempt(daemon, plugin, inContainers, run);
           await daemon.ok(...run);
           await daemon.ok("network", "rm", "net");
@@ -159,19 +148,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
         const { name } = plugin;
         const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
         await daemon.ok(...create);
-        await daemon.ok(
-          "run",
-          "-d",
-          "--name",
-          "web",
-          "--network",
-          "net",
-          "--rootfs",
-          "/",
-          "busybox",
-          "sleep",
-          "1000",
-        );
+        await daemon.ok(..."run -d --name web --network net --rootfs / busybox sleep 1000".split(" "));
         plugin.misbehave({ method: "NetworkDriver.Leave", how: "hangs" });
         await daemon.ok("rm", "-f", "web");
         await until("the plugin hangs", () => !plugin.isTempted);
@@ -194,18 +171,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
           await plugin.start();
           const { name } = plugin;
           const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
-          const run = [
-            "run",
-            "--rm",
-            "--name",
-            "web",
-            "--network",
-            "net",
-            "--rootfs",
-            "/",
-            "busybox",
-            "true",
-          ];
+          const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
           if (method.endsWith("Join")) await daemon.ok(...create);
           const before = await everything(daemon, plugin);
           plugin.misbehave({ method, how: "dies" });

@@ -56,19 +56,7 @@ suite("plugins for Docker", () => {
         IPv6Data: [],
       });
 
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "web",
-        "--network",
-        "net",
-        "-p",
-        "8080:80",
-        "--rootfs",
-        "/",
-        ...sleeper,
-      );
+      await daemon.ok(..."run -d --name web --network net -p 8080:80 --rootfs /".split(" "), ...sleeper);
       const program = plugin.calls().find(({ method }) => method.endsWith("ProgramExternalConnectivity"));
       const port = { Proto: 6, IP: "", Port: 80, HostIP: "", HostPort: 8080, HostPortEnd: 8080 };
       assert.deepEqual(program?.message.Options, {
@@ -81,31 +69,11 @@ suite("plugins for Docker", () => {
         await inWeb("ip", "route"),
         /^default via 10\.77\.0\.1 .*10\.99\.0\.0\/16 via 10\.77\.0\.1/s,
       );
-      const pinged = await daemon.ok(
-        "run",
-        "--rm",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "ping",
-        "-c1",
-        "web",
-      );
+      const pinged = await daemon.ok(..."run --rm --network net --rootfs / busybox ping -c1 web".split(" "));
       assert.match(pinged, /^PING web \(10\.77\.0\.2\)/);
       assert.deepEqual(await daemon.client.drift(), []);
       assert.match(await daemon.ok("plan", "network", "create", "other"), /other/);
-      const unplanned = await daemon.weft(
-        "plan",
-        "run",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "true",
-      );
+      const unplanned = await daemon.weft(..."plan run --network net --rootfs / busybox true".split(" "));
       assert.match(unplanned.stderr, /a dry run cannot call IPAM driver weft-test-/);
 
       await daemon.ok("network", "disconnect", "net", "web");
@@ -141,17 +109,7 @@ suite("plugins for Docker", () => {
           StaticRoutes: [{ Destination: "169.254.1.1/32", RouteType: 1, NextHop: "" }],
         },
       });
-      const routes = await daemon.ok(
-        "run",
-        "--rm",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "ip",
-        "route",
-      );
+      const routes = await daemon.ok(..."run --rm --network net --rootfs / busybox ip route".split(" "));
       assert.match(routes, /^default via 169\.254\.1\.1 dev plug0 *\n.*169\.254\.1\.1 dev plug0/s);
 
       // Other plugins name no gateway. Then another network is the way out.
@@ -186,16 +144,7 @@ suite("plugins for Docker", () => {
       await daemon.kill();
       await plugin.kill();
       await daemon.start();
-      const refused = await daemon.weft(
-        "run",
-        "--rm",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "true",
-      );
+      const refused = await daemon.weft(..."run --rm --network net --rootfs / busybox true".split(" "));
       assert.match(refused.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
       // What has to be removed meanwhile, the plugin learns when it is back.
       await daemon.ok("rm", "-f", "web");
@@ -206,16 +155,7 @@ suite("plugins for Docker", () => {
         () => Object.keys(plugin.state.endpoints).length === 0,
       );
       const pinged = await daemon.ok(
-        "run",
-        "--rm",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "ping",
-        "-c1",
-        "10.77.0.1",
+        ..."run --rm --network net --rootfs / busybox ping -c1 10.77.0.1".split(" "),
       );
       assert.match(pinged, /1 packets received/);
       await daemon.ok("network", "rm", "net");
@@ -233,17 +173,7 @@ suite("plugins for Docker", () => {
       await plugin.start("forgets");
       assert.deepEqual(plugin.state.pools, {});
       await daemon.start();
-      const text = await daemon.ok(
-        "run",
-        "--rm",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
-        "busybox",
-        "ip",
-        "address",
-      );
+      const text = await daemon.ok(..."run --rm --network net --rootfs / busybox ip address".split(" "));
       assert.match(text, /inet 10\.77\.0\.3\/24/);
       // The address of the command that has ended is free again.
       await until("the pools are as before", () => isDeepStrictEqual(plugin.state.pools, pools));
@@ -255,16 +185,7 @@ suite("plugins for Docker", () => {
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "web",
-        "--restart",
-        "always",
-        "--network",
-        "net",
-        "--rootfs",
-        "/",
+        ..."run -d --name web --restart always --network net --rootfs /".split(" "),
         ...sleeper,
       );
       const [former = ""] = Object.keys(plugin.state.endpoints);

@@ -155,18 +155,7 @@ for (const [name, version] of Object.entries(versions)) {
       await podman("restart", "--time", "0", "web");
       await until("the port is open again", () => fetch("http://127.0.0.1:8080/").then(Boolean, () => false));
       assert.equal(
-        await daemon.ok(
-          "run",
-          "--rm",
-          "--network",
-          "app",
-          "--rootfs",
-          "/",
-          "busybox",
-          "wget",
-          "-qO-",
-          "http://shop/",
-        ),
+        await daemon.ok(..."run --rm --network app --rootfs / busybox wget -qO- http://shop/".split(" ")),
         "hello",
       );
       await podman("rm", "--force", "--time", "0", "web");

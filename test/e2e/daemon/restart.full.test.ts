@@ -40,31 +40,10 @@ suite("a restart of the daemon", () => {
         async (daemon) => {
           await daemon.ok("network", "create", "--ipv6", "back");
           await daemon.ok(
-            "run",
-            "-d",
-            "--name",
-            "echo",
-            "--network",
-            "back",
-            "-p",
-            "7000:7000",
-            "--rootfs",
-            "/",
+            ..."run -d --name echo --network back -p 7000:7000 --rootfs /".split(" "),
             ...echoServer(7000),
           );
-          await daemon.ok(
-            "run",
-            "-d",
-            "--name",
-            "other",
-            "-p",
-            "53/udp",
-            "--rootfs",
-            "/",
-            "busybox",
-            "sleep",
-            "1000",
-          );
+          await daemon.ok(..."run -d --name other -p 53/udp --rootfs / busybox sleep 1000".split(" "));
           await daemon.ok("network", "connect", "back", "other");
           await until(
             "the server listens",
@@ -97,15 +76,7 @@ suite("a restart of the daemon", () => {
   test("a command in the foreground continues and returns its exit status", () =>
     withDaemon(async (daemon) => {
       const running = daemon.open(
-        "run",
-        "-i",
-        "--name",
-        "front",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sh",
-        "-c",
+        ..."run -i --name front --rootfs / busybox sh -c".split(" "),
         "read x; exit 5",
       );
       await until("the command runs", async () => {
@@ -123,19 +94,7 @@ suite("a restart of the daemon", () => {
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "once", "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "gone", "--rm", "--rootfs", "/", "busybox", "sleep", "1000");
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "lasting",
-        "--restart",
-        "always",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000",
-      );
+      await daemon.ok(..."run -d --name lasting --restart always --rootfs / busybox sleep 1000".split(" "));
       const pids = (await facts(daemon)).map(({ Pid }) => Pid);
       await daemon.kill();
       for (const pid of pids) process.kill(pid, "SIGKILL");

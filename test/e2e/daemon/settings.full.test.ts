@@ -85,11 +85,7 @@ suite("settings of a sandbox", () => {
         "net",
         ...local,
         ...names,
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000",
+        ..."--rootfs / busybox sleep 1000".split(" "),
       ];
       await daemon.ok("run", "-d", ...args);
       const addressesOf = async () =>
@@ -136,34 +132,8 @@ suite("settings of a sandbox", () => {
     withDaemon(async (daemon) => {
       const listed = async (...filters: readonly string[]) =>
         daemon.ok("ps", "-a", "--format", "{{.Names}}", ...filters.flatMap((one) => ["--filter", one]));
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "web",
-        "-p",
-        "8080:80",
-        "--expose",
-        "443",
-        "--rootfs",
-        "/",
-        "sleep",
-        "1000",
-      );
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "dns",
-        "-p",
-        "5353:53/udp",
-        "-l",
-        "weft.task=1",
-        "--rootfs",
-        "/",
-        "sleep",
-        "1000",
-      );
+      await daemon.ok(..."run -d --name web -p 8080:80 --expose 443 --rootfs / sleep 1000".split(" "));
+      await daemon.ok(..."run -d --name dns -p 5353:53/udp -l weft.task=1 --rootfs / sleep 1000".split(" "));
       assert.deepEqual([await listed("before=dns"), await listed("before=web")], ["web", ""]);
       assert.deepEqual([await listed("since=web"), await listed("since=dns")], ["dns", ""]);
       assert.deepEqual([await listed("is-task=true"), await listed("is-task=false")], ["dns", "web"]);

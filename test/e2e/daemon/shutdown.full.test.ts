@@ -7,19 +7,7 @@ test("weft down --shutdown ends all commands, and the next daemon follows their 
   withDaemon(async (daemon) => {
     await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "--rootfs", "/", "sleep", "1d");
     const tidy = 'trap "echo saved; exit 0" USR1; echo ready; sleep 1d & wait';
-    await daemon.ok(
-      "run",
-      "-d",
-      "--name",
-      "db",
-      "--stop-signal",
-      "SIGUSR1",
-      "--rootfs",
-      "/",
-      "sh",
-      "-c",
-      tidy,
-    );
+    await daemon.ok(..."run -d --name db --stop-signal SIGUSR1 --rootfs / sh -c".split(" "), tidy);
     await until("db has its handler", async () => (await daemon.ok("logs", "db")).includes("ready"));
     await daemon.ok("down", "--shutdown", ...daemon.folders);
 

@@ -38,19 +38,7 @@ suite("a macvlan network, by the daemon and the command line", () => {
       assert.equal(await daemon.ok("network", "ls", "--filter", "driver=macvlan", "-q"), "");
       await daemon.ok(...create);
       assert.deepEqual(await inspected(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 1500 });
-      const run = [
-        "run",
-        "-d",
-        "--name",
-        "box",
-        "--network",
-        "lan",
-        "--ip",
-        "192.0.2.130",
-        "--rootfs",
-        "/",
-        ...sleep,
-      ];
+      const run = [..."run -d --name box --network lan --ip 192.0.2.130 --rootfs /".split(" "), ...sleep];
       assert.match(await daemon.ok("plan", ...run), /create +link .* eth0/);
       await daemon.ok(...run);
       await daemon.ok("exec", "box", "busybox", "ping", "-c", "1", "-W", "5", outsideAddresses.ipv4);

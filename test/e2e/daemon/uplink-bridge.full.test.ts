@@ -44,19 +44,7 @@ suite("a bridge network with a parent", () => {
       >[]; // the client's format
       assert.deepEqual(shown?.Parent, { Interface: "eth2", Origin: "adopted", MTU: 1500 });
       assert.equal(shown?.Interface, "brnet");
-      await daemon.ok(
-        "run",
-        "-d",
-        "--name",
-        "c1",
-        "--network",
-        "lan",
-        "--rootfs",
-        "/",
-        "busybox",
-        "sleep",
-        "1000",
-      );
+      await daemon.ok(..."run -d --name c1 --network lan --rootfs / busybox sleep 1000".split(" "));
       assert.ok(await reaches(daemon));
 
       for (const signal of ["SIGTERM", "SIGKILL"] as const) {

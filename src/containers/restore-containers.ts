@@ -1,0 +1,64 @@
+import type { KeyedLock } from "../core/index.ts";
+import type { CommandLifecycle, CommandRunner } from "./command-lifecycle.ts";
+import type { ContainerNetworks } from "./container-networks.ts";
+import type { ContainerRecord } from "./container-record.ts";
+import type { ContainerRegistry } from "./container-registry.ts";
+import type { OpenSandboxes } from "./open-sandboxes.ts";
+
+interface ManagerParts {
+  readonly registry: ContainerRegistry;
+  readonly runner: CommandRunner;
+  readonly openSandboxes: OpenSandboxes;
+  readonly networks: ContainerNetworks;
+  readonly commands: CommandLifecycle;
+  readonly lock: KeyedLock;
+  readonly onError: (what: string, error: unknown) => void;
+}
+
+/**
+ * Restores the containers of an earlier daemon, and removes what its crash left behind. An error goes to `onError` and
+ * does not prevent the other steps.
+ */
+export async function restoreContainers(parts: ManagerParts): Promise<void> {
+  const { registry, runner, openSandboxes, networks, lock, onError } = parts;
+  const attempt = async (what: string, work: () => Promise<void>) => {
+    try {
+      await work();
+    } catch (error) {
+      onError(what, error);
+    }
+  };
+  const left = openSandboxes.restore();
+  for (const record of [...registry.all()]) {
+    const restore = async () => {
+      await attempt(`disconnect sandbox ${record.name}`, () => networks.removeUnrecorded(record));
+      await restoreCommand(record, parts);
+    };
+    await attempt(`restore sandbox ${record.name}`, () => lock.run(record.id, restore));
+  }
+  // A crash interrupted the creation or removal of the sandboxes that are left.
+  for (const sandbox of left)
+    await attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
+  for (const { endpoint, network } of networks.unjoined())
+    await attempt(`remove endpoint ${endpoint.record().name} of network ${network}`, () => endpoint.delete());
+  await attempt("remove the remains of unknown containers", () =>
+    runner.removeOthers((id) => registry.get(id) !== undefined),
+  );
+}
+
+/** Follows a container's command if it runs. Otherwise restarts the command, or opens or closes the sandbox. */
+async function restoreCommand(record: ContainerRecord, parts: ManagerParts): Promise<void> {
+  const { runner, openSandboxes, commands } = parts;
+  if (record.process !== undefined) {
+    const found = await runner.find(record.id, record.process.identity);
+    if (found.state === "running") return commands.follow(record, found.container);
+    if (found.state === "ended") return commands.ended(record, found.status);
+    return commands.start(record);
+  }
+  await runner.clear(record.id); // an earlier daemon may have died while it created the container
+  if (record.restarting === true) return commands.restartAfter(record.id, 0);
+  if (record.config.Command !== undefined) return commands.save(record.id);
+  // The controller has deleted the sandboxes whose existing namespace is gone.
+  if (record.config.Netns !== "" && openSandboxes.get(record.id) === undefined) return commands.drop(record);
+  await openSandboxes.open(record);
+}

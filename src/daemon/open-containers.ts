@@ -1,0 +1,79 @@
+import type { Controller } from "../cnm/index.ts";
+import { ContainerManager, type ContainerRegistry, HealthWatch, volumesOf } from "../containers/index.ts";
+import type { Clock, DaemonLog, Jobs, Random } from "../core/index.ts";
+import type { DiscoverySocket } from "../discovery/index.ts";
+import type { DockerImages } from "../engines/index.ts";
+import type { EventLog } from "../explain/index.ts";
+import { Images } from "../images/index.ts";
+import { Launcher } from "../runtime/index.ts";
+import { Volumes } from "../volumes/index.ts";
+import type { DaemonConfig } from "./config.ts";
+
+interface ContainerSurroundings {
+  /** The daemon's root folder, without symbolic links. */
+  readonly root: string;
+  readonly controller: Controller;
+  readonly registry: ContainerRegistry;
+  readonly docker: DockerImages;
+  readonly discovery: DiscoverySocket;
+  readonly events: EventLog;
+  readonly config: DaemonConfig;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly jobs: Jobs;
+  readonly log: DaemonLog;
+}
+
+/**
+ * Opens the parts that run weft's own containers, and reconnects to the containers of an earlier daemon. Adds to `undo`
+ * the functions that close these parts.
+ */
+export async function openContainers(surroundings: ContainerSurroundings, undo: (() => unknown)[]) {
+  const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } =
+    surroundings;
+  const launcher = new Launcher({ root });
+  undo.push(() => launcher.close());
+  const health = new HealthWatch(launcher, clock);
+  undo.push(() => health.close());
+  const images: Images = new Images({
+    root,
+    records: controller.own("images"),
+    config,
+    docker,
+    usersOf: (id) => manager.namesOf(({ image }) => image === id),
+    clock,
+    jobs,
+  });
+  undo.push(() => images.close());
+  const volumes: Volumes = new Volumes({
+    root,
+    records: controller.own("volumes"),
+    usersOf: (name) => manager.namesOf((record) => volumesOf(record).includes(name)),
+    clock,
+  });
+
+  const onError = (what: string, error: unknown) =>
+    log.error({ component: "sandboxes", what, err: error }, "failed");
+  const manager = new ContainerManager({
+    controller,
+    registry,
+    runner: launcher,
+    images,
+    volumes,
+    onRun: (record, command) => {
+      health.watch(record, command);
+      discovery.renewIn(record.name, command.process.pid, record.config.Command?.Mounts ?? []);
+    },
+    clock,
+    jobs,
+    random,
+    config,
+    emit: (event) => events.add(event),
+    onError,
+  });
+  undo.push(() => manager.close());
+  await images.restore();
+  await manager.restore();
+  await jobs.add("files of removed volumes").attempt(() => volumes.restore());
+  return { launcher, health, images, volumes, manager };
+}

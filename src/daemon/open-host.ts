@@ -1,0 +1,309 @@
+import { closeSync, existsSync, mkdirSync, openSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { isAbsolute, join } from "node:path";
+import type { HostService } from "../api/index.ts";
+import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
+import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
+import { type ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
+import {
+  type DaemonLog,
+  type Folders,
+  isWeftError,
+  Jobs,
+  runAll,
+  systemClock,
+  systemRandom,
+  WeftError,
+  weftVersion,
+} from "../core/index.ts";
+import { DiscoverySocket } from "../discovery/index.ts";
+import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
+import {
+  DaemonMetrics,
+  EventLog,
+  hostMetrics,
+  newRunId,
+  overlapWarnings,
+  reportControllerEvent,
+} from "../explain/index.ts";
+import { LinuxFacts } from "../facts/index.ts";
+import { HostNetworks } from "../networks/index.ts";
+import { Launcher } from "../runtime/index.ts";
+import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
+import {
+  EngineExecutor,
+  HostServices,
+  RuntimeExecutor,
+  serviceFeature,
+  servicesWith,
+  TaskAgent,
+  whereTasksRun,
+} from "../services/index.ts";
+import {
+  controllerOptions,
+  type DaemonConfig,
+  defaultConfig,
+  engineFoldersOf,
+  predefinedNetworks,
+  readConfig,
+} from "./config.ts";
+import { imageDigests } from "./image-digests.ts";
+import { captureConsole, openLog } from "./log.ts";
+import { openContainers } from "./open-containers.ts";
+import { Host } from "./operations/host.ts";
+import { HostCluster } from "./operations/host-cluster.ts";
+import { planRequest } from "./operations/planner.ts";
+
+interface HostOptions extends Folders {
+  /** Path of the configuration file. Default: no file. */
+  readonly config?: string | undefined;
+  /**
+   * Set to remove everything. The predefined networks then stay as they are, because the configuration with their
+   * settings is unknown.
+   */
+  readonly purges?: true;
+  /** Whether the daemon was told that the host shuts down. */
+  readonly isShuttingDown?: () => boolean;
+}
+
+/** A host in its stored state, without the HTTP server. */
+interface OpenHost {
+  readonly service: HostService;
+  readonly controller: Controller;
+  readonly manager: ContainerManager;
+  readonly node: ClusterNode;
+  readonly agent: TaskAgent;
+  readonly metrics: DaemonMetrics;
+  readonly log: DaemonLog;
+  readonly config: DaemonConfig;
+  /** What the host lacks after its start. */
+  readonly warnings: readonly string[];
+  /** Closes everything. Commands and networks continue. */
+  close(): Promise<void>;
+}
+
+/** Functions that close the parts of a daemon. They are called in the reverse order. */
+type Undo = (() => unknown)[];
+
+/** What the cluster does besides nodes and overlay networks. */
+const features: readonly ClusterFeature[] = [serviceFeature, secretFeature];
+
+/**
+ * Opens all parts of a daemon except the HTTP server, and restores the stored state. Throws INVALID_CONFIG,
+ * CONTROLLER_RUNNING, and other errors that prevent the start. It leaves nothing open then.
+ */
+export async function openHost(options: HostOptions): Promise<OpenHost> {
+  for (const folder of [options.root, options.run]) {
+    if (!isAbsolute(folder))
+      throw new WeftError("INVALID_CONFIG", `invalid directory ${folder}: it should be an absolute path`);
+  }
+  const config = options.config === undefined ? defaultConfig : readConfig(options.config);
+  const log = openLog(config["log-level"]);
+  captureConsole(log);
+  const undo: Undo = [];
+  try {
+    return await open(options, config, log, undo);
+  } catch (error) {
+    await runAll("close", undo.toReversed()).catch(() => {}); // the first error is the cause
+    throw error;
+  }
+}
+
+/**
+ * Creates the predefined networks. If the host leaves no subnet for `bridge`, or uses the configured one, the daemon starts without
+ * this network and tries again: all other networks work, and the host's links may change. Returns a warning then.
+ */
+async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<string[]> {
+  const create = () => controller.ensurePredefined(predefinedNetworks(config));
+  try {
+    await create();
+    return [];
+  } catch (error) {
+    if (!isWeftError(error, "POOLS_EXHAUSTED") && !isWeftError(error, "POOL_OVERLAP")) throw error;
+    const job = jobs.add("network bridge");
+    job.fail(error);
+    void job.retry({ pauseMs: 1000 }, create);
+    return [`weft runs without the network bridge for now: ${error.message}`];
+  }
+}
+
+async function open(
+  options: HostOptions,
+  config: DaemonConfig,
+  log: DaemonLog,
+  undo: Undo,
+): Promise<OpenHost> {
+  const { root, run } = options;
+  const clock = systemClock;
+  const random = systemRandom;
+  mkdirSync(run, { recursive: true, mode: 0o755 });
+  const started = await markStart(options);
+  undo.push(started);
+  const events = new EventLog(clock, newRunId(random));
+  // Clients enter the host's namespace by this path. /proc/PID/ns/net would change while the main thread is in another
+  // namespace.
+  const ownNetns = openSync("/proc/self/ns/net", "r");
+  undo.push(() => closeSync(ownNetns));
+  const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
+  const ending = new AbortController();
+  const controllerParts = await openParts({ root, hostNetns, ...controllerOptions(config) });
+  const jobs = new Jobs({ clock, random, log });
+  const node = new ClusterNode({
+    ...controllerParts,
+    jobs,
+    features,
+    log: log.child({ component: "cluster" }),
+  });
+  const controller = await Controller.assemble(
+    {
+      ...controllerParts,
+      overlay: node.overlay,
+      ipamDrivers: [...controllerParts.ipamDrivers, node.overlay.ipam],
+      plugins: dockerPlugins({
+        answerLimitMs: config["weft-plugin-timeout"] * 1000,
+        onLeftBehind: (error) => log.warn({ component: "plugins", err: error }, "left to the plugin"),
+        isFinal: options.purges === true,
+        ending: ending.signal,
+      }),
+      held: [...controllerParts.held, node.overlay.announcer],
+    },
+    (event) => {
+      node.handleEvent(event);
+      reportControllerEvent(event, log, (one) => events.add(one));
+    },
+  );
+  undo.push(() => controller.close());
+  undo.push(() => ending.abort()); // the controller would wait for plugins that hang
+  const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
+  // After the cluster has heard of the shutdown, and while the commands can still look up names.
+  undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
+  const warnings: string[] = [];
+  if (options.purges !== true) {
+    warnings.push(...(await createPredefined(controller, config, jobs.group(ending.signal))));
+    node.start(controller);
+    // Before the controller releases the announcements, so that no node hears of their end.
+    undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));
+  }
+  const facts = new LinuxFacts(hostNetns);
+  undo.push(() => facts.close());
+  const realRoot = realpathSync(root); // the OCI runtime refuses symbolic links
+  const discovery = new DiscoverySocket({ run, node, clock, jobs });
+  undo.push(() => discovery.close());
+  if (options.purges !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
+  const docker = new DockerImages(() => engines.dockerSocket);
+  const { launcher, health, images, volumes, manager } = await openContainers(
+    { root: realRoot, controller, registry, docker, discovery, events, config, clock, random, jobs, log },
+    undo,
+  );
+
+  const networks = new HostNetworks({
+    controller,
+    registry,
+    manager,
+    cluster: node,
+    clock,
+    emit: (event) => events.add(event),
+    overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
+  });
+  const metrics = new DaemonMetrics(() => hostMetrics({ controller, registry, node, jobs }));
+  const parts = {
+    controller,
+    cluster: node,
+    jobs,
+    facts,
+    registry,
+    folders: { root, run },
+    config,
+    clock,
+    version: weftVersion,
+    launcher,
+    health,
+    metrics: () => metrics.text(),
+    engines: () => engines.engines(),
+  };
+  const host = new Host({
+    ...parts,
+    manager,
+    events,
+    plan: (request) => planRequest({ ...parts, random, images }, request),
+  });
+  const engines: HostEngines = new HostEngines({
+    controller,
+    hostNetworks: networks,
+    registry,
+    attachments: new Attachments({ controller, registry, manager, networks }),
+    records: controller.own("engines"),
+    engineFolders: engineFoldersOf(config),
+    clock,
+    jobs,
+    log,
+  });
+  undo.push(() => engines.close());
+  const executors = {
+    runtime: new RuntimeExecutor({ manager, registry, launcher, host, images, records: node.records }),
+    engine: new EngineExecutor(engines, controller),
+  };
+  const agent = new TaskAgent({
+    node,
+    executors,
+    secretFiles: new SecretFiles(realRoot),
+    onRun: ({ name, sandbox }, pid) => discovery.renewIn(name, pid, sandbox.Command.Mounts),
+    clock,
+    jobs,
+  });
+  undo.push(() => agent.close());
+  if (options.purges !== true) {
+    await engines.restore();
+    agent.start();
+  }
+  events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });
+  started();
+  let closed: Promise<void> | undefined;
+  const close = () => {
+    closed ??= runAll("close", undo.toReversed());
+    return closed;
+  };
+  return {
+    service: {
+      host,
+      networks,
+      containers: manager,
+      images,
+      volumes,
+      cluster: new HostCluster(node),
+      secrets: new HostSecrets("secret", node, servicesWith),
+      configs: new HostSecrets("config", node, servicesWith),
+      services: new HostServices(node, clock, imageDigests(images, engines)),
+      engines,
+    },
+    controller,
+    manager,
+    node,
+    agent,
+    metrics,
+    log,
+    config,
+    warnings,
+    close,
+  };
+}
+
+/** Has a launcher of its own, because the daemon no longer follows the commands, so that no policy restarts them. */
+async function endAllCommands(root: string, registry: ContainerRegistry): Promise<void> {
+  const launcher = new Launcher({ root: realpathSync(root) });
+  await endCommands(registry.all(), launcher).finally(() => launcher.close());
+}
+
+/** The file that exists while the daemon starts. A reboot removes it. */
+const startingFile = "starting";
+
+/**
+ * Marks the beginning of a start. Call the returned function at its end. If the last start did not reach its end,
+ * another process checks the records first: LMDB may crash when it reads a damaged file, and then nothing would tell
+ * the user why the daemon does not start. Throws STORE with advice.
+ */
+async function markStart({ root, run }: Folders): Promise<() => void> {
+  const file = join(run, startingFile);
+  if (existsSync(file) && hasRecords(root)) await checkRecords({ root });
+  writeFileSync(file, `${process.pid}\n`, { mode: 0o600 });
+  return () => rmSync(file, { force: true });
+}

@@ -1,0 +1,143 @@
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { defaultLabFolder, type KeyedLock, messageOf, WeftError } from "../core/index.ts";
+import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
+import { endInput } from "./command-streams.ts";
+import type { MountInit } from "./container-init.ts";
+import { findUser, readUserFiles } from "./container-user.ts";
+import { findDevices } from "./devices.ts";
+import { endFilling, fillVolume } from "./fill-volume.ts";
+import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
+import { type MonitorInit, startMonitor } from "./monitor.ts";
+import { type ContainerFacts, ociConfig } from "./oci-config.ts";
+import { findProgram } from "./programs.ts";
+import { entersUserNamespace } from "./user-namespace.ts";
+
+type BindInit = Extract<MountInit, { readonly type: "bind" }>;
+type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
+
+/** Folders of the host with the data and secrets of other engines' containers, and with the logins of `weft login`. Commands see them empty. */
+const secretFolders = [
+  "/var/lib/docker",
+  "/var/lib/containerd",
+  "/var/lib/containers",
+  "/var/lib/kubelet",
+  defaultLabFolder,
+  "/root/.config/weft",
+];
+
+/** What all containers of a launcher share. */
+interface Shared {
+  /** weft's root folder. Commands see it empty. */
+  readonly root: string;
+  /** Held while a volume is filled, by its folder. */
+  readonly volumeLock: KeyedLock;
+}
+
+/**
+ * Stacks a container's files, fills its empty volumes, and has the OCI runtime create the container. The command does not
+ * start yet. Returns the pid of the container's first process. The stacked files are not mounted on the host afterwards.
+ */
+export async function createContainer(monitor: MonitorInit, { root, volumeLock }: Shared): Promise<number> {
+  const { id, init, folder } = monitor;
+  const rootPath = join(folder, "root");
+  const initProgram = init.init === true ? findInit() : undefined;
+  if (
+    typeof init.rootfs === "string" &&
+    statSync(init.rootfs, { throwIfNoEntry: false })?.isDirectory() !== true
+  )
+    throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
+  for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
+  const layers = prepareLayers(folder, {
+    rootfs: init.rootfs,
+    cwd: init.cwd ?? "/",
+    hidden: [root, ...secretFolders],
+  });
+  mountRoot(layers, rootPath);
+  try {
+    const user = findUser(init.user ?? "", readUserFiles(rootPath));
+    const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
+    const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices };
+    const mounts: MountInit[] = [];
+    for (const mount of init.mounts ?? [])
+      mounts.push(mount.type === "volume" ? await prepareVolume(mount, folder, volumeLock) : mount);
+    const prepared = { ...monitor, init: { ...init, mounts } };
+    return await (entersUserNamespace(init, init.sandbox.info())
+      ? launchInUserNamespace(prepared, facts)
+      : launch(prepared, facts));
+  } finally {
+    unmountRoot(rootPath);
+  }
+}
+
+/** Returns a volume's mount with its folder. An empty volume has got the files that the container has at its place. */
+async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock): Promise<VolumeInit> {
+  const { target, noCopy = false } = mount;
+  const own = join(
+    folder,
+    "volumes",
+    createHash("sha256").update(target).digest("hex").slice(0, 16),
+    "_data",
+  );
+  const source = mount.source ?? own;
+  if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
+  try {
+    await lock.run(source, async () =>
+      noCopy ? endFilling(source) : fillVolume(join(folder, "root"), target, source),
+    );
+  } catch (cause) {
+    const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // Node's paths are those of descriptors
+    throw new WeftError(
+      "LAUNCH",
+      `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
+      { cause },
+    );
+  }
+  return { ...mount, source };
+}
+
+function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
+  const config = JSON.stringify(ociConfig(monitor.init, facts));
+  writeFileSync(join(monitor.folder, "config.json"), config, { mode: 0o600 });
+  return startMonitor(monitor);
+}
+
+async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
+  const { init, folder } = monitor;
+  // A command without input gets an ended pipe. Through a descriptor of /dev/null, it could change the host's file.
+  const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
+  const owner = openOwnerOfNetns(init.sandbox.key);
+  try {
+    mountFurtherLayers(facts.layers);
+    const pid = await launch(hasNoInput ? { ...monitor, init: { ...init, input: "attached" } } : monitor, {
+      ...facts,
+      userNamespace: `/proc/${process.pid}/fd/${owner}`,
+    });
+    if (hasNoInput) endInput(join(folder, "attach"));
+    return pid;
+  } finally {
+    closeFd(owner);
+    unmountFurtherLayers(folder);
+  }
+}
+
+/** Checks that the source of a bind mount exists, or creates it if `createSource` is set. Throws INVALID_OPTION. */
+function ensureSource({ source, createSource = false }: BindInit): void {
+  if (existsSync(source)) return;
+  if (!createSource)
+    throw new WeftError("INVALID_OPTION", `invalid mount config: bind source path does not exist: ${source}`);
+  mkdirSync(source, { recursive: true });
+}
+
+/** Finds a small init program. All candidates are static, so they run in any root. Throws RUNTIME_MISSING. */
+function findInit(): string {
+  const found = ["tini-static", "catatonit", "docker-init"]
+    .map(findProgram)
+    .find((path) => path !== undefined);
+  if (found !== undefined) return found;
+  throw new WeftError(
+    "RUNTIME_MISSING",
+    "--init needs tini or catatonit: install one of them, on Debian by `apt-get install tini`",
+  );
+}
