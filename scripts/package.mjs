@@ -197,7 +197,7 @@ function addProgram(root, cpu) {
 
   const program = join(folder, "dist/bundle/main.cjs");
   const node = existsSync(join(folder, "node")) ? `/${home}/node/bin/node` : "/usr/bin/node";
-  writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${node}`));
+  writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${node} --`));
   chmodSync(program, 0o755);
   mkdirSync(join(root, "usr/bin"), { recursive: true });
   symlinkSync("../lib/weft/dist/bundle/main.cjs", join(root, "usr/bin/weft"));

@@ -43,7 +43,7 @@ export async function createLab({ folder: path, count, program, managers }: LabI
     for (const node of nodes) connectNode(run, node);
     for (const { name } of nodes) writeFileSync(hostsFileOf(folder, name), hostsText(nodes));
     // The nodes' command `weft`, whatever `weft` is on this machine. A link may lie in /tmp or /run, which a node does not see.
-    const script = `#!${process.execPath}\nimport(${JSON.stringify(realpathSync(program))});\n`;
+    const script = `#!${process.execPath} --\nimport(${JSON.stringify(realpathSync(program))});\n`;
     writeFileSync(join(folder, "weft"), script, { mode: 0o755 });
     writeNodes(folder, await all(nodes.map((node) => startNode(launcher, folder, node))));
     const lab = new Lab(folder);

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
+import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
   test(`${bundle} contains neither zod, hono nor the routes, which would slow each start`, () => {
@@ -14,3 +16,10 @@ for (const bundle of ["program.cjs", "plugins.cjs"])
       [],
     );
   });
+
+test("--env-file is weft's option, and Node does not read the file", () => {
+  const { stderr } = spawnSync(weftProgram, ["stack", "config", "--env-file", "/no/file"], {
+    encoding: "utf8",
+  });
+  assert.match(stderr, /^weft: cannot read \/no\/file/);
+});

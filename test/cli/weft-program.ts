@@ -29,7 +29,7 @@ export class WeftProcess {
     }: { readonly cwd?: string; readonly env?: NodeJS.ProcessEnv; readonly program?: string } = {},
   ) {
     const env = { PATH: process.env.PATH, WEFT_HOST: socketPath, ...more };
-    const child = spawn(process.execPath, [program, ...argv], { cwd, env, stdio: "pipe" });
+    const child = spawn(process.execPath, ["--", program, ...argv], { cwd, env, stdio: "pipe" });
     this.child = child;
     const exit = once(child, "close");
     this.#ended = Promise.all([exit, text(child.stdout), text(child.stderr)]).then(

@@ -14,7 +14,7 @@ export async function spawnWeft(
   options: SpawnOptions,
 ): Promise<ChildProcess> {
   const [, program = ""] = process.argv;
-  const start = () => spawn(process.execPath, [program, ...args], options);
+  const start = () => spawn(process.execPath, ["--", program, ...args], options); // see main.ts
   if (netns === undefined) return start();
   const { inNetnsAt } = await import("../../kernel/index.ts");
   return inNetnsAt(netns, start);
