@@ -1,4 +1,4 @@
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, stringify } from "yaml";
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, stringify } from "yaml";
 import { messageOf } from "../../core/index.ts";
 import { interpolate, type Variables } from "./interpolate.ts";
 
@@ -45,11 +45,21 @@ export function parseCompose(
   remark: (remark: Remark) => void,
 ): ComposeNode {
   const lineCounter = new LineCounter();
-  const document = parseDocument(source, { lineCounter, merge: true, prettyErrors: false });
+  const documents = parseAllDocuments(source, { lineCounter, merge: true, prettyErrors: false });
+  // A `---` at the end of a file begins an empty document.
+  const [document, further] = documents.filter(
+    ({ contents }) => !isScalar(contents) || contents.value !== null,
+  );
   const placeAt = (offset = 0) => ({ file, line: lineCounter.linePos(offset).line || 1 });
-  const mistakes = [...document.errors, ...document.warnings]
+  const mistakes = documents
+    .flatMap(({ errors, warnings }) => [...errors, ...warnings])
     .filter(({ message }) => !/^Unresolved tag: !(reset|override)$/.test(message))
     .map(({ pos: [offset], message }) => ({ ...placeAt(offset), message }));
+  if (further !== undefined)
+    mistakes.push({
+      ...placeAt(further.range[0]),
+      message: "a second document begins: put it into another file, and add -c FILE",
+    });
   const anchors = new Map<string, { readonly node: ComposeNode; readonly values: number }>();
   let values = 0;
 
@@ -85,7 +95,7 @@ export function parseCompose(
     return { form: "mapping", members } as const;
   };
 
-  const root = mistakes.length === 0 ? nodeOf(document.contents) : undefined;
+  const root = mistakes.length === 0 ? nodeOf(document?.contents) : undefined;
   if (values > mostValues)
     mistakes.push({ ...placeAt(), message: `its aliases make more than ${mostValues} values` });
   for (const { message, ...place } of mistakes)

@@ -4,7 +4,7 @@ import { stackLabel } from "../../core/index.ts";
 import type { Mount } from "../options/mounts.ts";
 import { readUserFile } from "../options/user-file.ts";
 import type { ComposeValue } from "./compose-value.ts";
-import type { Variables } from "./interpolate.ts";
+import { type Variables, variableIn } from "./interpolate.ts";
 
 /** A network that services can name. */
 export interface DeclaredNetwork {
@@ -90,7 +90,7 @@ function secretOf({ stack, variables }: StackOrigin, key: string, secret: Compos
     file: readUserFile,
     content: (text: string) => Buffer.from(text),
     environment: (variable: string) => {
-      const value = variables[variable];
+      const value = variableIn(variables, variable);
       if (value === undefined) throw new Error(`variable ${variable} is not set`);
       return Buffer.from(value);
     },

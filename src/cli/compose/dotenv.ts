@@ -1,12 +1,15 @@
 import { interpolate, type Variables } from "./interpolate.ts";
 
 const assignment = String.raw`(?:export[ \t]+)?(?<name>[\w.-]+)(?:[ \t]*[=:](?:${[
-  String.raw`[ \t]*'(?<single>[^']*)'`,
+  String.raw`[ \t]*'(?<single>(?:\\'|[^'])*)'`,
   String.raw`[ \t]*"(?<double>(?:[^"\\]|\\.)*)"`,
-  String.raw`(?![ \t]*["'])(?<plain>[^\n]*?)`,
+  String.raw`(?![ \t]*["'])(?<plain>[^\n]*?)(?!#)`,
 ].join("|")}))?`;
-/** A line, or several if its value is quoted. A comment needs a space before it. */
-const entry = new RegExp(String.raw`[ \t]*(?:#[^\n]*|${assignment}(?:[ \t]+#[^\n]*)?)?[ \t]*(?:\n|$)`, "sy");
+/** A line, or several if its value is quoted. A comment needs a space or a closing quote before it. */
+const entry = new RegExp(
+  String.raw`[ \t]*(?:#[^\n]*|${assignment}(?:(?:[ \t]+|(?<=["']))#[^\n]*)?)?[ \t]*(?:\n|$)`,
+  "sy",
+);
 const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", $: "$$" };
 
 /**
@@ -34,7 +37,7 @@ export function parseDotenv(
       ) ?? plain?.trim();
     if (name === undefined) continue;
     try {
-      if (single !== undefined) own[name] = single;
+      if (single !== undefined) own[name] = single.replaceAll("\\'", "'");
       else if (raw !== undefined) own[name] = interpolate(raw, { ...own, ...outer }, () => {});
     } catch {
       throw mistake();

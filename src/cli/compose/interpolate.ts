@@ -1,6 +1,11 @@
 /** The variables of the shell that runs weft. */
 export type Variables = Readonly<Record<string, string | undefined>>;
 
+/** Returns a variable's value. A name such as `constructor` means nothing special. */
+export function variableIn(variables: Variables, name: string): string | undefined {
+  return Object.hasOwn(variables, name) ? variables[name] : undefined;
+}
+
 /**
  * Replaces the variables in a value of a Compose file (compose-spec, 12-interpolation.md). Calls `onUnset` for a variable that has
  * neither a value nor a default. Throws for a required variable without a value, and for an invalid form.
@@ -9,7 +14,7 @@ export function interpolate(text: string, variables: Variables, onUnset: (name: 
   const expand = (expression: string): string => {
     const [, name, colon, operator, word = ""] = /^([a-z_]\w*)(?:(:?)([-+?])(.*))?$/is.exec(expression) ?? [];
     if (name === undefined) throw new Error(`invalid variable \${${expression}}: write $$ for a dollar sign`);
-    const value = colon === ":" ? variables[name] || undefined : variables[name];
+    const value = colon === ":" ? variableIn(variables, name) || undefined : variableIn(variables, name);
     const other = () => interpolate(word, variables, onUnset);
     if (operator === "+") return value === undefined ? "" : other();
     if (value !== undefined) return value;
@@ -33,5 +38,6 @@ function endOfBraces(text: string, start: number): number {
     if (text[at] === "{") depth++;
     if (text[at] === "}" && --depth === 0) return at + 1;
   }
+  if (text.includes("}", start)) return text.lastIndexOf("}") + 1; // a default may have a lone opening brace
   throw new Error("a variable has no closing brace: write $$ for a dollar sign");
 }

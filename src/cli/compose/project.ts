@@ -17,8 +17,8 @@ import {
   textOf,
 } from "./compose-node.ts";
 import { parseDotenv } from "./dotenv.ts";
-import type { Variables } from "./interpolate.ts";
-import { asMapping, merge } from "./merge.ts";
+import { type Variables, variableIn } from "./interpolate.ts";
+import { asMapping, merge, withoutReset } from "./merge.ts";
 
 /** Which files make a stack. */
 export interface ProjectOptions {
@@ -67,10 +67,11 @@ export async function readProject(
     const whole = changeAt(file, ["services", "*"], (service, name) =>
       extended(service, name, file, folder, reading),
     );
-    root = merge(root.form === "nothing" ? undefined : root, whole) ?? root;
+    // `extends` has used up the marks of !reset, but they hold for the earlier files too.
+    root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
   }
   const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
-  const active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
+  const active = withProfiles(root, profiles);
   return {
     root: changeAt(active, ["services", "*", "environment"], (node) => withValues(node, variables)),
     variables,
@@ -80,7 +81,7 @@ export async function readProject(
 /** A variable without a value gets the user's. `weft stack config` has to print that value, because its reader may lack it. */
 function withValues(environment: ComposeNode, variables: Variables): ComposeNode {
   return changeAt(asMapping(environment), ["*"], (node, name) => {
-    const text = variables[name];
+    const text = variableIn(variables, name);
     return node.form === "nothing" && text !== undefined
       ? { form: "text", text, isQuoted: true, place: node.place }
       : node;
@@ -161,6 +162,27 @@ function extended(
     return refuse(`${parentFile.place.file} has no service ${JSON.stringify(parentName)}`);
   const inherited = extended(base, parentName, parentFile, parentFolder, reading, [...heirs, identity]);
   return merge(inherited, own, ["services", name]) ?? own;
+}
+
+/** Leaves out the services of other profiles, and the secrets and configs that only they have: their files may be missing. */
+function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNode {
+  let active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
+  for (const kind of ["secrets", "configs"]) {
+    const [ofAll, ofActive] = [sourcesIn(root, kind), sourcesIn(active, kind)];
+    active = changeAt(active, [kind, "*"], (node, name) =>
+      ofAll.has(name) && !ofActive.has(name) ? undefined : node,
+    );
+  }
+  return active;
+}
+
+/** Returns the names of the secrets, or of the configs, that the services have. */
+function sourcesIn(root: ComposeNode, kind: string): ReadonlySet<string | undefined> {
+  const services = memberOf(root, "services");
+  const items = [...(services?.form === "mapping" ? services.members.values() : [])].flatMap((service) =>
+    itemsOf(memberOf(service, kind)),
+  );
+  return new Set(items.map((item) => textOf(memberOf(item, "source") ?? item)));
 }
 
 /** Returns a service without its key `profiles`, or undefined if it has only other profiles. */

@@ -8,7 +8,7 @@ import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackOrigin } from "./declarations.ts";
 import { parseDotenv } from "./dotenv.ts";
-import type { Variables } from "./interpolate.ts";
+import { type Variables, variableIn } from "./interpolate.ts";
 import { firstOf } from "./service-deploy.ts";
 import { devicesOf } from "./service-volumes.ts";
 
@@ -73,7 +73,7 @@ function environmentOf(service: ComposeValue, { variables }: StackOrigin): strin
     variablesInFile(item, variables),
   );
   return [...new Map([...inFiles, ...(service.get("environment")?.pairs() ?? [])])]
-    .flatMap(([name, value = variables[name]]) => (value === undefined ? [] : `${name}=${value}`))
+    .flatMap(([name, value = variableIn(variables, name)]) => (value === undefined ? [] : `${name}=${value}`))
     .sort();
 }
 

@@ -104,6 +104,14 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     { encrypted: "true" },
   ],
   ["env_file: spaced", `${command}.Env`, ["A=b"]],
+  ["scale: 2\n---\n# the end", "Services.0.Replicas", 2],
+  ["user: '${A:-{}'", `${command}.User`, "{"],
+  ["environment: [constructor, 'B=${toString:-x}']", `${command}.Env`, ["B=x"]],
+  [
+    "secrets: [a]\n  off: { image: box, profiles: [p], secrets: [a, { source: b }] }\nsecrets: { a: { file: data }, b: { file: missing } }",
+    "Secrets.length",
+    1,
+  ],
   ["scale: 3", "Services.0.Replicas", 3],
   [
     "platform: linux/arm64/v8",
@@ -182,6 +190,7 @@ const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: t
   ["extends: web", /^a.yml:4: services.web.extends: service web extends itself/],
   ["extends: { file: missing.yaml, service: a }", /^a.yml:4: .*cannot read/],
   ["extends: db", /^a.yml:4: .*a.yml has no service "db"/],
+  ["\n---\nservices: {}", /^a.yml:5: invalid YAML: a second document begins/],
   ["x-a: &a [*a]", /invalid YAML: no anchor comes before the alias a/],
   ["network_mode: host\n    ports: [80]", /^a.yml:5: .*on the host's network/, true],
   ["networks: [a]\nnetworks: { a: { driver: bridge } }", /an overlay network instead/, true],
@@ -215,6 +224,35 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   ["environment: { SHELL_VALUE: a }", "environment: [SHELL_VALUE]", `${command}.Env`, ["SHELL_VALUE=shell"]],
   ["environment: [A=1, B=1]", "environment: { A: !reset null }", `${command}.Env`, ["B=1"]],
   ["ports: [81:80]", "ports: [81:80, 82:80]", "Services.0.Ports.length", 2],
+  ["ports: [81:80]", "ports: [81:80/tcp, 81:80/udp]", "Services.0.Ports.length", 2],
+  [
+    "ports: [81:80]",
+    "ports: [81:90]",
+    "Services.0.Ports",
+    [{ Published: 81, Target: 90, Protocol: "tcp", Mode: "ingress" }],
+  ],
+  [
+    "ports: ['0.0.0.0:81:80']",
+    "ports: [{ published: 81, target: 80, mode: host }]",
+    "Services.0.Ports.0.Mode",
+    "host",
+  ],
+  ["ports: [80, 81:80]", "ports: [81, { target: 80, published: 0 }]", "Services.0.Ports.length", 3],
+  ["entrypoint: [a, b]", "entrypoint: [c]", `${command}.Entrypoint`, ["c"]],
+  [
+    "extra_hosts: ['a:1.1.1.1']",
+    "extra_hosts: { b: 2.2.2.2 }",
+    "Services.0.Sandbox.ExtraHosts",
+    ["a:1.1.1.1", "b:2.2.2.2"],
+  ],
+  [
+    "extra_hosts: { a: 1.1.1.1 }",
+    "extra_hosts: ['b:2.2.2.2']",
+    "Services.0.Sandbox.ExtraHosts",
+    ["a:1.1.1.1", "b:2.2.2.2"],
+  ],
+  ["tmpfs: /t:size=1", "tmpfs: [/t/:size=2]", `${mount}.Options`, ["size=2"]],
+  ["devices: [/dev/a:/c]", "devices: [/dev/b:/c:r]", `${command}.Devices.0.Source`, "/dev/b"],
   ["ports: [81:80]", "ports: !override [82:80]", "Services.0.Ports.0.Published", 82],
   ["ports: [81:80]", "ports: !reset []", "Services.0.Ports", []],
   ["ports: [81:80]", "ports:", "Services.0.Ports.length", 1],
@@ -240,6 +278,29 @@ test("a later file changes an earlier one, as a service changes the one that it 
     }
 });
 
+test("a later file replaces a secret's or a config's place and a network's subnet, and resets what extends does not bring", async () => {
+  const top = "secrets: { s: { file: data }, t: { file: data } }\nconfigs: { s: { file: data } }\n";
+  const network = (subnet: string) =>
+    `networks: { default: { ipam: { config: [{ subnet: ${subnet} }] } } }\n`;
+  const later = [
+    "secrets: [{ source: t, target: /run/secrets/s }]",
+    "configs: [{ source: s, target: /s, mode: 0400 }]",
+    "extends: { file: base.yaml, service: web }",
+    "ports: !reset []",
+  ];
+  const { at, remarks } = await read({
+    "a.yml": web("secrets: [s]\n    configs: [s]\n    ports: [80]") + top + network("10.1.0.0/24"),
+    "b.yml": web(later.join("\n    ")) + network("10.2.0.0/24"),
+    "base.yaml": web(""),
+    data: "hush",
+  });
+  const fields = ["Secrets.0.Name", "Configs.0.Mode", "Ports"].map((field) => at(`Services.0.${field}`));
+  assert.deepEqual(
+    [remarks, ...fields, at("Networks.0.IPAM.Config.0.Subnet")],
+    ["", "app_t", 0o400, [], "10.2.0.0/24"],
+  );
+});
+
 test("an inherited value keeps its own folder and its own line", async () => {
   const files = (line: string) => ({
     "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
@@ -255,6 +316,7 @@ test("variables come from the shell, then from --env-file or .env, and choose pr
     "a.yml": `${web("user: $A $SHELL_VALUE\n    environment: [A]")}  debug: { image: box, profiles: [tools, debug] }\n`,
     ".env": "A=usual\nSHELL_VALUE=file",
     other: "A=other\nCOMPOSE_PROFILES=debug",
+    later: "A=$A-later",
   };
   const outcome = async (options: ProjectOptions) => {
     const { at } = await read(files, options);
@@ -263,6 +325,7 @@ test("variables come from the shell, then from --env-file or .env, and choose pr
   assert.equal(await outcome({}), "usual shell 1");
   assert.equal(await outcome({ envFile: ["other"] }), "other shell 2");
   assert.equal(await outcome({ envFile: ["other", ".env"], profile: ["none"] }), "usual shell 1");
+  assert.equal(await outcome({ envFile: [".env", "later"] }), "usual-later shell 1");
   assert.equal(await outcome({ profile: ["*"] }), "usual shell 2");
 });
 
@@ -277,6 +340,12 @@ test("a file with variables has the syntax that Compose gives it", () => {
     E: "",
     G: "oh",
     I: "",
+  });
+  assert.deepEqual(parseDotenv(`A='a\\'b'\nB="b"#note\nC=c"#d\nD='d\\'`, ".env", {}), {
+    A: "a'b",
+    B: "b",
+    C: 'c"#d',
+    D: "d\\",
   });
   for (const line of ["A='secret", "A secret", "A=${secret"])
     assert.throws(
