@@ -6,7 +6,7 @@ import { isKernelError, sys } from "../kernel/index.ts";
 export interface FoundUser {
   readonly uid: number;
   readonly gid: number;
-  /** Supplementary groups, without `gid`. */
+  /** Supplementary groups, first `gid`. Otherwise a set-gid program could shed that group (CVE-2022-36109). */
   readonly groups: readonly number[];
   readonly home: string;
 }
@@ -92,9 +92,9 @@ export function findUser(text: string, files: UserFiles): FoundUser {
   const uid = idOf(entry?.[2] ?? wanted);
   if (uid === undefined) throw unknown("user", wanted, "passwd");
   const home = entry?.[5] || "/";
-  if (groupText !== "") return { uid, gid: findGroup(groupText, files), groups: [], home };
-  const gid = idOf(entry?.[3] ?? "0") ?? 0;
-  return { uid, gid, groups: entry?.[0] === undefined ? [] : groupsOf(entry[0], files), home };
+  const gid = groupText === "" ? (idOf(entry?.[3] ?? "0") ?? 0) : findGroup(groupText, files);
+  const others = groupText === "" && entry?.[0] !== undefined ? groupsOf(entry[0], files) : [];
+  return { uid, gid, groups: [...new Set([gid, ...others])], home };
 }
 
 function findGroup(wanted: string, { group }: UserFiles): number {

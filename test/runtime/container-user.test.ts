@@ -23,9 +23,9 @@ other:x:51:bob,anna
 huge:x:4294967296:`,
 };
 
-const root: FoundUser = { uid: 0, gid: 0, groups: [], home: "/root" };
-const ann: FoundUser = { uid: 1001, gid: 1002, groups: [10, 50], home: "/home/ann" };
-const nobody: FoundUser = { uid: 4000, gid: 0, groups: [], home: "/" };
+const root: FoundUser = { uid: 0, gid: 0, groups: [0], home: "/root" };
+const ann: FoundUser = { uid: 1001, gid: 1002, groups: [1002, 10, 50], home: "/home/ann" };
+const nobody: FoundUser = { uid: 4000, gid: 0, groups: [0], home: "/" };
 
 const found: Readonly<Record<string, FoundUser>> = {
   "": root,
@@ -33,16 +33,16 @@ const found: Readonly<Record<string, FoundUser>> = {
   root,
   ann,
   "1001": ann, // the first line with this name or number counts
-  bob: { uid: 1003, gid: 1003, groups: [10, 51], home: "/" },
+  bob: { uid: 1003, gid: 1003, groups: [1003, 10, 51], home: "/" },
   "4000": nobody,
   "ann:": ann,
-  "ann:staff": { ...ann, gid: 50, groups: [] },
-  "ann:50": { ...ann, gid: 50, groups: [] },
-  "ann:7777": { ...ann, gid: 7777, groups: [] },
-  "4000:4001": { ...nobody, gid: 4001 },
-  "4000:wheel": { ...nobody, gid: 10 },
-  ":staff": { ...root, gid: 50 },
-  "2147483647:2147483647": { ...nobody, uid: 2147483647, gid: 2147483647 },
+  "ann:staff": { ...ann, gid: 50, groups: [50] },
+  "ann:50": { ...ann, gid: 50, groups: [50] },
+  "ann:7777": { ...ann, gid: 7777, groups: [7777] },
+  "4000:4001": { ...nobody, gid: 4001, groups: [4001] },
+  "4000:wheel": { ...nobody, gid: 10, groups: [10] },
+  ":staff": { ...root, gid: 50, groups: [50] },
+  "2147483647:2147483647": { ...nobody, uid: 2147483647, gid: 2147483647, groups: [2147483647] },
 };
 
 const refused: Readonly<Record<string, string>> = {
@@ -64,7 +64,7 @@ suite("the user of a command", () => {
   test("can be a number or root if there are no files", () => {
     const none = { passwd: "", group: "" };
     assert.deepEqual(findUser("", none), { ...root, home: "/" });
-    assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001 });
+    assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001, groups: [4001] });
   });
 
   test("is refused if it does not exist or its number is out of range", () => {
