@@ -49,6 +49,16 @@ export function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T
   return Promise.race([work, clock.sleep(ms, done.signal).then(() => undefined)]).finally(() => done.abort());
 }
 
+/** Resolves with the result of `work`, or rejects with the reason of `signal` as soon as it fires. The work goes on then. */
+export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+
 /** A source of random bytes, injected so that tests are repeatable. */
 export interface Random {
   /** Returns `length` random bytes. */

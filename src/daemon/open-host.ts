@@ -36,6 +36,7 @@ import {
   serviceFeature,
   servicesWith,
   TaskAgent,
+  volumesOfTasks,
   whereTasksRun,
 } from "../services/index.ts";
 import {
@@ -233,6 +234,7 @@ async function open(
     attachments: new Attachments({ controller, registry, manager, networks }),
     records: controller.own("engines"),
     engineFolders: engineFoldersOf(config),
+    volumesOfTasks: () => volumesOfTasks(node.records),
     clock,
     jobs,
     log,

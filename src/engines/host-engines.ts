@@ -33,6 +33,8 @@ export interface HostEnginesInit extends DockerEngineInit {
   readonly registry: ContainerRegistry;
   /** The folders in the daemon's configuration. They come before Podman's usual ones. */
   readonly engineFolders: EngineFolders;
+  /** Returns the names of the volumes that keep files of this node's tasks. */
+  readonly volumesOfTasks: () => readonly string[];
   /** The root folder of the host's files. Default: `/`. */
   readonly root?: string;
 }
@@ -98,6 +100,7 @@ export class HostEngines implements EngineOperations {
   /** Throws ENGINE if the engine is not there, SOCKET_IN_USE and FILE_EXISTS; then nothing is added. */
   addEngine({ Name, Socket }: EngineAdd): Promise<EngineChanges> {
     return this.#lock.run(Name, async () => {
+      const before = this.#runnerOfTasks;
       const { Changes, Warnings } = await (Name === "docker"
         ? this.#addDocker(Socket ?? dockerSocket)
         : this.#addPodman(Socket ?? podmanSocket));
@@ -107,8 +110,23 @@ export class HostEngines implements EngineOperations {
         Problems = [],
       } = (await this.engines()).find((one) => one.Name === Name) ?? {};
       const untested = Tested ? [] : [`weft is not tested with version ${Version} of ${Name}`];
-      return { Changes, Warnings: [...Warnings, ...untested, ...Problems] };
+      return { Changes, Warnings: [...Warnings, ...untested, ...Problems, ...this.#volumeWarnings(before)] };
     });
+  }
+
+  /** The program that runs this node's tasks with images. */
+  get #runnerOfTasks(): string {
+    return this.#record("docker")?.name ?? this.#record("podman")?.name ?? "weft";
+  }
+
+  /** Each program has its own volumes, so a task that another one runs finds none of its files. */
+  #volumeWarnings(before: string): readonly string[] {
+    const now = this.#runnerOfTasks;
+    return (now === before ? [] : this.#init.volumesOfTasks()).map(
+      (name) =>
+        `${now} runs this node's new tasks, but ${before} has the files of volume ${name}, so the next task finds it empty: ` +
+        `stop its service and copy the files (${before} volume inspect ${name} shows where they are), or undo this command`,
+    );
   }
 
   async #addDocker(socket: string): Promise<EngineChanges> {
@@ -153,10 +171,11 @@ export class HostEngines implements EngineOperations {
           "ENGINE_NOT_FOUND",
           `engine ${JSON.stringify(name)} not found: weft engine ls lists them`,
         );
+      const before = this.#runnerOfTasks;
       const changes =
         record.name === "docker" ? await this.#removeDocker(record) : await this.#removePodman();
       await this.#init.records.transact((transaction) => engineTable.delete(transaction, name));
-      return { Changes: [...changes], Warnings: [] };
+      return { Changes: [...changes], Warnings: [...this.#volumeWarnings(before)] };
     });
   }
 

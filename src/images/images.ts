@@ -61,10 +61,10 @@ export class Images implements ImageOperations {
   constructor(init: ImagesInit) {
     const { root, records, config, clock, jobs } = init;
     const store = new LayerStore(join(root, "images"));
-    const skopeo = new Skopeo(store.folder, join(root, "run/images"));
+    const skopeo = new Skopeo(store.folder, join(root, "run/images"), clock);
     this.#init = init;
     this.#store = store;
-    this.#registries = new Registries(skopeo, config);
+    this.#registries = new Registries(skopeo, config, jobs);
     this.#changes = new StoreChanges({
       records,
       store,

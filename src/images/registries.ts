@@ -1,7 +1,16 @@
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import type { Login } from "../api/index.ts";
-import { contains, isLoopback, isWeftError, parseAddress, parsePrefix, WeftError } from "../core/index.ts";
+import {
+  contains,
+  isLoopback,
+  isWeftError,
+  type Job,
+  type Jobs,
+  parseAddress,
+  parsePrefix,
+  WeftError,
+} from "../core/index.ts";
 import { findLogin, fullName, hub, type ImageName, registryOf } from "./registry/index.ts";
 import type { Skopeo } from "./skopeo.ts";
 
@@ -34,12 +43,21 @@ const remedies: readonly (readonly [RegExp, (registry: string) => string])[] = [
   [/x509: /, (registry) => `copy the registry's CA to /etc/containers/certs.d/${registry}/ca.crt`],
 ];
 
+/** How long a registry may be silent after a short question, in ms. After 30 s without a connection, skopeo tries its own next mirror. */
+const answerWithinMs = 45_000;
+/** Fits the errors of a mirror that works, but lacks an image. Docker Hub's mirrors also refuse a name that Docker Hub lacks. */
+const lacksImage = /manifest unknown|name unknown|not found|denied|unauthorized/i;
+
 /** Asks registries and their mirrors. */
 export class Registries {
-  readonly #skopeo: Skopeo;
+  readonly #skopeo: Pick<Skopeo, "run">;
   readonly #config: RegistryConfig;
+  readonly #jobs: Jobs;
+  /** By mirror. A pull may succeed without its mirror, so only the log and `weft doctor` can tell of a broken one. */
+  readonly #mirrorJobs = new Map<string, Job>();
 
-  constructor(skopeo: Skopeo, config: RegistryConfig) {
+  constructor(skopeo: Pick<Skopeo, "run">, config: RegistryConfig, jobs: Jobs) {
+    this.#jobs = jobs;
     this.#skopeo = skopeo;
     this.#config = config;
   }
@@ -64,14 +82,25 @@ export class Registries {
       const digest = name.digest ?? (await this.#digestAt(sourceOf(undefined), signal));
       return use(digest, sourceOf(digest));
     };
-    for (const mirror of name.registry === hub ? this.#config["registry-mirrors"] : [])
+    const ofMirrors: string[] = [];
+    for (const mirror of name.registry === hub ? this.#config["registry-mirrors"] : []) {
+      const job = this.#mirrorJobs.get(mirror) ?? this.#jobs.add(`registry mirror ${mirror}`);
+      this.#mirrorJobs.set(mirror, job);
       try {
-        return await tryAt(mirror);
+        const result = await tryAt(mirror);
+        job.succeed();
+        return result;
       } catch (error) {
         if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error; // otherwise the next place may have the image
+        ofMirrors.push(`mirror ${mirror}: ${reasonOf(error)}`);
+        if (!lacksImage.test(error.message)) job.fail(new Error(reasonOf(error)));
       }
+    }
     return tryAt(name.registry).catch((error: unknown) => {
-      throw withRemedy(error, name.registry);
+      if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error;
+      const reason = withRemedy(error, name.registry);
+      const message = ofMirrors.length === 0 ? reason : [...ofMirrors, `${hub}: ${reason}`].join("; ");
+      throw new WeftError(error.code, message, { cause: error });
     });
   }
 
@@ -83,10 +112,15 @@ export class Registries {
       "--password-stdin",
     ];
     try {
-      await this.#skopeo.run({ args: ["login", ...options, "--", Registry], input: Password, signal });
+      await this.#skopeo.run({
+        args: ["login", ...options, "--", Registry],
+        input: Password,
+        patienceMs: answerWithinMs,
+        signal,
+      });
     } catch (cause) {
       if (!isWeftError(cause, "IMAGE_UNAVAILABLE")) throw cause;
-      const { message } = /invalid username/.test(cause.message) ? cause : withRemedy(cause, Registry);
+      const message = /invalid username/.test(cause.message) ? cause.message : withRemedy(cause, Registry);
       throw new WeftError("LOGIN_REFUSED", `cannot log in to ${Registry}: ${message}`, { cause });
     }
   }
@@ -94,7 +128,7 @@ export class Registries {
   /** A manifest may be a list with an image for each architecture. Its digest then suits every node. */
   async #digestAt({ reference, isInsecure, login }: ImageSource, signal: AbortSignal): Promise<string> {
     const args = ["inspect", "--raw", ...tlsOptions("", isInsecure), reference];
-    const manifest = await this.#skopeo.run({ args, login, signal });
+    const manifest = await this.#skopeo.run({ args, login, patienceMs: answerWithinMs, signal });
     return `sha256:${createHash("sha256").update(manifest).digest("hex")}`;
   }
 
@@ -116,10 +150,13 @@ export function tlsOptions(prefix: "" | "src-", isInsecure = false): readonly st
   return isInsecure ? [`--${prefix}tls-verify=false`] : [];
 }
 
-function withRemedy<T>(error: T, registry: string): T | WeftError {
-  if (!isWeftError(error, "IMAGE_UNAVAILABLE")) return error;
-  // skopeo begins with what it was doing, and repeats the image's name there.
-  const reason = error.message.replace(/^(Error parsing image name|initializing source) \S+: /, "");
+/** skopeo begins with what it was doing, and repeats the image's name there. */
+function reasonOf(error: WeftError): string {
+  return error.message.replace(/^(Error parsing image name|initializing source) \S+: /, "");
+}
+
+function withRemedy(error: WeftError, registry: string): string {
+  const reason = reasonOf(error);
   const remedy = remedies.find(([pattern]) => pattern.test(reason))?.[1](registry);
-  return new WeftError(error.code, remedy === undefined ? reason : `${reason}: ${remedy}`, { cause: error });
+  return remedy === undefined ? reason : `${reason}: ${remedy}`;
 }

@@ -12,6 +12,8 @@ export interface SkopeoCall {
   readonly args: readonly string[];
   readonly login?: Login | undefined;
   readonly input?: string;
+  /** Kills skopeo if it reads and writes next to nothing for this time, in ms. It would wait for a silent server for ever. */
+  readonly patienceMs?: number;
   /** Kills skopeo. The call rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
@@ -24,16 +26,20 @@ export class Skopeo {
   readonly #store: string;
   readonly #memory: string;
   readonly #settings: string;
+  readonly #clock: Pick<Clock, "sleep">;
 
   /** `memory` is a folder on a tmpfs, so that no login reaches a disk. */
-  constructor(store: string, memory: string) {
+  constructor(store: string, memory: string, clock: Pick<Clock, "sleep">) {
+    this.#clock = clock;
     this.#store = store;
     this.#memory = memory;
     this.#settings = join(memory, "storage.conf");
   }
 
   /** Returns skopeo's output. Throws RUNTIME_MISSING, and IMAGE_UNAVAILABLE with skopeo's words. */
-  async run({ args, login, input = "", signal }: SkopeoCall): Promise<Buffer> {
+  async run({ args, login, input = "", patienceMs, signal: callers }: SkopeoCall): Promise<Buffer> {
+    const over = new AbortController();
+    const signal = AbortSignal.any([callers, over.signal]);
     signal.throwIfAborted();
     const program = findProgram("skopeo");
     if (program === undefined)
@@ -53,6 +59,8 @@ export class Skopeo {
     });
     const kill = () => child.pid !== undefined && killProcess(-child.pid);
     signal.addEventListener("abort", kill);
+    if (patienceMs !== undefined && child.pid !== undefined)
+      this.#watchProgress(child.pid, patienceMs, signal).catch((error: unknown) => over.abort(error));
     try {
       child.stdin.on("error", () => {}).end(input); // the exit status tells why skopeo has not read its input
       const [output, log, [status, killedBy]] = await Promise.all([
@@ -67,12 +75,24 @@ export class Skopeo {
       throw new WeftError("IMAGE_UNAVAILABLE", reason.slice(-longestReason));
     } finally {
       signal.removeEventListener("abort", kill);
+      over.abort();
       rmSync(folder, { recursive: true, force: true });
     }
   }
 
+  /** Rejects with IMAGE_UNAVAILABLE when a process has made no progress for `patienceMs`, and when the signal fires. */
+  async #watchProgress(pid: number, patienceMs: number, signal: AbortSignal): Promise<never> {
+    for (let idleLooks = 0, before = 0; idleLooks < looksPerPatience; ) {
+      await this.#clock.sleep(patienceMs / looksPerPatience, signal);
+      const now = bytesMovedBy(pid);
+      idleLooks = now !== undefined && now - before < idleBytes ? idleLooks + 1 : 0;
+      before = now ?? 0;
+    }
+    throw new WeftError("IMAGE_UNAVAILABLE", `the registry has sent nothing for ${patienceMs / 1000} s`);
+  }
+
   /** Kills the processes of skopeo that have outlived an earlier daemon, and waits for their end. They would go on writing to the store. */
-  async killOrphans(clock: Pick<Clock, "sleep">): Promise<void> {
+  async killOrphans(): Promise<void> {
     const isOrphan = (pid: string) =>
       /^\d+$/.test(pid) && environmentOf(pid).includes(`${settingsVariable}=${this.#settings}`);
     // An orphan can start another process just before it dies.
@@ -80,7 +100,7 @@ export class Skopeo {
       const orphans = readdirSync("/proc").filter(isOrphan);
       if (orphans.length === 0) break;
       for (const pid of orphans) killProcess(Number(pid));
-      await clock.sleep(lookAgainMs);
+      await this.#clock.sleep(lookAgainMs);
     }
     rmSync(this.#memory, { recursive: true, force: true });
   }
@@ -117,6 +137,21 @@ const lookAgainMs = 10;
 
 /** A registry can put a whole page into skopeo's message. The cause comes last. */
 const longestReason = 350;
+
+const looksPerPatience = 10;
+/** A Go program that waits still moves a few bytes between two looks, to wake its threads. */
+const idleBytes = 256;
+
+/** Returns how many bytes a process has read and written, also on sockets and pipes (proc_pid_io(5)). */
+function bytesMovedBy(pid: number): number | undefined {
+  try {
+    const [, read, written] =
+      /^rchar: (\d+)\nwchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, "utf8")) ?? [];
+    return Number(read) + Number(written);
+  } catch {
+    return undefined; // the process has ended, or the kernel does not count
+  }
+}
 
 function killProcess(pid: number): void {
   try {

@@ -34,8 +34,8 @@ export class StoreChanges {
 
   /** Cleans up after an earlier daemon. A restored backup may also have records of images whose layers are gone. Never rejects. */
   async restore(): Promise<void> {
-    const { records, store, skopeo, clock } = this.#init;
-    if (store.needsSweep) await skopeo.killOrphans(clock);
+    const { records, store, skopeo } = this.#init;
+    if (store.needsSweep) await skopeo.killOrphans();
     const lost = imageTable
       .list(records)
       .filter(({ layers }) => !layers.every((id) => existsSync(store.filesOf(id))));

@@ -21,6 +21,8 @@ export interface Unpacking {
 const largestConfiguration = 1024 * 1024;
 /** The options of one mount can name so many layers. Docker builds at most 127. */
 const mostLayers = 160;
+/** How long a download may stand still, in ms. Some mirrors fetch a whole layer before they send its first byte. */
+const layerWithinMs = 300_000;
 
 /**
  * Lets skopeo copy an image into the store, and checks it. Returns its record without names. The layers stay only if the caller writes
@@ -40,7 +42,8 @@ export async function unpack(
     "--remove-signatures",
     ...tlsOptions("src-", isInsecure),
   ];
-  await skopeo.run({ args: [...copy, reference, target], login, signal });
+  const patience = reference.startsWith("docker://") && { patienceMs: layerWithinMs };
+  await skopeo.run({ args: [...copy, reference, target], login, signal, ...patience });
   const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], signal });
   const { created, architecture, os, rootfs, config } = parseConfiguration(text);
   const { id, layers } = store.imageCalled(name);

@@ -1,4 +1,4 @@
-import type { Clock, Id } from "../core/index.ts";
+import { type Clock, type Id, unlessAborted } from "../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { harmless, wouldEnd } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
@@ -106,9 +106,7 @@ export class OciContainer implements Container {
     const ended = new AbortController();
     const grace = graceMs === Infinity ? undefined : this.#killAfter(graceMs, ended.signal);
     try {
-      return await (abort === undefined
-        ? this.exited
-        : Promise.race([this.exited, aborted(abort, ended.signal)]));
+      return await (abort === undefined ? this.exited : unlessAborted(abort, this.exited));
     } finally {
       ended.abort();
       await grace;
@@ -122,12 +120,4 @@ export class OciContainer implements Container {
     );
     if (!ended) await this.kill("SIGKILL");
   }
-}
-
-/** Rejects with the reason of `abort` when it fires, unless `over` fires first. */
-function aborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
-  return new Promise((_, reject) => {
-    if (abort.aborted) reject(abort.reason);
-    abort.addEventListener("abort", () => reject(abort.reason), { once: true, signal: over });
-  });
 }

@@ -132,10 +132,10 @@ export function resolveReferences(
 ): SecretReference[] {
   return references.map((reference) => {
     const { Name, Id, Target } = reference;
+    // A service may roll back to a secret that its user has removed and created again.
     const secret =
-      Id === undefined
-        ? latestSecrets(reader, kind).find(({ name }) => name === Name)
-        : secretTable.list(reader).find(({ id }) => id === Id);
+      secretTable.list(reader).find(({ id }) => id === Id) ??
+      latestSecrets(reader, kind).find(({ name }) => name === Name);
     if (secret?.kind !== kind || secret.name !== Name) throw notFound(kind, Name);
     return {
       ...reference,

@@ -17,6 +17,7 @@ import { checkCapabilities, checkRequest, namespacesOf } from "../containers/ind
 import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
 import { overlayRequest } from "../networks/index.ts";
+import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
 import { exampleSandbox } from "./manager/placeholders.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
@@ -101,13 +102,19 @@ export class HostServices implements ServiceOperations {
     const { Registries = usualAccess, ...desired } = request;
     const services = this.#services;
     const warnings = checkSandbox(desired);
-    const { spec: previous } = services.find(reference);
+    const service = services.find(reference);
     // A change of something else, such as the number of replicas, must not replace the image.
-    const keepsImage = desired.Sandbox.Command.Image === previous.Sandbox.Command.Image;
+    const keepsImage = desired.Sandbox.Command.Image === service.spec.Sandbox.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
-    const pinned = await pinImage(desired, previous, access, this.#digestOf);
+    const pinned = await pinImage(desired, service.spec, this.#withLoginsOf(service, access), this.#digestOf);
     await services.update(reference, pinned.spec, version, sharedLogins(Registries));
     return this.#withWarnings(services.find(reference), [...warnings, ...pinned.warnings]);
+  }
+
+  /** Adds the logins with which the nodes pull a service's images. The user's own come first. */
+  #withLoginsOf(service: ServiceRecord | undefined, access: RegistryAccess): RegistryAccess {
+    const kept = service && loginTable.get(this.#node.manager.store, service.id);
+    return { ...access, Logins: [...access.Logins, ...(kept ?? [])] };
   }
 
   rollBackService(reference: string): Promise<void> {
@@ -122,7 +129,7 @@ export class HostServices implements ServiceOperations {
     const { Networks, Secrets, Configs, Services: specs, Registries = usualAccess, Prune } = stack;
     const services = this.#services;
     const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkSandbox(spec)));
-    const deployed = new Map(services.all().map(({ spec }) => [spec.Name, spec]));
+    const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Services with the same image have to get the same digest, also if somebody pushes just now.
     const digests = new Map<string, Promise<string>>();
     const digestOf: DigestOf = (image, login) => {
@@ -131,7 +138,10 @@ export class HostServices implements ServiceOperations {
       return digest;
     };
     const pinned = await Promise.all(
-      specs.map((spec) => pinImage(spec, deployed.get(spec.Name), Registries, digestOf)),
+      specs.map((spec) => {
+        const service = deployed.get(spec.Name);
+        return pinImage(spec, service?.spec, this.#withLoginsOf(service, Registries), digestOf);
+      }),
     );
     const changes = await services.deploy({
       name,

@@ -3,6 +3,7 @@
 // May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
+export { volumesOfTasks } from "./agent/executor.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";

@@ -24,6 +24,7 @@ export class EngineFixture {
   readonly engine = new FakeEngine(join(this.root, "plugin.sock"));
   /** The messages of the log, each with its error. */
   readonly logged: string[] = [];
+  readonly volumesOfTasks: string[] = [];
   networks: HostNetworks;
   engines: HostEngines;
 
@@ -79,6 +80,7 @@ export class EngineFixture {
       attachments: new Attachments({ controller, registry, manager, networks }),
       records: controller.own("engines"),
       engineFolders: {},
+      volumesOfTasks: () => this.volumesOfTasks,
       clock,
       jobs: testJobs(clock, this.logged),
       log: pino({}, { write }),

@@ -142,3 +142,18 @@ engineTest("the removal of Podman leaves a plugin that is not weft's", async (fi
   await fixture.engines.removeEngine("podman");
   assert.equal(readFileSync(other, "utf8"), "the user's own");
 });
+
+engineTest(
+  "an engine that takes the tasks over, or gives them back, warns of their volumes",
+  async (fixture) => {
+    fixture.engine.version = "4.3.1";
+    fixture.volumesOfTasks.push("data");
+    assert.match(
+      (await add(fixture)).Warnings.join(),
+      /^podman runs .*, but weft has the files of volume data,/,
+    );
+    assert.deepEqual((await add(fixture)).Warnings, []);
+    const { Warnings } = await fixture.engines.removeEngine("podman");
+    assert.match(Warnings.join(), /^weft runs .*, but podman has the files of volume data,/);
+  },
+);

@@ -12,8 +12,10 @@ export class FakeRegistry {
   readonly blobs = new Map<string, Buffer>();
   /** `NAME:PASSWORD`, if the registry needs a login. */
   login: string | undefined;
-  /** The digest of a blob of which only the first half is ever sent. */
+  /** The digest of a blob, or the tag of a manifest, of which only the first half is ever sent. */
   stalled: string | undefined;
+  /** How many clients wait for such a second half. */
+  waiting = 0;
   readonly #tags = new Map<string, string>();
   readonly #server = createServer((request, response) => this.#answer(request, response));
 
@@ -57,7 +59,8 @@ export class FakeRegistry {
     if (bytes === undefined) return void refuse(404, "MANIFEST_UNKNOWN", "manifest unknown");
     const type = kind === "blobs" ? "application/octet-stream" : JSON.parse(bytes.toString()).mediaType;
     response.writeHead(200, { "content-type": type, "content-length": bytes.length });
-    if (reference === this.stalled) response.write(bytes.subarray(0, bytes.length / 2));
-    else response.end(bytes);
+    if (reference !== this.stalled) return void response.end(bytes);
+    this.waiting++;
+    response.on("close", () => this.waiting--).write(bytes.subarray(0, bytes.length / 2));
   }
 }

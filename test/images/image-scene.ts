@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ImagePull } from "../../src/api/index.ts";
-import { systemClock } from "../../src/core/index.ts";
+import { type Clock, systemClock } from "../../src/core/index.ts";
 import { imageTable } from "../../src/images/image-record.ts";
 import { Images, type LocalDocker } from "../../src/images/index.ts";
 import type { RegistryConfig } from "../../src/images/registries.ts";
@@ -28,6 +28,8 @@ export class ImageScene {
     save: () => assert.fail("Docker has no image"),
   };
   readonly signal: AbortSignal = new AbortController().signal;
+  readonly jobs = testJobs();
+  clock: Clock = systemClock;
   images = this.open();
 
   constructor(registry: FakeRegistry) {
@@ -38,8 +40,8 @@ export class ImageScene {
   /** Returns the images as the next daemon has them. */
   open(): Images {
     const usersOf = (id: string) => this.users.get(id) ?? [];
-    const { root, records, config, docker } = this;
-    return new Images({ root, records, config, docker, usersOf, clock: systemClock, jobs: testJobs() });
+    const { root, records, config, docker, clock, jobs } = this;
+    return new Images({ root, records, config, docker, usersOf, clock, jobs });
   }
 
   pull(Name: string, more: Partial<ImagePull> = {}, signal: AbortSignal = this.signal) {

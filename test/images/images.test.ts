@@ -1,16 +1,19 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { hostArchitecture, systemClock } from "../../src/core/index.ts";
+import { hostArchitecture, messageOf, systemClock, WeftError, waitUntil } from "../../src/core/index.ts";
 import { parseImageName } from "../../src/images/index.ts";
 import { LayerStore } from "../../src/images/layer-store.ts";
-import { Skopeo } from "../../src/images/skopeo.ts";
+import { Registries } from "../../src/images/registries.ts";
+import { Skopeo, type SkopeoCall } from "../../src/images/skopeo.ts";
 import { unpack } from "../../src/images/unpack.ts";
+import { testJobs } from "../core/job-fixture.ts";
 import { until } from "../e2e/until.ts";
+import { FakeRegistry } from "./fake-registry.ts";
 import {
   archiveOf,
   digestOf,
@@ -104,6 +107,7 @@ test("a login reaches the registry, and no file keeps it", () =>
     await images.checkLogin(Login, signal);
     await scene.pull(name, { Login });
     assert.deepEqual(readdirSync(join(scene.root, "run/images")).sort(), ["state", "storage.conf"]);
+    assert.equal(statSync(join(scene.root, "run/images")).mode & 0o777, 0o700);
   }));
 
 test("the images of Docker Hub come from the first mirror that has them", () =>
@@ -118,6 +122,69 @@ test("the images of Docker Hub come from the first mirror that has them", () =>
     assert.equal(await scene.images.isHomemade("mine"), true);
     await assert.rejects(scene.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
+
+test("a registry that goes silent ends the pull, and a mirror's fault is named and passed by", () =>
+  withImages(async (scene) => {
+    const silent = await FakeRegistry.start();
+    // Time flies while skopeo waits for the silent registry.
+    const sleep = async (ms: number, signal?: AbortSignal) =>
+      void (await systemClock
+        .sleep(5, signal)
+        .then(() =>
+          waitUntil(
+            systemClock,
+            { withinMs: ms, everyMs: 5, ...(signal && { signal }) },
+            () => silent.waiting > 0,
+          ),
+        ));
+    scene.clock = { ...systemClock, sleep };
+    scene.images = scene.open();
+    try {
+      const large = layer("large", randomBytes(100_000));
+      const image = imageOf([base, large]);
+      const name = silent.push("library/app:1", image);
+      silent.stalled = blobOf(large);
+      await assert.rejects(scene.pull(name), /the registry has sent nothing for 300 s$/);
+
+      silent.stalled = "1";
+      scene.registry.push("library/app:1", image);
+      scene.config["registry-mirrors"] = [silent, scene.registry].map(({ host }) => `http://${host}`);
+      assert.equal((await scene.pull("app:1")).id, image.id);
+      assert.deepEqual(
+        scene.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`),
+        [`registry mirror http://${silent.host}: the registry has sent nothing for 45 s`],
+      );
+      silent.stalled = undefined;
+      await scene.pull("app:1");
+      assert.deepEqual(scene.jobs.failing(), []);
+    } finally {
+      await silent.close();
+    }
+  }));
+
+test("a pull that fails everywhere names each place, and no mirror gets Docker Hub's login", async () => {
+  const logins: unknown[] = [];
+  const run = async ({ args, login }: SkopeoCall) => {
+    logins.push(login?.Username);
+    throw new WeftError(
+      "IMAGE_UNAVAILABLE",
+      args.join().includes("mirror") ? "manifest unknown" : "no route",
+    );
+  };
+  const jobs = testJobs();
+  const config = { "registry-mirrors": ["https://mirror.example.org"], "insecure-registries": [] };
+  const login = { Registry: "docker.io", Username: "ann", Password: "hush" };
+  await assert.rejects(
+    new Registries({ run }, config, jobs).locate(
+      parseImageName("app"),
+      login,
+      new AbortController().signal,
+      assert.fail,
+    ),
+    { message: "mirror https://mirror.example.org: manifest unknown; docker.io: no route" },
+  );
+  assert.deepEqual([logins, jobs.failing()], [[undefined, "ann"], []]);
+});
 
 const otherLayers = { rootfs: { type: "layers", diff_ids: [digestOf(tarOf(base))] } };
 const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> = {
@@ -193,6 +260,7 @@ test("a pull tells how far it is, holds up no other pull, and leaves nothing whe
       steps.add(failure ?? Step);
       if (Bytes < 400_000 || abort.signal.aborted) continue;
       await scene.pull(registry.push("quick:1", imageOf([layer("quick")])));
+      assert.ok(existsSync(join(scene.root, "images/scratch")), "no sweep takes the files of a running pull");
       abort.abort(new Error("the user has left"));
     }
     assert.deepEqual([...steps], [`asking ${registry.host}`, "downloading", "the user has left"]);
@@ -207,7 +275,7 @@ test("a new daemon ends the pull of a dead one, and forgets the images whose lay
     registry.stalled = blobOf(large);
     // Only skopeo is left of the dead daemon, so nobody sweeps when this pull fails.
     const store = new LayerStore(join(scene.root, "images"));
-    const skopeo = new Skopeo(store.folder, join(scene.root, "run/images"));
+    const skopeo = new Skopeo(store.folder, join(scene.root, "run/images"), systemClock);
     const pull = unpack(
       { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: scene.signal },
       { reference: `docker://${registry.push("slow:1", imageOf([base, large]))}`, isInsecure: true },

@@ -194,3 +194,15 @@ test("a task that has failed for want of a login does not wait for its restart d
   await world.run(1000);
   assert.equal(world.running.length, 1);
 });
+
+test("a service rolls back to a removed secret once its user has created it again", async () => {
+  const { world, secrets } = await secretWorld();
+  await secrets.create(secret("key"));
+  await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));
+  await world.services.update("db", service("db", {}), 1);
+  await secrets.remove("key");
+  await assert.rejects(world.services.rollBack("db"), /secret key not found: create it/);
+  const { Id } = await secrets.create(secret("key"));
+  await world.services.rollBack("db");
+  assert.equal(world.services.find("db").spec.Secrets[0]?.Id, Id);
+});

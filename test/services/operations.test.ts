@@ -1,7 +1,13 @@
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import { type Filters, ServiceSpec, type ServiceSpecInput, StackSpec } from "../../src/api/index.ts";
+import {
+  type Filters,
+  RegistryAccess,
+  ServiceSpec,
+  type ServiceSpecInput,
+  StackSpec,
+} from "../../src/api/index.ts";
 import { HostServices, whereTasksRun } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
@@ -208,3 +214,25 @@ for (const way of ["create", "update", "deploy"] as const)
     const ingress = scene.manager.overlays().find(({ name }) => name === "ingress");
     assert.equal(ingress?.subnets[0]?.subnet, "10.0.3.0/24");
   });
+
+test("a service's later images are pinned with the login that it keeps, unless the user brings one", async () => {
+  const scene = await ServiceScene.create(1);
+  const users: unknown[] = [];
+  const services = new HostServices(scene.host(1).node, scene.manager.clock, async (_, login) => {
+    users.push(login?.Username);
+    return digest;
+  });
+  const spec = (tag: number) =>
+    ServiceSpec.parse({ Name: "app_web", Sandbox: { Command: { Image: `example.org/web:${tag}` } } });
+  const as = (Username: string, ShareLogins: boolean) =>
+    RegistryAccess.parse({ Logins: [{ Registry: "example.org", Username, Password: "hush" }], ShareLogins });
+  await services.deployStack("app", StackSpec.parse({ Services: [spec(1)], Registries: as("ann", true) }));
+  await services.updateService(
+    "app_web",
+    { ...spec(2), Labels: (await services.service("app_web")).Spec.Labels },
+    1,
+  );
+  await services.deployStack("app", StackSpec.parse({ Services: [spec(3)] }));
+  await services.deployStack("app", StackSpec.parse({ Services: [spec(4)], Registries: as("bob", false) }));
+  assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
+});

@@ -63,7 +63,7 @@ volumeTest(
 );
 
 volumeTest("a volume with options is mounted while sandboxes have it", async (volumes, _, used) => {
-  const request = volume("cache", { type: "tmpfs", device: "tmpfs", o: "size=1m,noexec" });
+  const request = volume("cache", { type: "tmpfs", device: "tmpfs", o: "size=1m,noexec,nosuid,nodev" });
   const path = await volumes.open(request);
   writeFileSync(join(path, "shared"), "");
   used.add("cache");
@@ -71,7 +71,7 @@ volumeTest("a volume with options is mounted while sandboxes have it", async (vo
   assert.deepEqual(readdirSync(await volumes.open(volume("cache"))), ["shared"]);
   assert.match(
     readFileSync("/proc/self/mounts", "utf8"),
-    new RegExp(`${path} tmpfs \\S*noexec\\S*size=1024k`),
+    new RegExp(`${path} tmpfs \\S*nosuid,nodev,noexec\\S*size=1024k`),
   );
   await assert.rejects(volumes.open(volume("cache", { type: "tmpfs", device: "tmpfs" })), {
     code: "VOLUME_EXISTS",

@@ -1,15 +1,14 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
-import type { HealthCheck, Mount } from "../../api/index.ts";
+import type { HealthCheck, Login, Mount } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { deepEqual, isId, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
-import { taskLabel } from "../records.ts";
+import { type TaskRecord, taskLabel } from "../records.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-import type { PreparedTask } from "./task-secrets.ts";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
 const startPatienceMs = 300_000;
@@ -46,20 +45,26 @@ export class EngineExecutor implements Executor {
     return (await this.#labelled(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
   }
 
-  async start(task: PreparedTask, signal: AbortSignal): Promise<void> {
+  #requireApi(): EngineApi {
     const api = this.#api;
-    const { Image = "", Mounts } = task.sandbox.Command;
-    if (api === undefined)
-      throw new WeftError(
-        "ENGINE_NOT_FOUND",
-        "the node's engine does not answer: see weft engine ls there, and for Podman run systemctl enable --now podman.socket",
-      );
+    if (api !== undefined) return api;
+    throw new WeftError(
+      "ENGINE_NOT_FOUND",
+      "the node's engine does not answer: see weft engine ls there, and for Podman run systemctl enable --now podman.socket",
+    );
+  }
+
+  async pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void> {
+    await pullIfMissing(this.#requireApi(), image, login, signal);
+  }
+
+  async start(task: TaskRecord): Promise<void> {
+    const api = this.#requireApi();
     const { docker } = this.#engines;
     const networks = task.sandbox.Networks.map(({ Network }) => Network);
     await docker?.sync(networks);
-    await pullIfMissing(api, Image, task.login, signal);
-    for (const mount of Mounts) await createVolume(api, mount);
-    // `signal` does not end these requests: the engine would go on, and leave a container that nobody looks for.
+    for (const mount of task.sandbox.Command.Mounts) await createVolume(api, mount);
+    // The task's end does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
     const EndpointConfig =

@@ -1,8 +1,8 @@
-import type { HealthCheck } from "../../api/index.ts";
+import type { HealthCheck, Login } from "../../api/index.ts";
+import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
 import type { LogBatch } from "../protocol.ts";
-import type { LogRequest, TaskRecord } from "../records.ts";
-import type { PreparedTask } from "./task-secrets.ts";
+import { type LogRequest, type TaskRecord, taskTable } from "../records.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
 export interface Executor {
@@ -10,8 +10,10 @@ export interface Executor {
   tasks(): Promise<readonly string[]>;
   /** Returns a task's container, whether it runs or has ended. */
   find(task: string): Promise<TaskContainer | undefined>;
-  /** Creates a task's container and starts it. After an error, there is no container. `signal` ends a long preparation. */
-  start(task: PreparedTask, signal: AbortSignal): Promise<void>;
+  /** Gets an image, unless the executor has it. */
+  pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void>;
+  /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
+  start(task: TaskRecord): Promise<void>;
 }
 
 /** The container of a task. */
@@ -44,4 +46,16 @@ export interface Executors {
 /** Returns the executor that runs a task. An engine gets the tasks with images, except those that ran before it was added. */
 export function executorFor({ runtime, engine }: Executors, { id, sandbox }: TaskRecord): Executor {
   return sandbox.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
+}
+
+/** Returns the names of the volumes whose files stay behind if another executor takes this node's tasks. Those with options are mounts. */
+export function volumesOfTasks(records: Pick<NodeRecords, "all">): readonly string[] {
+  const names = [...records.all(taskTable).values()]
+    .flatMap(({ sandbox: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
+    .filter(
+      ({ Type, Source, Volume }) =>
+        Type === "volume" && Source !== "" && Volume?.Options.device === undefined,
+    )
+    .map(({ Source }) => Source);
+  return [...new Set(names)].sort();
 }

@@ -1,4 +1,4 @@
-import { type HostOperations, logLinesOf, SandboxCreate } from "../../api/index.ts";
+import { type HostOperations, type Login, logLinesOf, SandboxCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
@@ -7,7 +7,6 @@ import type { Images } from "../../images/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
 import { type TaskRecord, taskLabel, virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-import type { PreparedTask } from "./task-secrets.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */
 export interface RuntimeExecutorInit {
@@ -49,8 +48,12 @@ export class RuntimeExecutor implements Executor {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
 
-  async start(task: PreparedTask, signal: AbortSignal): Promise<void> {
-    const { manager, images, records } = this.#init;
+  async pull(Name: string, Login: Login | undefined, signal: AbortSignal): Promise<void> {
+    await this.#init.images.pull({ Name, IfMissing: true, ...compact({ Login }) }, signal);
+  }
+
+  async start(task: TaskRecord): Promise<void> {
+    const { manager, records } = this.#init;
     const request = sandboxRequest(task);
     const virtuals = [...records.all(virtualTable).values()];
     const needsMesh = virtuals.some(
@@ -58,9 +61,6 @@ export class RuntimeExecutor implements Executor {
     );
     if (needsMesh && namespacesOf(request).userNamespace === true)
       throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
-    const { Image } = task.sandbox.Command;
-    if (Image !== undefined)
-      await images.pull({ Name: Image, IfMissing: true, ...compact({ Login: task.login }) }, signal);
     await manager.createSandbox(request, { start: true });
   }
 

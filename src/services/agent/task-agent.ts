@@ -40,6 +40,7 @@ export class TaskAgent {
   readonly #jobs: Jobs;
   readonly #reportJob: Job;
   readonly #starts = new ConcurrencyLimit(8);
+  readonly #pulls = new KeyedLock();
   readonly #lock = new KeyedLock();
   /** The tasks whose life this agent follows, each with its last report. */
   readonly #tasks = new Map<string, TaskReport | undefined>();
@@ -97,7 +98,14 @@ export class TaskAgent {
       if (isId(Task) && (last === undefined || !hasEnded({ state: last.State })))
         this.#report({ Task, State, Message: Message.slice(0, longestMessage) });
     };
-    const context = { ...this.#init, executor, report, starts: this.#starts, signal: this.#closing.signal };
+    const context = {
+      ...this.#init,
+      executor,
+      report,
+      starts: this.#starts,
+      pulls: this.#pulls,
+      signal: this.#closing.signal,
+    };
     const { clock, node } = this.#init;
     const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
     let failures = 0;

@@ -1,7 +1,15 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
 import { Health, wholeCheck } from "../../containers/index.ts";
-import { type Clock, type ConcurrencyLimit, isWeftError, messageOf, waitUntil } from "../../core/index.ts";
+import {
+  type Clock,
+  type ConcurrencyLimit,
+  isWeftError,
+  type KeyedLock,
+  messageOf,
+  unlessAborted,
+  waitUntil,
+} from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
@@ -15,6 +23,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../records.ts";
+import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { isListening } from "./listening.ts";
 import { withSecrets } from "./task-secrets.ts";
@@ -30,6 +39,8 @@ export interface TaskContext {
   readonly clock: Clock;
   /** Limits how many tasks of the host start at a time. */
   readonly starts: ConcurrencyLimit;
+  /** Held while an image is pulled, by its name. */
+  readonly pulls: KeyedLock;
   /** Called with the process of a running task, also if an earlier daemon has started it. */
   readonly onRun?: ((task: TaskRecord, pid: number) => void) | undefined;
   /** Tells the managers, as soon as a manager answers. */
@@ -94,11 +105,12 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
   if (task.state === "assigned" || task.state === "preparing") {
     report({ State: "preparing", Message: "" });
     try {
+      await pullImage(context, task, signal);
       await starts.run(async () => {
         signal.throwIfAborted();
         if ((await executor.find(task.id)) !== undefined) return;
         await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
-        await executor.start(await withSecrets(task, node.managers, context.secretFiles), signal);
+        await executor.start(await withSecrets(task, node.managers, context.secretFiles));
       });
     } catch (error) {
       // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.
@@ -123,6 +135,18 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
     (Message): Status => ({ State: "failed", Message }),
   );
   return Promise.race([exited, broken]);
+}
+
+/** Gets a task's image. A slow registry holds up only the tasks with this image, and none that should end. */
+async function pullImage({ node, executor, pulls }: TaskContext, task: TaskRecord, signal: AbortSignal) {
+  const { Image } = task.sandbox.Command;
+  if (Image === undefined) return;
+  const pull = async () => {
+    signal.throwIfAborted();
+    const answer = task.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
+    await executor.pull(Image, answer?.Login, signal);
+  };
+  await unlessAborted(signal, pulls.run(Image, pull));
 }
 
 /** Keeps a running container among its service's backends while it is healthy. Returns why it is not. */

@@ -59,6 +59,8 @@ export class MemoryExecutor implements Executor {
     return this.#init.containers.all().map(({ task }) => task);
   }
 
+  async pull(): Promise<void> {}
+
   async start(task: TaskRecord): Promise<void> {
     const { containers, controller, life } = this.#init;
     const { Networks, Ports } = sandboxRequest(task);

@@ -9,7 +9,6 @@ import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { ownTask } from "../../../src/services/agent/task-life.ts";
-import type { PreparedTask } from "../../../src/services/agent/task-secrets.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
 import { LogBatch, TaskReports } from "../../../src/services/protocol.ts";
 import {
@@ -138,7 +137,9 @@ export class AgentScene {
   /** The data of each task's secrets. */
   readonly secretFiles = new Map<string, readonly string[]>();
   /** The tasks as the executor got them. */
-  readonly started: PreparedTask[] = [];
+  readonly started: TaskRecord[] = [];
+  /** Gets each image. */
+  onPull: Executor["pull"] = async () => {};
   isReaderBehind = false;
   /** Prepares each new container. */
   onStart = async (_container: ScriptedContainer) => {};
@@ -153,12 +154,13 @@ export class AgentScene {
       managers: { ...manager, at } as unknown as ClusterNode["managers"], // the agent uses nothing else
       catchUp: async () => this.#throw(this.faults.catchUp),
     };
-    const unused = { ...executor, tasks: async () => [], start: () => assert.fail("the task has no image") };
+    const start = (task: TaskRecord) =>
+      task.sandbox.Command.Image === undefined ? assert.fail("the task has no image") : executor.start(task);
     this.agent = new TaskAgent({
       node,
       executors: {
         runtime: { ...executor, has: (task) => this.containers.has(task) },
-        engine: { ...unused, isAdded: true },
+        engine: { ...executor, tasks: async () => [], start, isAdded: true },
       },
       secretFiles: this.#secretFiles(),
       clock: this.clock,
@@ -247,6 +249,7 @@ export class AgentScene {
           () => remove(id),
         );
       },
+      pull: (...request) => this.onPull(...request),
       start: async (task) => {
         const { id } = task;
         this.#throw(this.faults.start);

@@ -8,8 +8,6 @@ import { type TaskRecord, taskLabel } from "../../../src/services/records.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 
-const { signal } = new AbortController();
-
 function taskOn(...networks: readonly string[]): TaskRecord {
   const sandbox = SandboxCreate.parse({
     Command: { Args: ["sleep"] },
@@ -25,8 +23,8 @@ dockerTest(
     host.engine.networks.set("1", { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     for (const name of ["alike", "back"]) await host.createNetwork(name);
     const executor = new EngineExecutor(host.engines, host.controller);
-    await assert.rejects(executor.start(taskOn("app", "alike"), signal), /Docker refuses the network alike/);
-    await executor.start(taskOn("app", "back"), signal);
+    await assert.rejects(executor.start(taskOn("app", "alike")), /Docker refuses the network alike/);
+    await executor.start(taskOn("app", "back"));
     const marked = { DriverOpts: { "weft.publish": "true", "weft.name": "web.1" } };
     const [created, connected] = host.engine.bodies;
     assert.deepEqual(

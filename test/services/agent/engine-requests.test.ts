@@ -47,7 +47,7 @@ function executorAt(podmanSocket: string): EngineExecutor {
 test("a host without an engine has no tasks, and says how to get an engine", async () => {
   const executor = executorAt("/not/there");
   assert.deepEqual([await executor.tasks(), await executor.find(task.id)], [[], undefined]);
-  await assert.rejects(executor.start(task, signal), { code: "ENGINE_NOT_FOUND" });
+  await assert.rejects(executor.start(task), { code: "ENGINE_NOT_FOUND" });
 });
 
 for (const [Name, pulled] of [
@@ -60,7 +60,8 @@ for (const [Name, pulled] of [
       [`GET /images/${Name}/json`]: 404,
       "POST /containers/create": { Id: "c1" },
     });
-    await executor.start(taskRecord({}, withImage(Name)), signal);
+    await executor.pull(Name, undefined, signal);
+    await executor.start(taskRecord({}, withImage(Name)));
     assert.deepEqual(requests.slice(1), [
       `POST /images/create?fromImage=${pulled}`,
       "POST /containers/create?name=web.1",
@@ -71,7 +72,7 @@ for (const [Name, pulled] of [
 test("a pull that fails says why, also if it fails late", async (t) => {
   for (const answer of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
     const { executor } = await podmanWith(t, { "GET /images/box/json": 404, "POST /images/create": answer });
-    await assert.rejects(executor.start(task, signal), {
+    await assert.rejects(executor.pull("box", undefined, signal), {
       code: "ENGINE",
       message: "cannot pull image box: no",
     });
@@ -83,8 +84,8 @@ test("a container that does not start is removed", async (t) => {
     "POST /containers/create": { Id: "c1" },
     "POST /containers/c1/start": 500,
   });
-  await assert.rejects(executor.start(task, signal), /Podman refused POST \/containers\/c1\/start: no/);
-  assert.deepEqual([requests.length, requests.at(-1)], [4, "DELETE /containers/c1?force=1&v=1"]);
+  await assert.rejects(executor.start(task), /Podman refused POST \/containers\/c1\/start: no/);
+  assert.deepEqual([requests.length, requests.at(-1)], [3, "DELETE /containers/c1?force=1&v=1"]);
 });
 
 test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
@@ -156,6 +157,6 @@ test("a volume that the engine has with other options is refused before the cont
       "POST /volumes/create": { Options: found },
       "POST /containers/create": { Id: "c1" },
     });
-    assert.match(await executor.start(withVolume, signal).then(() => "started", String), expected);
+    assert.match(await executor.start(withVolume).then(() => "started", String), expected);
   }
 });

@@ -30,7 +30,7 @@ containerTest(
     });
     const Sandbox = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
     const task = taskRecord({}, { Sandbox, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
-    await executor.start(task, signal);
+    await executor.start(task);
     await manager.createSandbox(withCommand("other"), { start: true });
     assert.deepEqual(
       [await executor.tasks(), await executor.find("t2"), fixture.record("web.1").config.Ports],

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { ttlSeconds } from "../../../src/dns/index.ts";
-import { executorFor } from "../../../src/services/agent/executor.ts";
+import { executorFor, volumesOfTasks } from "../../../src/services/agent/executor.ts";
 import type { TaskRecord } from "../../../src/services/records.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
 import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
@@ -203,20 +204,15 @@ test("a running task survives short outages of its engine, however many they are
 test("a task's secrets come before its start and go with its end, and those of forgotten tasks go at once", async () => {
   const scene = await AgentScene.create();
   const secrets = [{ secret: ids.service, target: "/run/secrets/key", uid: 0, gid: 0, mode: 0o444 }];
-  const [task, other] = [taskRecord({ secrets, hasLogin: true }), taskRecord()];
+  const [task, other] = [taskRecord({ secrets }), taskRecord()];
   scene.secretFiles.set("forgotten", []);
   for (const one of [task, other]) await scene.putTask(one);
   scene.agent.start();
   await scene.after(0);
   assert.deepEqual(Object.fromEntries(scene.secretFiles), { [task.id]: ["password"], [other.id]: [] });
-  const got = ({ id }: TaskRecord) => {
-    const { sandbox, login } = scene.started.find((one) => one.id === id) ?? assert.fail();
-    return [sandbox.Command.Mounts.map(({ Target }) => Target), login?.Username];
-  };
-  assert.deepEqual([task, other].map(got), [
-    [["/run/secrets/key"], "ann"],
-    [[], undefined],
-  ]);
+  const got = ({ id }: TaskRecord) =>
+    scene.started.find((one) => one.id === id)?.sandbox.Command.Mounts.map(({ Target }) => Target);
+  assert.deepEqual([task, other].map(got), [["/run/secrets/key"], []]);
   scene.containers.get(task.id)?.exit(1);
   await scene.after(10_000);
   assert.deepEqual([...scene.secretFiles.keys()], [other.id]);
@@ -229,9 +225,53 @@ test("an engine runs only tasks with an image, only if it was added, and none th
     [{ Image: "box" }, true, true, "runtime"],
     [{ Args: ["serve"], Rootfs: "/" }, true, false, "runtime"],
   ] satisfies [object, boolean, boolean, string][]) {
-    const unused = { tasks: assert.fail, find: assert.fail, start: () => assert.fail() };
+    const unused = { tasks: assert.fail, pull: assert.fail, find: assert.fail, start: () => assert.fail() };
     const executors = { runtime: { ...unused, has: () => isBegun }, engine: { ...unused, isAdded } };
     const chosen = executorFor(executors, taskRecord({}, { Sandbox: { Command } }));
     assert.equal(chosen === executors.engine ? "engine" : "runtime", expected);
   }
+});
+
+test("a pull gets the task's login, and one that hangs holds up neither other images nor the end of a task", async () => {
+  const scene = await AgentScene.create();
+  const withImage = (Image: string, fields: Partial<TaskRecord> = {}) =>
+    taskRecord(fields, { Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
+  const pulls: string[] = [];
+  scene.onPull = async (image, login, signal) => {
+    pulls.push(`${image} ${login?.Username}`);
+    if (image === "slow") await once(signal, "abort");
+  };
+  const waiting = Array.from({ length: 20 }, () => withImage("slow"));
+  const quick = withImage("quick", { hasLogin: true });
+  for (const task of [...waiting, quick]) await scene.putTask(task);
+  scene.agent.start();
+  await scene.after(0);
+  const late = withImage("slow");
+  await scene.putTask(late);
+  await scene.after(1000);
+  assert.deepEqual(
+    [pulls.sort(), scene.started.map(({ id }) => id)],
+    [["quick ann", "slow undefined"], [quick.id]],
+  );
+  await scene.putTask(late, { desiredState: "shutdown" });
+  assert.equal(lastOf(await scene.after(0)), "1000 shutdown");
+});
+
+test("the volumes of a node's tasks are those whose files an executor keeps", async () => {
+  const scene = await AgentScene.create();
+  const volume = (Source: string, Options = {}) =>
+    ({ Type: "volume", Source, Target: `/${Source}x`, Volume: { Options } }) as const;
+  const Mounts = [
+    volume("data"),
+    volume(""),
+    volume("nfs", { device: ":/a" }),
+    { Type: "bind", Source: "/a", Target: "/a" } as const,
+  ];
+  for (const Command of [
+    { Image: "box", Mounts },
+    { Image: "box", Mounts },
+    { Args: ["serve"], Mounts: [volume("own")] },
+  ])
+    await scene.putTask(taskRecord({}, { Sandbox: { Command } }));
+  assert.deepEqual(volumesOfTasks(scene.records), ["data"]);
 });
