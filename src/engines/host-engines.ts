@@ -124,8 +124,8 @@ export class HostEngines implements EngineOperations {
     const now = this.#runnerOfTasks;
     return (now === before ? [] : this.#init.volumesOfTasks()).map(
       (name) =>
-        `${now} runs this node's new tasks, but ${before} has the files of volume ${name}, so the next task finds it empty: ` +
-        `stop its service and copy the files (${before} volume inspect ${name} shows where they are), or undo this command`,
+        `${now} runs this node's new tasks, and they will not see the files in ${before}'s volume ${name}: ` +
+        `if you need these files, stop the service and copy them (${before} volume inspect ${name} shows where they are), or undo this command`,
     );
   }
 

@@ -148,12 +148,9 @@ engineTest(
   async (fixture) => {
     fixture.engine.version = "4.3.1";
     fixture.volumesOfTasks.push("data");
-    assert.match(
-      (await add(fixture)).Warnings.join(),
-      /^podman runs .*, but weft has the files of volume data,/,
-    );
+    assert.match((await add(fixture)).Warnings.join(), /^podman runs .* files in weft's volume data:/);
     assert.deepEqual((await add(fixture)).Warnings, []);
     const { Warnings } = await fixture.engines.removeEngine("podman");
-    assert.match(Warnings.join(), /^weft runs .*, but podman has the files of volume data,/);
+    assert.match(Warnings.join(), /^weft runs .* files in podman's volume data:/);
   },
 );
