@@ -23,8 +23,8 @@ export interface DockerScene extends ClusterScene {
 export type DockerTests = Readonly<Record<string, (scene: DockerScene) => Promise<void>>>;
 
 /** Adds tests for one release of Docker. Each test gets a new Engine, and has to leave nothing that `weft drift` finds. */
-export function runDockerTests(release: DockerRelease, tests: DockerTests): void {
-  const clusterTest = clusterTests();
+export function runDockerTests(release: DockerRelease, tests: DockerTests, { joined = true } = {}): void {
+  const clusterTest = clusterTests({ joined });
   const version = versionOf(release);
   for (const [name, work] of Object.entries(tests))
     clusterTest(`Docker ${version}: ${name}`, async (cluster) => {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { needsKernel } from "../../needs-kernel.ts";
 import { newestDocker } from "../../peers/docker-releases.ts";
-import { runDockerTests, serve } from "./docker-scene.ts";
+import { type DockerTests, runDockerTests, serve } from "./docker-scene.ts";
 
 needsKernel("vxlan", "nftables bridge", "ipvlan");
 
-runDockerTests(newestDocker, {
+const tests: DockerTests = {
   async "containers on an ipvlan network get their mode's default route, and find each other by name"({
     nodes: [one],
     sh,
@@ -28,4 +28,7 @@ runDockerTests(newestDocker, {
       await one.ok("network", "rm", mode);
     }
   },
-});
+};
+
+// On emulated processors, a cluster's gossip and heartbeats take the time in which Docker expects containerd to start.
+runDockerTests(newestDocker, tests, { joined: false });
