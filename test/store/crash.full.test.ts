@@ -11,7 +11,7 @@ const schema: Schema = { version: 1, migrations: [] };
 
 describe("kill -9", () => {
   test("200 kills of a writer lose no reported commit and leave no partial one", {
-    timeout: 900_000, // 200 starts of Node take a minute on two quiet cores, and over three on busy ones
+    timeout: 180_000,
   }, async (t) => {
     const path = temporaryFolder(t);
     const random = seededFraction(20_261_121);
