@@ -43,7 +43,7 @@ import {
   withInterfaceName,
 } from "./endpoint-options.ts";
 import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
-import { deleteReplacedRemotes, reachRemotes, remotesAfterLeave } from "./remote-endpoints.ts";
+import { applyFirstJoin, deleteReplacedRemotes, remotesAfterLeave } from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
 import { refuseTakenGateway } from "./take-address.ts";
 
@@ -215,8 +215,9 @@ async function attach(
     tables.sandboxes.set(bound);
     const own = planned();
     const replaced = deleteReplacedRemotes(context, joined);
-    await context.reconciler.change(new Map([...own, ...replaced, ...clientPlans(context, joined)]));
-    if (isFirst) await reachRemotes(context, network.id);
+    const changes = new Map([...own, ...replaced, ...clientPlans(context, joined)]);
+    if (isFirst) await applyFirstJoin(context, joined, changes);
+    else await context.reconciler.change(changes);
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));
   } catch (error) {

@@ -1,8 +1,9 @@
 import { addressPart, deepEqual, type Id } from "../../core/index.ts";
-import type { Wanted } from "../../reconciler/index.ts";
+import { announcementType } from "../../drivers/index.ts";
+import type { Changes, Wanted } from "../../reconciler/index.ts";
 import { followBackends } from "../balancing/follow-backends.ts";
 import type { Change } from "../balancing/service-plans.ts";
-import { type CnmContext, driverOf, isOnHost, remoteOwner, takeDown } from "../context.ts";
+import { type CnmContext, driverOf, endpointOwner, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
@@ -41,6 +42,24 @@ export function reachRemotes(context: CnmContext, network: Id): Promise<void> {
     context,
     context.tables.remotes.of(network).map(({ id }) => id),
   );
+}
+
+/**
+ * Applies the changes of this host's first endpoint in a network, and reaches the remote endpoints. The other hosts hear of the
+ * endpoint last: they send to it at once, and this host takes and answers packets only from hosts whose endpoints it has planned.
+ * Throws the kernel's errors for `changes`.
+ */
+export async function applyFirstJoin(
+  context: CnmContext,
+  { id, network }: EndpointRecord,
+  changes: Changes,
+): Promise<void> {
+  const owner = endpointOwner(id);
+  const plan = changes.get(owner) ?? [];
+  const unannounced = plan.filter(({ object }) => object.kind !== "held" || object.type !== announcementType);
+  await context.reconciler.change(new Map([...changes, [owner, unannounced]]));
+  await reachRemotes(context, network);
+  await context.reconciler.change(new Map([[owner, plan]]));
 }
 
 /** Applies the plans of remote endpoints. If the kernel refuses them, it halves the list until it has found the endpoints at fault. */

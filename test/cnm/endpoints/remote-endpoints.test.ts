@@ -3,7 +3,7 @@ import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
-import { type Announcement, overlayOption } from "../../../src/drivers/index.ts";
+import { type Announcement, announcementType, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns, takenPortsTableName } from "../../../src/kernel/index.ts";
 import { Reconciler } from "../../../src/reconciler/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
@@ -164,6 +164,17 @@ function withService(work: (world: World, network: Id) => Promise<void>): Promis
   };
   return withTwin(prepared, { overlay: overlayFacts() });
 }
+
+test("the other hosts hear of a host's first endpoint only when its answers find their way back", () =>
+  withService(async ({ controller, held, twin }, network) => {
+    await controller.hear([told(network, 5, 2, "asker")]);
+    const hadWayBack: boolean[] = [];
+    held.onAcquire = ({ type }) => {
+      if (type === announcementType) hadWayBack.push(twin.all().some(({ object }) => object.kind === "fdb"));
+    };
+    await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
+    assert.deepEqual(hadWayBack, [true, true], "the host's own address, and the endpoint");
+  }));
 
 test("many tasks reach many sandboxes in slices, also while the tasks and the sandboxes change", () =>
   withService(async (world, network) => {
