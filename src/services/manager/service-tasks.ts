@@ -37,7 +37,10 @@ export class ServiceTasks {
     return this.board.of(this.service.id).filter(mayReturn);
   }
 
-  /** Adds a task as the service now describes it. */
+  /**
+   * Adds a task as the service now describes it. The failures and the delay in `more` hold only for another attempt at the same
+   * configuration. A new configuration has not failed yet, and its update has to wait for its first attempt.
+   */
   add(
     place: Pick<TaskRecord, "slot" | "onlyNode"> & Partial<TaskRecord>,
     more: Partial<TaskRecord> = {},
@@ -63,6 +66,7 @@ export class ServiceTasks {
       notBefore: 0,
       failures: 0,
       ...more,
+      ...(place.version !== service.taskVersion && { notBefore: 0, failures: 0 }),
     });
   }
 

@@ -78,3 +78,34 @@ test("new options for updates continue a paused update, and a new number of task
   await world.run(30_000);
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [3, "completed"]);
 });
+
+/** Ways in which the last task ends just before an update, so that the manager sees both in one decision. */
+const lastEnds = { failed: "killed", rejected: "no such program", shutdown: "" } as const;
+
+for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnds, string][]) {
+  const endAndUpdate = async (fault: string | undefined) => {
+    const world = await worldOf(1);
+    await world.put({ Restart: { Delay: 60 } });
+    await world.run(2000);
+    const { node = assert.fail(), id } = world.running[0] ?? assert.fail();
+    await world.services.report(node, { Tasks: [{ Task: id, State, Message }] });
+    await world.put(changed);
+    world.fault = () => fault;
+    return world;
+  };
+
+  test(`an update right after a task is ${State} starts its own task at once, and waits for it`, async () => {
+    const world = await endAndUpdate(undefined);
+    await world.run(500);
+    assert.deepEqual([world.services.all()[0]?.update?.state, problemsOf(world)], ["updating", []]);
+    assert.equal(updated(world), 1);
+  });
+
+  test(`an update right after a task is ${State} pauses for the failure of its own task`, async () => {
+    const world = await endAndUpdate("cannot pull image");
+    await world.run(2000);
+    const { state, message } = world.services.all()[0]?.update ?? assert.fail();
+    assert.equal(state, "paused");
+    assert.match(message, /cannot pull image/);
+  });
+}
