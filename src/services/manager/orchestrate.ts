@@ -34,7 +34,7 @@ export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): Task
     moveFromDrained(tasks, known);
     replaceEnded(tasks);
     fillSlots(tasks, nodes);
-    continueUpdate(tasks);
+    continueUpdate(tasks, facts.leadsSince);
     stopReplaced(tasks);
   }
   endRemoved(board, services);

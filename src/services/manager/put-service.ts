@@ -75,9 +75,11 @@ export function putService(
     ),
     Sandbox: { ...desired.Sandbox, Networks: networks.map(({ endpoint }) => endpoint) },
   };
-  if (previous !== undefined && deepEqual(spec, previous.spec) && previous.update?.state !== "paused")
-    return previous;
   const now = parts.clock.now();
+  if (previous !== undefined && deepEqual(spec, previous.spec) && previous.update?.state !== "paused") {
+    noteRequestAfterRollback(transaction, previous, now);
+    return previous;
+  }
   const service =
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
@@ -128,6 +130,13 @@ export function refuseUsedByServices(reader: StoreReader, { id, name }: OverlayR
       "NETWORK_HAS_ENDPOINTS",
       `network ${name} is in use by service ${users.map((user) => user.name).join(", ")}: remove the service first`,
     );
+}
+
+/** A command takes an update that has ended after the service's last request for its own. So a request that changes nothing has to count. */
+function noteRequestAfterRollback(transaction: Transaction, service: ServiceRecord, now: number): void {
+  const { update } = service;
+  if (update?.state === "rolled-back" && update.changed >= service.updated)
+    serviceTable.put(transaction, service.id, { ...service, updated: Math.max(now, update.changed + 1) });
 }
 
 function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {

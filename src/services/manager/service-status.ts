@@ -47,6 +47,14 @@ function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly
     .map(({ name, message }) => `task ${name} does not run: ${message}`);
 }
 
+/** Returns a service's tasks, the oldest first. The tasks of removed slots count as stopping, also before the manager has decided so. */
+function tasksOf(reader: StoreReader, { id, spec }: ServiceRecord): readonly TaskRecord[] {
+  return taskTable
+    .find(reader, "service", id)
+    .toSorted((a, b) => a.created - b.created)
+    .map((task) => (task.slot > spec.Replicas ? { ...task, desiredState: "shutdown" } : task));
+}
+
 /** Returns how services are. */
 export function statusOfServices(
   reader: StoreReader,
@@ -65,7 +73,7 @@ export function statusOfServices(
   return services.map((service) => {
     const { id, spec, update } = service;
     const virtuals = virtualTable.list(reader, id);
-    const tasks = taskTable.find(reader, "service", id).toSorted((a, b) => a.created - b.created);
+    const tasks = tasksOf(reader, service);
     const running = tasks.filter(
       ({ state, desiredState }) => state === "running" && desiredState === "running",
     );

@@ -1,11 +1,11 @@
 import { hasFailed, type TaskRecord } from "../records.ts";
-import type { ServiceTasks } from "./service-tasks.ts";
+import { type ServiceTasks, slotKey } from "./service-tasks.ts";
 
 /**
  * Replaces tasks that were created from another configuration, some at a time. When a new task fails, the update pauses or goes
- * back, as the service says.
+ * back, as the service says. `leadsSince` is when this manager became the leader, in ms since 1970.
  */
-export function continueUpdate(tasks: ServiceTasks): void {
+export function continueUpdate(tasks: ServiceTasks, leadsSince: number): void {
   const { board, service } = tasks;
   const { update, taskVersion, spec } = service;
   if (update?.state !== "updating" && update?.state !== "rolling-back") return;
@@ -14,7 +14,11 @@ export function continueUpdate(tasks: ServiceTasks): void {
   const isNew = ({ version, serviceVersion }: TaskRecord) =>
     version === taskVersion && serviceVersion >= update.since;
 
-  const failed = board.of(service.id).find((task) => isNew(task) && hasFailed(task));
+  // A task that is restarted after every end is meant to go on running, so status 0 is a failure too.
+  const isFailure = (task: TaskRecord) =>
+    hasFailed(task) || (task.state === "complete" && spec.Restart.Condition === "any");
+  const failures = board.of(service.id).filter((task) => isNew(task) && isFailure(task));
+  const [failed] = failures;
   if (failed !== undefined && (isGoingBack || FailureAction !== "continue")) {
     const state = FailureAction === "rollback" && !isGoingBack ? "rolling-back" : "paused";
     board.endUpdate(service, state, `task ${failed.name} failed: ${failed.message}`);
@@ -23,14 +27,23 @@ export function continueUpdate(tasks: ServiceTasks): void {
 
   const slots = [...tasks.slots().values()];
   const newest = slots.flatMap((slot) => slot.at(-1) ?? []);
-  const outdated = newest.filter(({ version }) => version !== taskVersion);
+  // An update that goes on after a pause finds the slots that have failed before. Each gets a new attempt, or its attempt is watched.
+  const isBetweenAttempts = (task: TaskRecord) =>
+    isFailure(task) || (task.state === "pending" && task.notBefore > 0);
+  const outdated = newest.filter(
+    (task) => task.version !== taskVersion || (!isNew(task) && isBetweenAttempts(task)),
+  );
+  const watched = newest.filter((task) => !outdated.includes(task) && (isNew(task) || task.failures > 0));
+
+  const failedSlots = new Set(failures.map(slotKey));
   const waitMs = (Monitor + (outdated.length === 0 ? 0 : Delay)) * 1000;
   const doneAt = (task: TaskRecord) => {
-    if (task.state === "running") return task.changed + waitMs;
-    const isOver = task.failures > 0 || task.state === "complete" || hasFailed(task);
+    // While no manager led, no node could report a failure.
+    if (task.state === "running") return Math.max(task.changed + waitMs, leadsSince + Monitor * 1000);
+    const isOver = task.state === "complete" || failedSlots.has(slotKey(task));
     return isOver ? board.now : Number.POSITIVE_INFINITY;
   };
-  const busy = newest.filter((task) => isNew(task) && doneAt(task) > board.now);
+  const busy = watched.filter((task) => doneAt(task) > board.now);
   for (const task of busy) board.lookAgainAt(doneAt(task));
   if (outdated.length + busy.length === 0)
     board.endUpdate(service, isGoingBack ? "rolled-back" : "completed", update.message);

@@ -17,3 +17,18 @@ test("a service shows a node's closed port, but not while that node is down", as
   await world.run(500);
   assert.deepEqual(status().closedPorts, []);
 });
+
+for (const [failedSlot, Replicas, isSettled, problems] of [
+  [1, 1, false, 1],
+  [2, 1, true, 0],
+  [1, 0, false, 0],
+] as const)
+  test(`after slot ${failedSlot} of 2 has failed, the status for ${Replicas} replicas does not wait for the manager's decision`, async () => {
+    const world = await worldOf(1);
+    await world.put({ Replicas: 2 });
+    await world.run(2000);
+    await world.fail(world.running.find(({ slot }) => slot === failedSlot) ?? assert.fail());
+    await world.put({ Replicas });
+    const status = world.services.status(world.services.all())[0] ?? assert.fail();
+    assert.deepEqual([status.isSettled, status.problems.length], [isSettled, problems]);
+  });

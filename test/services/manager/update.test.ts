@@ -109,3 +109,106 @@ for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnd
     assert.match(message, /cannot pull image/);
   });
 }
+
+const updateOf = ({ services }: ServiceWorld) => services.all()[0]?.update ?? assert.fail();
+
+/** Ends the new tasks that run. */
+async function endNew(world: ServiceWorld, State: "failed" | "complete"): Promise<void> {
+  for (const { node = assert.fail(), id, sandbox } of world.running)
+    if (sandbox.Command.Args[0] === "nginx")
+      await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
+}
+
+/** What the failed slot does when the update goes on: the restart policy, and the time since the failure in ms. */
+const failedSlots = {
+  "waits for its restart": [{ Delay: 60 }, 1000],
+  "runs again": [{ Delay: 1 }, 2000],
+  "is not restarted": [{ Condition: "none" }, 1000],
+} as const;
+
+for (const [what, [Restart, ms]] of Object.entries(failedSlots))
+  test(`an update that goes on after a pause takes no further task while the failed slot ${what}`, async () => {
+    const world = await worldOf(1);
+    await world.put({ Replicas: 2, Restart });
+    await world.run(2000);
+    await world.put(changed);
+    await world.run(2000);
+    await endNew(world, "failed");
+    await world.run(ms);
+    assert.equal(updateOf(world).state, "paused");
+
+    await world.put(changed);
+    await world.run(2000);
+    assert.deepEqual([updateOf(world).state, updated(world), world.running.length], ["updating", 1, 2]);
+    for (let crashes = 0; crashes < 2; crashes++) {
+      await endNew(world, "failed");
+      await world.run(3000);
+    }
+    assert.deepEqual([updateOf(world).state, world.running.length - updated(world)], ["paused", 1]);
+  });
+
+for (const [Condition, FailureAction, state] of [
+  ["any", "pause", "paused"],
+  ["any", "rollback", "rolled-back"],
+  ["any", "continue", "completed"],
+  ["on-failure", "pause", "completed"],
+  ["none", "pause", "completed"],
+] as const)
+  test(`an update to a program that ends with 0 is ${state} with restart ${Condition} and ${FailureAction}`, async () => {
+    const world = await worldOf(1);
+    await world.put({ Restart: { Condition }, Update: { FailureAction } });
+    await world.run(2000);
+    await world.put(changed);
+    await world.run(2000);
+    await endNew(world, "complete");
+    await world.run(state === "rolled-back" ? 10_000 : 1000);
+    assert.equal(updateOf(world).state, state);
+  });
+
+test("a rollback waits for the restored task that has crashed during the pause", async () => {
+  const world = await worldOf(1);
+  await world.put({ Update: { Order: "start-first" } });
+  await world.run(2000);
+  world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "nginx" ? "no such program" : undefined);
+  await world.put(changed);
+  await world.run(2000);
+  await world.fail(world.running[0] ?? assert.fail());
+  await world.services.rollBack("web");
+  world.onStep = () => assert.deepEqual(problemsOf(world), []);
+  await world.run(2000);
+  assert.equal(updateOf(world).state, "rolling-back");
+  await world.run(15_000);
+  assert.deepEqual([updateOf(world).state, world.running.length], ["rolled-back", 1]);
+});
+
+test("a new leader watches a new task for the whole monitor time", async () => {
+  const world = await worldOf(1);
+  await world.put({});
+  await world.run(2000);
+  await world.put(changed);
+  await world.run(2000);
+  world.now += 60_000;
+  world.services.orchestratorJob();
+  await world.run(4000);
+  assert.equal(updateOf(world).state, "updating");
+  await world.run(2000);
+  assert.equal(updateOf(world).state, "completed");
+});
+
+test("a request that changes nothing after a rollback comes after this rollback", async () => {
+  const world = await worldOf(1);
+  await world.put({ Update: { FailureAction: "rollback" } });
+  await world.run(2000);
+  world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "nginx" ? "no such program" : undefined);
+  await world.put(changed);
+  await world.run(10_000);
+  const before = world.services.find("web");
+  assert.equal(before.update?.state, "rolled-back");
+
+  world.now = before.created; // another manager's clock is behind
+  await world.put({});
+  assert.deepEqual(world.services.find("web"), { ...before, updated: updateOf(world).changed + 1 });
+  world.now += 60_000;
+  await world.put({});
+  assert.equal(world.services.find("web").updated, updateOf(world).changed + 1);
+});
