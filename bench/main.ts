@@ -33,6 +33,7 @@ import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scal
 import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./remote-endpoints.ts";
 import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
+import { tracePart, traces } from "./trace.ts";
 
 /**
  * What can be measured: weft beside the kernel's own share, beside others, with many published ports, the daemon,
@@ -56,6 +57,7 @@ const allParts = [
   manyNodesPart,
   manyNetworksPart,
   managersPart,
+  tracePart,
 ];
 
 // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start: 80 ms of each weft command.
@@ -133,6 +135,7 @@ if (spread !== undefined && !values.json) for (const line of clusterGossipTable(
 const large: ClusterScaleFigures = {
   ...(parts.has(manyNodesPart) && (await manyNodes())),
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
+  ...(parts.has(tracePart) && (await traces())),
   ...(parts.has(managersPart) && (await severalManagers())),
 };
 if (!values.json) for (const line of clusterScaleTable(large)) console.log(line);

@@ -102,6 +102,20 @@ async function playCluster(host: Shell): Promise<void> {
   const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", lineClient);
   expect(answer.includes("hello from node1"), "node3 does not reach web on node1");
 
+  say(
+    "A firewall on node3 closes the port of the tunnels. A trace follows a real packet, and names the rule:",
+  );
+  const firewall =
+    "table inet firewall { chain input { type filter hook input priority 0; udp dport 4789 drop; }; }";
+  await on("node3", "run", "-d", "--name", "client", "--network", "app", "--rootfs", "/", "sleep", "1000");
+  await host.weft(["lab", "exec", "node3", "nft", firewall]);
+  const trace = await host.weft(["lab", "exec", "node1", "weft", "trace", "client", "web:80"], { status: 1 });
+  expect(trace.includes('"udp dport 4789 drop" of inet firewall input'), "the trace does not name the rule");
+
+  say("The nodes probe each other, so they notice it too:");
+  const status = await host.weft(["lab", "exec", "node1", "weft", "status"], { status: 1 });
+  expect(status.includes("4789/udp from node1 to node3 is lost"), "the status does not name the port");
+
   say("Remove the hosts:");
   await host.weft(["lab", "down"]);
 }

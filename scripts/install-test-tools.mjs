@@ -1,5 +1,5 @@
 // Installs from Debian the programs that weft is compared with, and does nothing when they are there:
-//   node scripts/install-test-tools.mjs run     what weft needs to run containers
+//   node scripts/install-test-tools.mjs run     what weft needs to run containers, and what the demo needs
 //   node scripts/install-test-tools.mjs         and what `npm test` needs
 //   node scripts/install-test-tools.mjs full    and what `npm run test:full` needs
 //   node scripts/install-test-tools.mjs bench   and what the benches need
@@ -16,6 +16,7 @@ const services = {
   containerd: ["containerd.service"],
   "docker-registry": ["docker-registry.service"],
   etcd: ["etcd.service"],
+  prometheus: ["prometheus.service"],
   serf: ["serf.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],
 };

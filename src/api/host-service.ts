@@ -31,6 +31,8 @@ import type {
   NetworkCreate,
   NetworkDisconnect,
   Node,
+  NodeList,
+  NodePing,
   NodeRole,
   NodeUpdate,
   Plan,
@@ -43,6 +45,7 @@ import type {
   SandboxCreate,
   SandboxEndpoint,
   SandboxProcess,
+  SandboxStats,
   SandboxSummary,
   Secret,
   SecretCreate,
@@ -52,6 +55,8 @@ import type {
   StackSpec,
   Task,
   TaskOutput,
+  Trace,
+  TraceRequest,
   Version,
   Volume,
   VolumeCreate,
@@ -69,6 +74,12 @@ export interface LogQuery {
   readonly until?: string | undefined;
   /** Continue with new lines until the command has ended or `signal` fires. */
   readonly follow: boolean;
+  readonly signal: AbortSignal;
+}
+
+/** Selects packets. */
+export interface CaptureQuery {
+  readonly port?: number | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -100,6 +111,7 @@ export interface HostService {
   readonly configs: SecretOperations;
   readonly services: ServiceOperations;
   readonly engines: EngineOperations;
+  readonly explain: ExplainOperations;
 }
 
 /** The parts that a copy of the host has for POST /v1/plan. The other parts involve other hosts or other programs. */
@@ -234,6 +246,30 @@ export interface EngineOperations {
   detachContainer(request: Detach): Promise<void>;
 }
 
+/** The operations that say how the network is, and why something does not work. */
+export interface ExplainOperations {
+  /** Throws SANDBOX_NOT_FOUND and NODE_SILENT. A target that cannot be reached is no error. */
+  trace(request: TraceRequest): Promise<Trace>;
+  /** Yields a pcapng file. Throws SANDBOX_NOT_FOUND and SANDBOX_NOT_RUNNING before the first piece. */
+  capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array>;
+  /**
+   * Yields events until `until` or `signal`, beginning when the first item is requested. Throws for an invalid query
+   * before the first item.
+   */
+  events(query: EventQuery): AsyncIterable<Event>;
+  stats(): Promise<readonly SandboxStats[]>;
+  /** Throws NOT_IN_CLUSTER. */
+  pingNodes(): Promise<readonly NodePing[]>;
+  /** This and the next three ask all nodes. A host without a cluster asks itself. They throw NOT_A_MANAGER and NO_QUORUM. */
+  clusterDoctor(): Promise<readonly NodeList<Finding>[]>;
+  clusterEngines(): Promise<readonly NodeList<Engine>[]>;
+  clusterStats(): Promise<readonly NodeList<SandboxStats>[]>;
+  clusterSandboxes(
+    filters: Filters,
+    options: { readonly all: boolean },
+  ): Promise<readonly NodeList<SandboxSummary>[]>;
+}
+
 /** The other operations: they describe the host and its sandboxes, check the host, and wait. */
 export interface HostOperations {
   version(): Version;
@@ -271,11 +307,6 @@ export interface HostOperations {
   repair(): Promise<RepairReport>;
   doctor(): Promise<readonly Finding[]>;
   plan(request: PlanRequest): Promise<Plan>;
-  /**
-   * Yields events until `until` or `signal`, beginning when the first item is requested. Throws for an invalid query
-   * before the first item.
-   */
-  events(query: EventQuery): AsyncIterable<Event>;
   /** Returns the daemon's metrics in Prometheus' text format. */
   metrics(): Promise<string>;
   /** Yields a consistent copy of the store as the content of one file. */

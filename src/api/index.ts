@@ -8,10 +8,12 @@ export { type ApiRequest, Connection } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export { containerLabel } from "./container-label.ts";
 export type {
+  CaptureQuery,
   ClusterOperations,
   ContainerOperations,
   EngineOperations,
   EventQuery,
+  ExplainOperations,
   HostOperations,
   HostService,
   ImageOperations,

@@ -3,6 +3,7 @@ import { isatty } from "node:tty";
 import { PlanningClient, WeftClient } from "../api/client/index.ts";
 import { defaultFolders, socketPath } from "../core/index.ts";
 import { ExitError, lineOf, UsageError } from "./failures.ts";
+import { type Line, linesText } from "./text/colour.ts";
 import { printable } from "./text/printable.ts";
 
 /** Which standard streams are a terminal, and the terminal's size in characters. */
@@ -90,6 +91,12 @@ export class CliContext {
   /** Writes to standard output. Escapes the control characters in a text, except tabs and line ends. */
   print(text: string | Uint8Array): Promise<void> {
     return write(this.environment.stdout, typeof text === "string" ? printable(text, "\t\n") : text);
+  }
+
+  /** Prints lines, in their colours on a terminal unless NO_COLOR is set (https://no-color.org). */
+  printLines(lines: readonly Line[]): Promise<void> {
+    const { env, terminals, stdout } = this.environment;
+    return write(stdout, linesText(lines, terminals().stdout && !env.NO_COLOR && env.TERM !== "dumb"));
   }
 
   /** Prints an error on one line of standard error. Ignores errors of the write, which nobody could see. */

@@ -18,7 +18,6 @@ const topLevel: Advice = {
   compose: "use weft stack deploy, or docker compose with weft's networks after weft engine add docker",
   create: "use weft run -d, or weft sandbox create for a sandbox without a command",
   cp: "weft copies no files: mount a directory with -v, or use weft exec with tar",
-  stats: "weft shows no use of resources: weft top lists a sandbox's processes",
   "pause unpause": "use weft kill with --signal SIGSTOP or SIGCONT",
   "rename update": "weft cannot change a sandbox: remove it, and run it again",
   "context --context -c": "weft has no contexts: -H selects the socket of a daemon on this host",

@@ -1,6 +1,7 @@
 import { type Command, CommanderError } from "commander";
 import { defaultFolders, socketPath, startFailureNumber, weftVersion } from "../core/index.ts";
 import { attachCommand } from "./commands/attach.ts";
+import { captureCommand } from "./commands/capture.ts";
 import { clusterCommand } from "./commands/cluster.ts";
 import { completeCommand } from "./commands/complete.ts";
 import { completionCommand } from "./commands/completion.ts";
@@ -35,8 +36,11 @@ import { sandboxCommand } from "./commands/sandbox.ts";
 import { secretCommand } from "./commands/secret.ts";
 import { serviceCommand } from "./commands/service.ts";
 import { stackCommand } from "./commands/stack.ts";
+import { statsCommand } from "./commands/stats.ts";
+import { statusCommand } from "./commands/status.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
+import { traceCommand } from "./commands/trace.ts";
 import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
@@ -112,7 +116,11 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "List and repair unexpected changes in the kernel",
       configure: driftCommand,
     },
+    { name: "status", summary: "Show the problems, nodes, networks and services", configure: statusCommand },
+    { name: "trace", summary: "Send a probe, and say why it does not arrive", configure: traceCommand },
     { name: "doctor", summary: "Check the kernel and the host for problems", configure: doctorCommand },
+    { name: "capture", summary: "Record a container's packets", configure: captureCommand },
+    { name: "stats", summary: "Show the traffic, CPU and memory of containers", configure: statsCommand },
     { name: "events", summary: "Print events as they happen", configure: eventsCommand },
     { name: "metrics", summary: "Print metrics in Prometheus format", configure: metricsCommand },
   ],

@@ -13,6 +13,8 @@ export interface ClusterTableInit<R, Index extends string> {
   readonly audience: Audience;
   /** Set if each key begins with a node's id, and the node's removal deletes these records. */
   readonly endsWithNode?: true;
+  /** Set if the records are of no use after a node's restart, and change nothing on its host. A node keeps them only in memory. */
+  readonly isFleeting?: true;
   /** Only managers can use them. */
   readonly indexes?: Readonly<Record<Index, (record: R) => string>>;
 }
@@ -21,14 +23,16 @@ export interface ClusterTableInit<R, Index extends string> {
 export class ClusterTable<R, Index extends string = never> extends Table<R, Index> {
   readonly audience: Audience;
   readonly endsWithNode: boolean;
+  readonly isFleeting: boolean;
   /** A node reads its copies many times between two changes, and a change keeps most of them. */
   readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
   readonly #readValues = new WeakMap<object, R>();
 
-  constructor({ name, schema, audience, endsWithNode, indexes }: ClusterTableInit<R, Index>) {
+  constructor({ name, schema, audience, endsWithNode, isFleeting, indexes }: ClusterTableInit<R, Index>) {
     super(name, schema, indexes);
     this.audience = audience;
     this.endsWithNode = endsWithNode ?? false;
+    this.isFleeting = isFleeting ?? false;
   }
 
   /** Also throws INTERNAL for a key with which the record would reach no node. */
@@ -61,5 +65,5 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
 /** A table whose records the reader does not know. */
 export type AnyTable = Pick<
   ClusterTable<unknown>,
-  "folder" | "audience" | "endsWithNode" | "readCopies" | "deleteAll" | "watch"
+  "folder" | "audience" | "endsWithNode" | "isFleeting" | "readCopies" | "deleteAll" | "watch"
 >;

@@ -2,7 +2,7 @@
 // a small example.
 
 import type { Controller, RemoteRecord } from "../cnm/index.ts";
-import type { Clock, Id, Job, Pace, Random } from "../core/index.ts";
+import type { Clock, Id, Job, Pace, Random, Unsubscribe } from "../core/index.ts";
 import type { Store, StoreReader } from "../store/index.ts";
 import type { AnyTable } from "./cluster-table.ts";
 import type { AddressReports } from "./manager/address-reports.ts";
@@ -80,12 +80,14 @@ export interface Claims {
   readonly refuse: (endpoint: RemoteRecord, why: string) => void;
 }
 
-/** The parts of a feature. Most features need only the first four. */
+/** The parts of a feature. Most features need only the first five. */
 export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
   /** Called when a manager becomes the leader. The jobs end when it no longer leads. */
   leaderJobs?(manager: ManagerParts): readonly LeaderJob[];
+  /** Called when a manager has opened the records. Returns what to call when it closes them. */
+  watchRecords?(manager: ManagerParts): Unsubscribe;
   /** Called when a host begins to take part in its cluster. */
   nodeJobs?(node: NodeParts): readonly NodeJob[];
 

@@ -14,11 +14,19 @@ export {
 } from "./feature.ts";
 export { assignAddresses, freeAll } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
+export { fabricTable, leaderOf, leaderTable } from "./manager/cluster-records.ts";
 export { findNode } from "./manager/find-node.ts";
 export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
-export { type NodeRecord, nodeTable, type OverlayRecord, overlayTable, weightOf } from "./manager/records.ts";
+export {
+  type NodeRecord,
+  nodeTable,
+  type OverlayRecord,
+  overlayTable,
+  votersAmong,
+  weightOf,
+} from "./manager/records.ts";
 export type { AwaitedNode } from "./manager/rotation.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
 export { addOverlay, mtuProblemIn } from "./manager/subnets.ts";
@@ -32,3 +40,6 @@ export { narrowOverlays } from "./node/overlay-keeper.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
 export { listOf, longestMessage, Message } from "./protocol.ts";
+export type { Answerer } from "./questions/outbox.ts";
+export { type Question, question } from "./questions/question.ts";
+export type { NodeAnswer, Questions } from "./questions/questions.ts";

@@ -1,10 +1,11 @@
 // Containers: a sandbox with a name, often with a command, its restart policy and its logs.
 // Start with container-manager.ts.
-// May import: images, volumes, api, runtime, cnm, ports, store, core.
+// May import: images, volumes, api, runtime, cnm, ports, kernel, store, core.
 
 export type { CommandRunner } from "./command-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { Description } from "./container-networks.ts";
+export { containerProcesses } from "./container-process.ts";
 export { type ContainerRecord, requireCommand, requireProcess, volumesOf } from "./container-record.ts";
 export { ContainerRegistry } from "./container-registry.ts";
 export { checkCapabilities, checkRequest, environmentOf, namespacesOf } from "./container-request.ts";
@@ -20,5 +21,6 @@ export {
 export { endCommands } from "./end-commands.ts";
 export { Health, wholeCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
+export { deafness, listenerFor, listenersIn, whyNotListening } from "./listening.ts";
 export { machinesIn } from "./machines-in.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";

@@ -254,6 +254,10 @@ export const errorCatalogue = {
     "Unavailable",
     "The manager reaches no majority of the managers, so the cluster takes no changes. `weft doctor` says what to do.",
   ),
+  NODE_SILENT: entry(
+    "Unavailable",
+    "A node does not answer a question, or only a manager can ask it. The message says which.",
+  ),
   KEYS_CHANGING: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
   TASK_NOT_FOUND: entry("NotFound", "No task of a service has this name or id."),
   SERVICE_NOT_FOUND: entry("NotFound", "The cluster has no service with this name or id."),

@@ -18,11 +18,18 @@ import {
 import { DiscoverySocket } from "../discovery/index.ts";
 import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
 import {
+  checkTraffic,
+  clusterHistory,
+  clusterMetrics,
   DaemonMetrics,
   EventLog,
+  HostExplain,
   hostMetrics,
+  lossText,
+  NodeProber,
   newRunId,
   overlapWarnings,
+  probeFeature,
   reportControllerEvent,
 } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
@@ -86,7 +93,7 @@ interface OpenHost {
 type Undo = (() => unknown)[];
 
 /** What the cluster does besides nodes and overlay networks. */
-const features: readonly ClusterFeature[] = [serviceFeature, secretFeature];
+const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, probeFeature];
 
 /**
  * Opens all parts of a daemon except the HTTP server, and restores the stored state. Throws INVALID_CONFIG,
@@ -148,10 +155,10 @@ async function open(
   const ending = new AbortController();
   const controllerParts = await openParts({ root, hostNetns, ...controllerOptions(config) });
   const jobs = new Jobs({ clock, random, log });
-  const node = new ClusterNode({
+  const node: ClusterNode = new ClusterNode({
     ...controllerParts,
     jobs,
-    features,
+    features: [...features, clusterHistory((loss) => lossText(node.records, loss), events, log)],
     log: log.child({ component: "cluster" }),
   });
   const controller = await Controller.assemble(
@@ -184,6 +191,13 @@ async function open(
     // Before the controller releases the announcements, so that no node hears of their end.
     undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));
   }
+  const probing = new AbortController();
+  undo.push(() => probing.abort());
+  if (options.purges === true) probing.abort();
+  const prober = new NodeProber(
+    { node, controller, hostNetns, clock },
+    jobs.group(probing.signal, "cluster"),
+  );
   const facts = new LinuxFacts(hostNetns);
   undo.push(() => facts.close());
   const realRoot = realpathSync(root); // the OCI runtime refuses symbolic links
@@ -205,10 +219,14 @@ async function open(
     emit: (event) => events.add(event),
     overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
   });
-  const metrics = new DaemonMetrics(() => hostMetrics({ controller, registry, node, jobs }));
+  const metrics = new DaemonMetrics(async () => [
+    ...(await hostMetrics({ controller, registry, node, jobs })),
+    ...clusterMetrics(node, prober),
+  ]);
   const parts = {
     controller,
     cluster: node,
+    checkTraffic: () => checkTraffic({ node, prober, controller, registry }),
     jobs,
     facts,
     registry,
@@ -224,7 +242,6 @@ async function open(
   const host = new Host({
     ...parts,
     manager,
-    events,
     plan: (request) => planRequest({ ...parts, random, images }, request),
   });
   const engines: HostEngines = new HostEngines({
@@ -253,6 +270,7 @@ async function open(
     jobs,
   });
   undo.push(() => agent.close());
+  const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);
   if (options.purges !== true) {
     await engines.restore();
     agent.start();
@@ -271,11 +289,12 @@ async function open(
       containers: manager,
       images,
       volumes,
-      cluster: new HostCluster(node),
+      cluster: new HostCluster(node, prober),
       secrets: new HostSecrets("secret", node, servicesWith),
       configs: new HostSecrets("config", node, servicesWith),
       services: new HostServices(node, clock, imageDigests(images, engines)),
       engines,
+      explain,
     },
     controller,
     manager,

@@ -2,6 +2,7 @@
 // Start with restarting-resolver.ts.
 // May import: kernel, core.
 
+export { askServer, harmlessQuery, type ServerReply } from "./ask-server.ts";
 export type { DnsStats } from "./dns-host.ts";
 export { askingAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export type { ViewConfig } from "./name-view.ts";

@@ -9,7 +9,13 @@ export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export * from "./contract.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
-export { type EtcdPeers, type TunnelEnds, tunnelPorts } from "./firewall/overlay-guard.ts";
+export {
+  type EtcdPeers,
+  probeVni,
+  type TunnelEnds,
+  type TunnelPorts,
+  tunnelPorts,
+} from "./firewall/overlay-guard.ts";
 export { reservedPort } from "./firewall/published-ports.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";

@@ -1,11 +1,18 @@
-// What tells a user why something does not work: the checks of `weft doctor`, the events and the metrics.
-// Start with doctor/doctor.ts.
-// May import: engines, containers, cluster, api, runtime, cnm, drivers, ports, facts, store, core.
+// What tells a user why something does not work: the trace, the probes between nodes, `weft doctor`, events and metrics.
+// Start with host-explain.ts, then trace/trace.ts.
+// May import: services, engines, containers, cluster, api, runtime, cnm, drivers, balancer, ports, dns, facts, kernel, store, core.
 
 export { twoAddressesFinding } from "./doctor/ca-findings.ts";
 export { diagnose } from "./doctor/doctor.ts";
 export { overlapWarnings } from "./doctor/overlap-findings.ts";
 export { quorumFinding } from "./doctor/quorum-finding.ts";
+export { checkTraffic } from "./doctor/traffic-findings.ts";
+export { clusterHistory } from "./events/cluster-changes.ts";
 export { EventLog, newRunId, reportControllerEvent } from "./events/event-log.ts";
+export { HostExplain } from "./host-explain.ts";
+export { clusterMetrics } from "./metrics/cluster-metrics.ts";
 export { hostMetrics } from "./metrics/host-metrics.ts";
 export { DaemonMetrics } from "./metrics/metrics.ts";
+export { type Loss, lossFindings, lossText } from "./probes/losses.ts";
+export { NodeProber } from "./probes/node-prober.ts";
+export { probeFeature } from "./probes/records.ts";

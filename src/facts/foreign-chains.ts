@@ -1,4 +1,10 @@
-import { chainForAcceptRule, type ForwardFamily, isForwardFamily, isOwnTable } from "../kernel/index.ts";
+import {
+  chainForAcceptRule,
+  type ForwardFamily,
+  isForwardFamily,
+  isOwnTable,
+  traceTablePrefix,
+} from "../kernel/index.ts";
 import { type NetlinkSocket, nftables } from "../kernel/netlink/index.ts";
 
 const { listAllChains, listRules, listTables } = nftables;
@@ -27,7 +33,10 @@ export interface ForeignChain {
 export function foreignForwardChains(socket: NetlinkSocket): readonly ForeignChain[] {
   const tables = listTables(socket).filter(
     ({ table, family, flags }) =>
-      !isOwnTable(table) && isForwardFamily(family) && !flags?.includes("dormant"),
+      !isOwnTable(table) &&
+      !table.startsWith(traceTablePrefix) &&
+      isForwardFamily(family) &&
+      !flags?.includes("dormant"),
   );
   if (tables.length === 0) return [];
   const awake = new Set(tables.map(({ family, table }) => `${family} ${table}`));

@@ -23,7 +23,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
   const links = [
     ...here.filter((link) => !isOwnLink(link)).map(({ name }) => `the VXLAN link ${name}`),
     ...movedTunnels(socket, netnsFd)
-      .filter(hasPort)
+      .filter((link) => hasPort(link) && !isOwnLink(link))
       .map(({ name }) => `the VXLAN link ${name} in another network namespace`),
   ];
   // The socket of a link that is up has the port on all addresses of its family, so no program can have it there.

@@ -4,6 +4,7 @@
 
 export { renewBindMount } from "./bind-mount.ts";
 export * from "./compare.ts";
+export { connectionState, segmentsOf } from "./connection-state.ts";
 export * from "./datagram-batch.ts";
 export * from "./descriptors.ts";
 export * from "./identities.ts";
@@ -11,15 +12,17 @@ export * from "./kernel.ts";
 export * from "./kernel-error.ts";
 export { chainForAcceptRule } from "./linux/accept-rules.ts";
 export { holdTable } from "./linux/held-table.ts";
-export { ipvlanFlagOf } from "./linux/link-specs.ts";
+export { ipvlanFlagOf, vxlanSettings } from "./linux/link-specs.ts";
 export { LinuxKernel } from "./linux/linux-kernel.ts";
 export * from "./marks.ts";
 export * from "./memory/memory-kernel.ts";
 export { type AddressGuard, type HeldAddress, noGuard } from "./neighbours/address-guard.ts";
 export { type AddressProbe, AddressProber } from "./neighbours/address-prober.ts";
+export { type Listener, listListeners } from "./netlink/listeners.ts";
 export * from "./netns.ts";
 export * from "./objects.ts";
-export { answersEcho, findPathMtu, type Path } from "./path-mtu.ts";
+export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";
+export { answersEcho, findPathMtu, internetChecksum, type Path } from "./path-mtu.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";
 export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns } from "./user-namespace.ts";

@@ -36,6 +36,9 @@ export const meshTableName = "weft-mesh";
 /** Name of the host's table that exists only while another program has taken a published port. */
 export const takenPortsTableName = "weft-taken-ports";
 
+/** The beginning of the names of a trace's tables. They change no packet, and the reconciler does not know them. */
+export const traceTablePrefix = "weft-trace-";
+
 const ownTables = new Set([
   tableName,
   overlayTableName,

@@ -162,7 +162,7 @@ class EchoSocket implements Echoes {
       Buffer.of(request, 0, 0, 0),
       this.#content.subarray(0, size - ipBytes - headerBytes),
     ]);
-    message.writeUInt16BE(checksum(message), 2); // the kernel writes that of ICMPv6
+    message.writeUInt16BE(internetChecksum(message), 2); // the kernel writes that of ICMPv6
     lostIfRefused(() => sys.sendNow(this.#fd, message, message.length));
   }
 
@@ -199,7 +199,7 @@ function lostIfRefused(call: () => number | undefined): number | undefined {
 }
 
 /** The checksum of RFC 1071. */
-function checksum(bytes: Buffer): number {
+export function internetChecksum(bytes: Buffer): number {
   let sum = 0;
   for (let i = 0; i < bytes.length; i++) sum += i % 2 === 0 ? (bytes[i] ?? 0) << 8 : (bytes[i] ?? 0);
   while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16);

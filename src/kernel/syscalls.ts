@@ -334,8 +334,8 @@ export function sendNow(fd: number, buffer: Uint8Array, length: number): number 
 /**
  * Receives one datagram into the buffers of a struct msghdr. Returns undefined when there is none. Throws KernelError.
  */
-export function recvmsgNow(fd: number, header: Uint8Array): number | undefined {
-  return nowOrNever(raw.recvmsg(fd, header, MSG_DONTWAIT), "recvmsg", fd);
+export function recvmsgNow(fd: number, header: Uint8Array, flags = 0): number | undefined {
+  return nowOrNever(raw.recvmsg(fd, header, flags | MSG_DONTWAIT), "recvmsg", fd);
 }
 
 /**

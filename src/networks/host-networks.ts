@@ -14,7 +14,7 @@ import type { ClusterNode, OverlayRequest } from "../cluster/index.ts";
 import type { Controller, Network, NetworkOptions, NetworkRecord } from "../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HandoverOptions } from "../containers/index.ts";
 import { type Clock, isWeftError, parseTime, refuseShortId, WeftError } from "../core/index.ts";
-import { containersView, endpointView, networkView, parentView } from "./network-view.ts";
+import { clusterView, containersView, networkView, parentView } from "./network-view.ts";
 
 /** Networks that exist on every host and cannot be removed. */
 const predefined = new Set(["bridge", "host", "none"]);
@@ -83,7 +83,12 @@ export class HostNetworks implements NetworkOperations {
     const isShared = network.info().scope === "global";
     return {
       ...view,
-      ...(isShared ? { Endpoints: (await cluster.endpoints(network.id)).map(endpointView) } : {}),
+      ...(isShared
+        ? clusterView(
+            await cluster.endpoints(network.id),
+            controller.services().filter((one) => one.network === network.id),
+          )
+        : {}),
       ...(interfaceName === undefined ? {} : { Interface: interfaceName }),
       IPAMStatus: pools.map(({ pool, inUse, available }) => ({
         Subnet: pool,

@@ -1,4 +1,5 @@
 import type { IpamConfig, Network as NetworkDocument, NetworkParent } from "../api/index.ts";
+import type { VirtualService } from "../balancer/index.ts";
 import type { NodeEndpoint } from "../cluster/index.ts";
 import type { Network, NetworkRecord, NetworkStatus } from "../cnm/index.ts";
 import { addressOf } from "../containers/index.ts";
@@ -52,21 +53,34 @@ export function containersView(
   return Object.fromEntries(entries);
 }
 
-/** Returns the description of an endpoint on any host of the cluster. */
-export function endpointView({
-  names,
-  hostname,
-  addresses,
-  macAddress,
-}: NodeEndpoint): NonNullable<NetworkDocument["Endpoints"]>[number] {
-  const ofFamily = (family: 4 | 6) => addresses.find((address) => familyOf(address) === family) ?? "";
-  return {
+/** Returns what this node knows about a network of the cluster. It is sorted, so that two nodes' views can be compared. */
+export function clusterView(
+  endpoints: readonly NodeEndpoint[],
+  services: readonly VirtualService[],
+): Pick<NetworkDocument, "Endpoints" | "Services"> {
+  const byName = <Item extends { readonly Name: string }>(items: Item[]) =>
+    items.sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true }));
+  const endpointView = ({ names, hostname, addresses, macAddress, vtep, isAlive }: NodeEndpoint) => ({
     Name: names[0] ?? "",
     Node: hostname,
-    IPv4Address: ofFamily(4),
-    IPv6Address: ofFamily(6),
+    IPv4Address: addresses.find((address) => familyOf(address) === 4) ?? "",
+    IPv6Address: addresses.find((address) => familyOf(address) === 6) ?? "",
     MacAddress: macAddress,
-  };
+    VTEP: vtep,
+    NodeAlive: isAlive,
+  });
+  const serviceView = ({ id, name, aliases, vips, ports }: VirtualService) => ({
+    Name: name,
+    Aliases: [...aliases],
+    VIPs: [...vips],
+    Ports: ports.map(({ hostPort, port, protocol }) => `${hostPort}->${port}/${protocol}`),
+    Tasks: byName(
+      endpoints.flatMap(({ names, backend }) =>
+        backend?.service === id ? { Name: names[0] ?? "", Weight: backend.weight } : [],
+      ),
+    ),
+  });
+  return { Endpoints: byName(endpoints.map(endpointView)), Services: byName(services.map(serviceView)) };
 }
 
 /** Returns the description of a network's parent. */

@@ -10,6 +10,7 @@ export { MemoryPortSockets } from "./memory-port-sockets.ts";
 export { ObservedPortSockets } from "./observed-port-sockets.ts";
 export {
   formatHostPort,
+  formatSocketAddress,
   type HostPort,
   isUnspecified,
   type PublishedPort,

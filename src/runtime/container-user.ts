@@ -1,6 +1,5 @@
-import { closeSync, fstatSync, readSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
-import { isKernelError, sys } from "../kernel/index.ts";
+import { readUntrustedFile } from "./untrusted-file.ts";
 
 /** A user and its groups, as found in the user files. */
 export interface FoundUser {
@@ -17,63 +16,20 @@ export interface UserFiles {
   readonly group: string;
 }
 
-/** The largest user file that is read, in bytes. */
-const longestFile = 1024 * 1024;
-
 /**
- * Reads /etc/passwd and /etc/group below `root`. An attacker may control that folder, so symbolic links cannot lead out
- * of it, and opening a file never blocks. Only a regular file is opened, because opening a device can already have an effect.
- * A missing file counts as empty. Throws INVALID_COMMAND for anything but a regular file of up to 1 MiB. The OCI runtime reads these
- * files too, and would wait for ever on a FIFO.
+ * Reads /etc/passwd and /etc/group below `root`; see {@link readUntrustedFile}. Throws INVALID_COMMAND for anything but a regular file
+ * of up to 1 MiB. The OCI runtime reads these files too, and would wait for ever on a FIFO.
  */
 export function readUserFiles(root: string): UserFiles {
-  const folder = sys.open(root, sys.O_PATH);
-  try {
-    return { passwd: textIn(folder, "etc/passwd"), group: textIn(folder, "etc/group") };
-  } finally {
-    sys.close(folder);
-  }
-}
-
-function textIn(folder: number, path: string): string {
-  let fd: number;
-  try {
-    fd = sys.openInRoot(folder, path, sys.O_PATH);
-  } catch (error) {
-    if (isKernelError(error, "ENOENT", "ENOTDIR")) return "";
-    throw unreadable(path, error);
-  }
-  try {
-    const found = fstatSync(fd);
-    if (!found.isFile() || found.size > longestFile) throw unreadable(path);
-    return firstBytes(fd, found.size, path).toString();
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** Reads the file of an O_PATH descriptor. A container can let the file grow meanwhile, or hold a lease on it, which blocks a usual open. */
-function firstBytes(pathFd: number, length: number, path: string): Buffer {
-  let fd: number;
-  try {
-    fd = sys.open(`/proc/self/fd/${pathFd}`, sys.O_RDONLY | sys.O_NONBLOCK);
-  } catch (error) {
-    throw unreadable(path, error);
-  }
-  try {
-    const bytes = Buffer.alloc(length);
-    return bytes.subarray(0, readSync(fd, bytes, 0, length, 0));
-  } finally {
-    closeSync(fd);
-  }
-}
-
-function unreadable(path: string, cause?: unknown): WeftError {
-  return new WeftError(
-    "INVALID_COMMAND",
-    `cannot look up users: /${path} in the sandbox is not a regular file of at most 1 MiB`,
-    cause === undefined ? {} : { cause },
-  );
+  const read = (path: string) => {
+    const text = readUntrustedFile(root, path);
+    if (text !== undefined) return text;
+    throw new WeftError(
+      "INVALID_COMMAND",
+      `cannot look up users: /${path} in the sandbox is not a regular file of at most 1 MiB`,
+    );
+  };
+  return { passwd: read("etc/passwd"), group: read("etc/group") };
 }
 
 /** The highest user or group id that Docker accepts (moby/sys: user/user.go, maxID). */

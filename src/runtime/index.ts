@@ -23,6 +23,7 @@ export { findExecutable, findProgram, findPrograms, type Programs } from "./prog
 export { removeTree } from "./remove-tree.ts";
 export { parseSignal } from "./signals.ts";
 export { loggedMessage } from "./start-error.ts";
+export { readUntrustedFile } from "./untrusted-file.ts";
 export {
   entersUserNamespace,
   idleCapabilities,

@@ -20,6 +20,7 @@ import { overlayRequest } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
 import { exampleSandbox } from "./manager/placeholders.ts";
+import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
@@ -85,12 +86,11 @@ export class HostServices implements ServiceOperations {
     const [task] = isService ? [] : tasksCalled(services.tasks(), reference);
     const request = {
       service: task?.service ?? services.find(reference).id,
-      manager: this.#node.records.joined.node,
       follow,
       tail,
       since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
-    for await (const line of services.logs.read(request, signal)) {
+    for await (const line of serviceLogs(this.#node.manager, this.#node.questions, request, signal)) {
       // The reference may name one task or one slot, and a slot gets new tasks.
       const isWanted =
         task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);

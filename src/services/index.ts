@@ -8,8 +8,11 @@ export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
+export { type ServiceStatus, statusOfServices } from "./manager/service-status.ts";
 export type { DigestOf } from "./pin-image.ts";
 export {
+  hasEnded,
+  nodesWithTasks,
   type ServiceRecord,
   serviceTable,
   type TaskRecord,
@@ -18,4 +21,4 @@ export {
   virtualTable,
 } from "./records.ts";
 export { serviceFeature } from "./service-feature.ts";
-export { whereTasksRun } from "./task-names.ts";
+export { tasksCalled, whereTasksRun } from "./task-names.ts";

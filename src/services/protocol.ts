@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import { Login, TaskOutput, TaskState } from "../api/index.ts";
-import { listOf, Message } from "../cluster/index.ts";
+import { listOf, Message, question } from "../cluster/index.ts";
 import { IdText } from "../store/index.ts";
 
 /** What a node says about one of its tasks. */
@@ -11,6 +11,8 @@ export const TaskReport = z.object({
   Task: IdText,
   State: TaskState,
   Message: Message.default(""),
+  /** Set if the task has not opened its published ports in time. */
+  IsUnreachable: z.literal(true).optional(),
 });
 export type TaskReport = z.infer<typeof TaskReport>;
 
@@ -36,25 +38,28 @@ export const SecretAnswer = z.object({ Data: z.string() });
 export const LoginRequest = z.object({ Task: IdText });
 export const LoginAnswer = z.object({ Login: Login.optional() });
 
-/** The most lines in one {@link LogBatch}, and the longest line in characters. */
-const mostLines = 1000;
+/** What `weft service logs` asks the nodes for. */
+const LogRequest = z.object({
+  service: IdText,
+  /** The number of lines from the end of each task's output. */
+  tail: z.number().optional(),
+  /** In ms since 1970. */
+  since: z.number().optional(),
+  follow: z.boolean(),
+});
+export type LogRequest = z.infer<typeof LogRequest>;
+
+/** The longest line of a task's output in one {@link LogLine}, in characters. */
 export const longestLine = 8192;
 
-const OutputLine = z.object({
+/** A line of a task's output. `Task` is the task's id. */
+const LogLine = z.object({
+  Task: IdText,
   Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
   Stream: TaskOutput.shape.Stream,
   Text: z.string().max(longestLine),
 });
+export type LogLine = z.infer<typeof LogLine>;
 
-/** Lines of a task's output, for a LogRequest. `Last` says that no more lines of this task follow. */
-export const LogBatch = z.object({
-  Request: IdText,
-  Task: IdText,
-  Lines: listOf(OutputLine, mostLines),
-  Last: z.boolean(),
-});
-export type LogBatch = z.infer<typeof LogBatch>;
-
-/** If the lines were not taken, the reader is behind, and the node sends them again later. */
-export const LogReceipt = z.object({ Taken: z.boolean() });
-export type LogReceipt = z.infer<typeof LogReceipt>;
+/** Asks a node for the output of its tasks of a service. */
+export const logsQuestion = question({ name: "logs", body: LogRequest, item: LogLine });

@@ -1,11 +1,11 @@
 import { z } from "zod";
 import { HealthCheck, Reservations, ServicePort, ServiceSpec, TaskSandbox, TaskState } from "../api/index.ts";
 import { VirtualService } from "../balancer/index.ts";
-import { ClusterTable } from "../cluster/index.ts";
+import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
 import { type Id, shortId } from "../core/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { arrayOf, IdText, recordOf } from "../store/index.ts";
-import { ClosedPort } from "./protocol.ts";
+import { ClosedPort, type TaskReport } from "./protocol.ts";
 
 /** How far the replacement of a service's tasks is. */
 const UpdateProgress = recordOf({
@@ -114,6 +114,12 @@ const TaskRecord = recordOf({
   startAsked: z.number().optional(),
   /** Since when a ready node should have stopped the task, in ms since 1970. */
   stopAsked: z.number().optional(),
+  /** Set on a task of an update that may take connections only when it listens on its published ports. */
+  mustListen: z.literal(true).optional(),
+  /** Set while such a task is late with that. */
+  isUnreachable: z.literal(true).optional(),
+  /** How many messages its node has reported without a change of the state. */
+  remarks: z.number().optional(),
   /** Set on an orphaned task whose node has said since then that it still runs. */
   stillRuns: z.literal(true).optional(),
   /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
@@ -144,27 +150,6 @@ export function taskKey({ id, node }: { readonly id: string; readonly node?: Id 
   return `${node ?? "waiting"}/${id}`;
 }
 
-/** Asks the nodes for the output of a service's tasks, as long as somebody reads it. */
-const LogRequest = recordOf({
-  id: IdText,
-  service: IdText,
-  /** The manager at which the reader waits. */
-  manager: IdText,
-  /** The number of lines from the end of each task's output. */
-  tail: z.number().optional(),
-  /** In ms since 1970. */
-  since: z.number().optional(),
-  follow: z.boolean(),
-});
-export type LogRequest = z.infer<typeof LogRequest>;
-
-/** The requests by their ids. */
-export const logRequestTable = new ClusterTable({
-  name: "log-requests",
-  schema: LogRequest,
-  audience: "all nodes",
-});
-
 /** What all nodes need to know of each service on each of its networks, by `SERVICE/NETWORK`. */
 export const virtualTable = new ClusterTable({
   name: "virtual-services",
@@ -192,6 +177,16 @@ export function backendKey(service: Id, node: Id): string {
   return `${service.slice(0, 32)}/${node}`; // the half that virtualIdOf() keeps
 }
 
+/** Returns how many tasks of a service each node has that should run. `service` may be the id of a {@link VirtualService}. */
+export function nodesWithTasks(
+  records: Pick<NodeRecords, "all" | "nodes">,
+  service: Id,
+): ReadonlyMap<Id, number> {
+  const counts = records.all(backendTable);
+  const nodes = records.nodes.filter(({ id }) => counts.has(backendKey(service, id)));
+  return new Map(nodes.map(({ id }) => [id, counts.get(backendKey(service, id))?.serving ?? 0]));
+}
+
 /** Returns the id that a service has on one of its networks. */
 export function virtualIdOf(service: Id, network: Id): Id {
   return `${service.slice(0, 32)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
@@ -210,4 +205,19 @@ export function mayReturn({ state, desiredState }: Pick<TaskRecord, "state" | "d
 /** Whether a task could not start, or has ended with an error. */
 export function hasFailed({ state }: Pick<TaskRecord, "state">): boolean {
   return state === "failed" || state === "rejected";
+}
+
+/** Each remark is a write in the cluster, so a task gets only so many. */
+const mostRemarks = 20;
+
+/** Whether a report with a task's present state says something new. A remark can always be taken back. */
+export function isNewRemark(task: TaskRecord, { State, Message, IsUnreachable }: TaskReport): boolean {
+  if (State !== "starting" && State !== "running") return false;
+  if (IsUnreachable && !task.isUnreachable) return State === "starting";
+  return Message !== task.message && (Message === "" || (task.remarks ?? 0) < mostRemarks);
+}
+
+/** Whether a task should take connections, but does not listen on its published ports. */
+export function isStuck({ state, isUnreachable }: TaskRecord): boolean {
+  return state === "starting" && isUnreachable === true;
 }

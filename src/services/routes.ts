@@ -1,15 +1,7 @@
 import { nodeRoute } from "../cluster/index.ts";
 import { loginOfTask, secretOfTask } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
-import {
-  LogBatch,
-  LoginAnswer,
-  LoginRequest,
-  LogReceipt,
-  SecretAnswer,
-  SecretRequest,
-  TaskReports,
-} from "./protocol.ts";
+import { LoginAnswer, LoginRequest, SecretAnswer, SecretRequest, TaskReports } from "./protocol.ts";
 
 /** Records how a node's tasks are. */
 export const reportTasks = nodeRoute({
@@ -21,15 +13,6 @@ export const reportTasks = nodeRoute({
     if (reports.ClosedPorts !== undefined) request.limitBroadcasts("reports closed ports");
     return Services.of(request.manager).report(request.node, reports);
   },
-});
-
-/** Takes output of a task that a user has asked for. */
-export const sendLogs = nodeRoute({
-  method: "POST",
-  path: "/v1/logs",
-  body: LogBatch,
-  answer: LogReceipt,
-  run: ({ manager, node }, batch) => Services.of(manager).logs.take(node, batch),
 });
 
 /** Gives a node a secret or a config of one of its tasks. A transaction also sees a drain that another manager has just recorded. */

@@ -3,21 +3,13 @@ import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
 import { Services } from "./manager/services.ts";
-import {
-  backendTable,
-  closedPortTable,
-  hasEnded,
-  logRequestTable,
-  serviceTable,
-  taskTable,
-  virtualTable,
-} from "./records.ts";
-import { fetchLogin, fetchSecret, reportTasks, sendLogs } from "./routes.ts";
+import { backendTable, closedPortTable, hasEnded, serviceTable, taskTable, virtualTable } from "./records.ts";
+import { fetchLogin, fetchSecret, reportTasks } from "./routes.ts";
 
 /** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
 export const serviceFeature: ClusterFeature = {
-  tables: [serviceTable, taskTable, virtualTable, backendTable, closedPortTable, logRequestTable],
-  routes: [reportTasks, sendLogs, fetchSecret, fetchLogin],
+  tables: [serviceTable, taskTable, virtualTable, backendTable, closedPortTable],
+  routes: [reportTasks, fetchSecret, fetchLogin],
   leaderJobs: (manager) => [Services.of(manager).orchestratorJob()],
   nodeJobs: (node) => [balancingJob(node)],
   refuseNetworkRemoval: refuseUsedByServices,

@@ -5,6 +5,7 @@ import {
   type EngineOperations,
   type Event,
   type ExecCall,
+  type ExplainOperations,
   type HostOperations,
   type HostService,
   type Image,
@@ -23,6 +24,7 @@ import {
   type ServiceOperations,
   ServiceSpec,
   type Task,
+  type Trace,
   type Volume,
   type VolumeOperations,
 } from "../../src/api/index.ts";
@@ -42,7 +44,43 @@ export type AllOperations = HostOperations &
   ClusterOperations &
   SecretAndConfigOperations &
   ServiceOperations &
-  EngineOperations;
+  EngineOperations &
+  ExplainOperations;
+
+/** A probe that a firewall has dropped. */
+const sampleTrace: Trace = {
+  Reachable: false,
+  Cause: "firewall",
+  Verdict: "node2 does not accept UDP port 4789 from node1.",
+  Advice: "Open it between all nodes.",
+  Hops: [
+    {
+      Node: "node1",
+      Place: "web",
+      Way: "there",
+      Step: "name",
+      Text: "db is 10.0.0.6, by 127.0.0.11",
+      Rules: [],
+    },
+    {
+      Node: "node1",
+      Place: "node1",
+      Way: "there",
+      Step: "tunnel",
+      Text: "sent to node2",
+      Rules: ["inet weft output: policy accept"],
+    },
+    {
+      Node: "node2",
+      Place: "node2",
+      Way: "back",
+      Step: "dropped",
+      Text: "by another firewall: ip filter INPUT",
+      Rules: [],
+    },
+  ],
+  AlsoFound: ["db listens on 127.0.0.1:5432 only."],
+};
 
 /** One call of an operation: the method and its arguments, without signals. */
 export type Call = readonly [method: string, ...given: unknown[]];
@@ -315,6 +353,24 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     doctor: async () => [{ Check: "nftables", Level: "ok", Found: "there", Advice: "" }],
     plan: async () => ({ Status: 201, Answer: {}, Steps: [{ Step: "create", Object: "link weft0" }] }),
     events: () => inTurn([sampleEvent(1), sampleEvent(2)]),
+    capture: () => inTurn([Buffer.from("packets")]),
+    stats: async () => [sampleStats],
+    pingNodes: async () => [
+      { From: "one", To: "two", RoundTripMs: 0.42, MTU: 1500, Problems: [] },
+      { From: "two", To: "one", RoundTripMs: 0.4, MTU: 1500, Problems: [] },
+    ],
+    clusterDoctor: async () =>
+      onTwoNodes({ Check: "drift", Level: "ok", Found: "none", Advice: "" } as const),
+    clusterEngines: async () =>
+      onTwoNodes({
+        Name: "docker",
+        Socket: "/run/docker.sock",
+        Version: "28.5.2",
+        Tested: true,
+        Problems: [] as string[],
+      } as const),
+    clusterStats: async () => onTwoNodes(sampleStats),
+    clusterSandboxes: async () => onTwoNodes(sampleSummary),
     metrics: async () => "# TYPE up gauge\nup 1\n",
     backup: () => inTurn([Buffer.from("store")]),
     init: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
@@ -366,6 +422,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     removeEngine: async () => ({ Changes: [], Warnings: [] }),
     attachContainer: async () => sampleEndpoint,
     detachContainer: async () => {},
+    trace: async () => sampleTrace,
   };
   const all = recorded({ ...samples, ...own }, calls);
   const service = {
@@ -379,6 +436,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     configs: { create: all.createConfig, list: all.configs, inspect: all.config, remove: all.removeConfig },
     services: all,
     engines: all,
+    explain: all,
   };
   return { service, calls };
 }
@@ -431,3 +489,12 @@ export const sampleEndpoint: SandboxEndpoint = {
   GwPriority: 0,
   DriverOpts: {},
 };
+
+const sampleStats = {
+  ...{ Name: "web", Read: "2026-01-01T00:00:00.000Z", CpuSeconds: 2, MemoryBytes: 5_000_000, Pids: 3 },
+  ...{ RxBytes: 1500, RxPackets: 10, TxBytes: 2_500_000, TxPackets: 20 },
+};
+
+function onTwoNodes<Item>(item: Item) {
+  return ["one", "two"].map((Node) => ({ Node, Items: [item] }));
+}

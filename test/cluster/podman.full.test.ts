@@ -57,6 +57,12 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         );
       }
 
+      assert.match(await manager.ok("trace", "client", "web:80"), /\nclient reaches web at /);
+      assert.match(
+        (await manager.weft("trace", "client", "web:81")).stdout,
+        /\nweb listens on 80, not on 81\./,
+      );
+
       assert.match(await node.refusal("engine", "rm", "podman"), /stop web, client first/);
       await sh("podman rm --force web client");
       assert.match(await node.ok("engine", "rm", "podman"), /^removed .*\nremoved .*weft\.conf$/);

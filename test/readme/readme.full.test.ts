@@ -90,6 +90,7 @@ for (const [page, lab] of [
   ["docs/guides/cluster.md", "weft lab up --no-cluster"],
   ["docs/guides/services.md", "weft lab up"],
   ["docs/guides/managers.md", "weft lab up"],
+  ["docs/guides/troubleshooting.md", "weft lab up"],
 ] as const)
   test(`the lines of ${page} do what it shows, typed on the nodes of a lab`, () =>
     withHost(async ({ "": host }) => {

@@ -28,7 +28,7 @@ export class WeftClient extends BaseClient {
   /** Returns what a request would change in the kernel, without changing anything. */
   readonly plan = (body: z.input<typeof api.PlanRequest>): Promise<api.Plan> =>
     this.json("POST", "/v1/plan", { body });
-  /** Streams events as they happen. To resume, pass the last event's Id as `since`. */
+  /** Streams events as they happen, on a manager those of the whole cluster. To resume, pass the last event's Id as `since`. */
   readonly events = (query?: {
     /** Returns the events after this time, or after the event with this Id. A time is RFC 3339, seconds since 1970, or a duration before now, such as 10m. Default: only new events. */
     readonly since?: string | undefined;
@@ -40,6 +40,35 @@ export class WeftClient extends BaseClient {
   readonly backup = (): AsyncGenerator<Uint8Array> => this.bytes("GET", "/v1/store/backup");
   /** Returns metrics in Prometheus' text format. */
   readonly metrics = (): Promise<string> => this.text("GET", "/metrics");
+  /** Sends a real probe, and returns its hops and why it got no answer. */
+  readonly trace = (body: z.input<typeof api.TraceRequest>): Promise<api.Trace> =>
+    this.json("POST", "/v1/trace", { body });
+  /** Streams a sandbox's packets as a pcapng file, until the sandbox ends. */
+  readonly capture = (
+    sandbox: string,
+    query?: {
+      /** Only the packets from and to this port. */
+      readonly port?: number | undefined;
+    },
+  ): AsyncGenerator<Uint8Array> =>
+    this.bytes("GET", "/v1/sandboxes/{sandbox}/capture", { reference: sandbox, query });
+  /** Lists the counters of this host's running containers. */
+  readonly stats = (): Promise<readonly api.SandboxStats[]> => this.json("GET", "/v1/stats");
+  /** Lets the nodes probe each other now. A worker lists only its own probes. */
+  readonly pingNodes = (): Promise<readonly api.NodePing[]> => this.json("POST", "/v1/cluster/ping");
+  /** Checks every node. */
+  readonly clusterDoctor = (): Promise<readonly api.NodeFindings[]> => this.json("GET", "/v1/cluster/doctor");
+  /** Lists the engines of every node. */
+  readonly clusterEngines = (): Promise<readonly api.NodeEngines[]> =>
+    this.json("GET", "/v1/cluster/engines");
+  /** Lists the sandboxes of every node. */
+  readonly clusterSandboxes = (query?: {
+    /** Lists stopped sandboxes too. */
+    readonly all?: boolean | undefined;
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.NodeSandboxes[]> => this.json("GET", "/v1/cluster/sandboxes", { query });
+  /** Lists the counters of the running containers of every node. */
+  readonly clusterStats = (): Promise<readonly api.NodeStats[]> => this.json("GET", "/v1/cluster/stats");
   /** Creates a network. */
   readonly createNetwork = (body: z.input<typeof api.NetworkCreate>): Promise<api.Created> =>
     this.json("POST", "/v1/networks", { body });

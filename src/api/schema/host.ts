@@ -64,12 +64,12 @@ export const Finding = z
   .meta({ id: "Finding" });
 export type Finding = z.infer<typeof Finding>;
 
-/** An event of a network, a sandbox, the host or the daemon. */
+/** Something that has happened on a host, or in a cluster. */
 export const Event = z
   .strictObject({
     Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
     Time: Time,
-    Type: z.enum(["network", "sandbox", "host", "daemon"]),
+    Type: z.enum(["network", "sandbox", "host", "daemon", "node", "service", "task", "cluster"]),
     Action: z.string(),
     Actor: z.strictObject({ Id: z.string(), Name: z.string(), Attributes: z.record(z.string(), z.string()) }),
   })

@@ -1,6 +1,7 @@
 export * from "./cluster.ts";
 export * from "./engine.ts";
 export * from "./error.ts";
+export * from "./explain.ts";
 export * from "./fields.ts";
 export * from "./host.ts";
 export * from "./image.ts";
@@ -9,4 +10,5 @@ export * from "./sandbox.ts";
 export * from "./secret.ts";
 export * from "./service.ts";
 export * from "./stack.ts";
+export * from "./trace.ts";
 export * from "./volume.ts";

@@ -75,8 +75,28 @@ const ClusterEndpoint = z
     IPv4Address: z.string().meta({ description: "Empty if there is none." }),
     IPv6Address: z.string(),
     MacAddress: z.string(),
+    VTEP: z.string().meta({ description: "The address to which the tunnel sends the endpoint's frames." }),
+    NodeAlive: z.boolean().meta({ description: "Whether gossip hears the endpoint's node." }),
   })
   .meta({ id: "ClusterEndpoint" });
+
+const NetworkService = z
+  .strictObject({
+    Name: z.string(),
+    Aliases: z.array(z.string()),
+    VIPs: z.array(z.string()),
+    Ports: z.array(z.string()).meta({ description: "Those of the routing mesh, such as 8080->80/tcp." }),
+    Tasks: z.array(
+      z.strictObject({
+        Name: z.string(),
+        Weight: z
+          .number()
+          .int()
+          .meta({ description: "Its share of new connections. 0 while it starts or stops." }),
+      }),
+    ),
+  })
+  .meta({ id: "NetworkService" });
 
 /** The link of the host that a network is built on. */
 export const NetworkParent = z
@@ -144,10 +164,14 @@ export const Network = z
       )
       .optional()
       .meta({ description: "Only with `verbose`." }),
-    Endpoints: z
-      .array(ClusterEndpoint)
+    Endpoints: z.array(ClusterEndpoint).optional().meta({
+      description:
+        "The endpoints on all nodes, as gossip has told this node. Only with `verbose`, for networks of a cluster.",
+    }),
+    Services: z
+      .array(NetworkService)
       .optional()
-      .meta({ description: "The endpoints on all nodes. Only with `verbose`, for networks of a cluster." }),
+      .meta({ description: "As this node knows them. Present with `Endpoints`." }),
   })
   .meta({ id: "Network" });
 export type Network = z.infer<typeof Network>;

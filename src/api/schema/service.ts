@@ -156,7 +156,7 @@ export const Service = z
     Problems: z.array(z.string()).meta({ description: "Why tasks are missing." }),
     ClosedPorts: z
       .array(z.string())
-      .meta({ description: "Why ports of the routing mesh are closed, or not fully open, on some nodes." }),
+      .meta({ description: "Why published ports are closed on some nodes, or in some tasks." }),
     UpdateStatus: UpdateStatus.optional(),
   })
   .meta({ id: "Service" });

@@ -1,11 +1,12 @@
 import type { Command } from "commander";
-import type { Finding } from "../../api/index.ts";
+import type { Finding, NodeList } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
+import type { Line } from "../text/colour.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
-import { printable } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
+import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
 
 const listing: Listing<Finding> = {
   columns: [
@@ -17,25 +18,83 @@ const listing: Listing<Finding> = {
   shown: ["Check", "Level", "Found"],
 };
 
-/** Returns a line for each finding with advice. In the table, the advice would make all lines too long for a terminal. */
-function adviceText(findings: readonly Finding[]): string {
-  const lines = findings
-    .filter(({ Advice }) => Advice !== "")
-    .map(({ Check, Advice }) => `${printable(`${Check}: ${Advice}`)}\n`);
-  return lines.length === 0 ? "" : `\nWhat to do:\n${lines.join("")}`;
+const levels: readonly Finding["Level"][] = ["problem", "warning", "note", "ok"];
+
+interface DoctorOptions {
+  readonly format?: string;
+  readonly allNodes?: boolean;
 }
 
 /** `weft doctor`. */
 export function doctorCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
+    .option(...allNodesOption)
     .addHelpText("after", "\nThe exit status is 1 if there is a problem. The command works without a daemon.")
-    .action(async (options: { readonly format?: string }) => {
-      const render = listingRenderer(listing, options);
-      const findings = await findingsOf(context);
-      await context.print(render(findings, 0));
-      if (options.format === undefined) await context.print(adviceText(findings));
-      if (findings.some(({ Level }) => Level === "problem")) throw new ExitError(1);
+    .action(async (options: DoctorOptions) => {
+      if (options.allNodes)
+        await report(context, withNodeColumn(listing), options, () =>
+          context.client.clusterDoctor().then(clusterFindings),
+        );
+      else await report(context, listing, options, () => findingsOf(context));
     });
+}
+
+async function report<Item extends Finding>(
+  context: CliContext,
+  columns: Listing<Item>,
+  options: DoctorOptions,
+  find: () => Promise<readonly Item[]>,
+): Promise<void> {
+  const render = listingRenderer(columns, options);
+  const findings = worstFirst(await find());
+  if (options.format === undefined) {
+    const rows = render(findings, 0).trimEnd().split("\n");
+    const levelOf = (row: number) =>
+      findings[row - 1]?.Level === "ok" ? undefined : findings[row - 1]?.Level;
+    await context.printLines([
+      ...rows.map((text, row) => ({ text, level: levelOf(row) })),
+      ...adviceLines(findings),
+    ]);
+  } else await context.print(render(findings, 0));
+  if (findings.some(({ Level }) => Level === "problem")) throw new ExitError(1);
+}
+
+/** Returns the problems first, and then the warnings. */
+export function worstFirst<Item extends Finding>(findings: readonly Item[]): readonly Item[] {
+  return findings.toSorted((a, b) => levels.indexOf(a.Level) - levels.indexOf(b.Level));
+}
+
+/** Puts the nodes' findings together. What several nodes have found is listed once. */
+export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<Finding>[] {
+  const Advice = "see weft node ls, and run weft doctor on that node";
+  const all = lists.map(({ Node, Items, Failure }): NodeList<Finding> => {
+    if (Failure === undefined) return { Node, Items };
+    return {
+      Node,
+      Items: [
+        { Check: "checks", Level: "problem", Found: `${Node} was not checked: ${Failure}`, Advice },
+        ...Items,
+      ],
+    };
+  });
+  const groups = new Map<string, { readonly finding: Finding; readonly nodes: Set<string> }>();
+  for (const { Node, ...finding } of itemsOf(all)) {
+    const group = groups.get(JSON.stringify(finding)) ?? { finding, nodes: new Set() };
+    groups.set(JSON.stringify(finding), group);
+    group.nodes.add(Node);
+  }
+  return Array.from(groups.values(), ({ finding, nodes }) => ({
+    ...finding,
+    Node: nodes.size === lists.length && nodes.size > 1 ? "all" : [...nodes].join(","),
+  }));
+}
+
+/** In the table, the advice would make all lines too long for a terminal. */
+function adviceLines(findings: readonly Finding[]): readonly Line[] {
+  const texts = new Set(
+    findings.filter(({ Advice }) => Advice !== "").map(({ Check, Advice }) => `${Check}: ${Advice}`),
+  );
+  return texts.size === 0 ? [] : ["", "What to do:", ...texts].map((text) => ({ text }));
 }
 
 /** Asks the daemon. Examines the host itself if no daemon answers, because the host may be why it does not start. */

@@ -17,8 +17,12 @@ export function eventsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .option("--since <time>", "Start with earlier events: a time such as 10m, or an event's ID")
     .option("--until <time>", "Stop at this time")
-    .option("-f, --filter <key=value>", "Filter by type, event, network, sandbox or label", collectFilters)
-    .addHelpText("after", timeFormats)
+    .option(
+      "-f, --filter <key=value>",
+      "Filter by type, event, network, sandbox, node, service or label",
+      collectFilters,
+    )
+    .addHelpText("after", `\nA manager prints the events of the whole cluster.${timeFormats}`)
     .action(async ({ since, until, filter = {}, format }: EventsOptions) => {
       const render = objectRenderer(format, eventLine);
       for await (const event of context.client.events({ since, until, filters: filter }))

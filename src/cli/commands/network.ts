@@ -62,7 +62,10 @@ function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Print details of networks as JSON")
     .argument("<network...>", "Names or IDs")
-    .option("-v, --verbose", "Include the interface, the free addresses, and the endpoints on all nodes")
+    .option(
+      "-v, --verbose",
+      "Include the interface, the free addresses, the services, and the endpoints on all nodes",
+    )
     .action(async (names: readonly string[], { format, verbose = false }: InspectOptions) => {
       await printObjects(context, names, format, (name) => context.client.network(name, { verbose }));
     });

@@ -22,12 +22,14 @@ import {
 } from "../weft-command.ts";
 import { warnOfQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
+import { nodePingCommand } from "./node-ping.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
 /** `weft node …`. */
 export function nodeCommand(command: Command, context: CliContext): void {
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
+  nodePingCommand(command.command("ping"), context);
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
   roleCommand(command.command("promote"), context, "manager");

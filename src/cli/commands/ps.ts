@@ -11,6 +11,7 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { printable, shorten } from "../text/printable.ts";
+import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
 import { imageText } from "./tasks.ts";
 
 const listing: Listing<SandboxSummary> = {
@@ -43,7 +44,8 @@ function quoted(command: string, whole: boolean): string {
 
 /** `weft ps`. */
 export function psCommand(command: Command, context: CliContext): void {
-  sandboxListCommand(command.option("-a, --all", "Include stopped sandboxes"), context, { all: false });
+  command.option("-a, --all", "Include stopped sandboxes").option(...allNodesOption);
+  sandboxListCommand(command, context, { all: false });
 }
 
 /** `weft ps`, and `weft sandbox ls`, which always lists all sandboxes. */
@@ -55,9 +57,15 @@ export function sandboxListCommand(
   addListingOptions(
     command,
     "name, id, label, status, network, exited, publish, expose, before, since or is-task",
-  ).action(async (options: ListingOptions & { readonly all?: boolean }) => {
-    const render = listingRenderer(listing, options);
+  ).action(async (options: ListingOptions & { readonly all?: boolean; readonly allNodes?: boolean }) => {
     const { all } = { ...defaults, ...options };
+    if (options.allNodes) {
+      const render = listingRenderer(withNodeColumn(listing), options);
+      const lists = await context.client.clusterSandboxes({ all, filters: options.filter });
+      await context.print(render(itemsOf(lists), context.environment.now()));
+      return refuseIncomplete(context, lists);
+    }
+    const render = listingRenderer(listing, options);
     const sandboxes = await context.client.sandboxes({ all, filters: options.filter });
     await context.print(render(sandboxes, context.environment.now()));
   });

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { type Random, WeftError } from "../../core/index.ts";
+import { type Id, type Random, WeftError } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf, type StoreReader } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 import { CertificateAuthority } from "../identity/certificates.ts";
@@ -51,6 +51,19 @@ export const clusterTable = new ClusterTable({
 });
 /** Has the {@link FabricRecord}. */
 export const fabricTable = new ClusterTable({ name: "fabric", schema: FabricRecord, audience: "all nodes" });
+
+/** Has the manager that leads. etcd's election decides; the record only tells the other managers. */
+export const leaderTable = new ClusterTable({
+  name: "leader",
+  schema: recordOf({ node: IdText }),
+  audience: "managers",
+  isFleeting: true,
+});
+
+/** Returns the manager that has last said that it leads. */
+export function leaderOf(reader: StoreReader): Id | undefined {
+  return leaderTable.get(reader, settingsKey)?.node;
+}
 
 /** Returns what only the managers know about the cluster. Throws INTERNAL if the store has no cluster. */
 export function clusterIn(reader: StoreReader): ClusterRecord {

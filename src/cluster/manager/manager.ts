@@ -5,6 +5,7 @@ import type { AnyTable } from "../cluster-table.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
 import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import type { Inbox } from "../questions/inbox.ts";
 import { AddressReports } from "./address-reports.ts";
 import { holdsAddresses } from "./addresses.ts";
 import { Authority } from "./authority.ts";
@@ -73,6 +74,8 @@ export class Manager implements ManagerParts {
   readonly addressReports: AddressReports;
   /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
   readonly sources = new Map<Id, string>();
+  /** Where the answers to this manager's open questions go, by the questions' ids. */
+  readonly inboxes = new Map<Id, Pick<Inbox<unknown>, "take">>();
 
   constructor(store: Store, clock: Clock, random: Random, features: readonly ClusterFeature[]) {
     this.store = store;

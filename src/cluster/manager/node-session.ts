@@ -15,6 +15,7 @@ import type {
   RecordChanges,
   Renewed,
 } from "../protocol.ts";
+import type { AnswerBatch, AnswerReceipt } from "../questions/question.ts";
 import { isNewSpeaker, recordSpeaker, refuseClone, type Speaker } from "./clones.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
@@ -220,6 +221,11 @@ export class NodeSession {
       const { id, key } = this.#peer;
       return this.manager.updateFacts(id, facts, this.#connection.source, key);
     });
+  }
+
+  answer(batch: AnswerBatch): Promise<AnswerReceipt> {
+    const inbox = this.manager.inboxes.get(batch.Question);
+    return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // its reader has gone
   }
 
   leave(): Promise<void> {

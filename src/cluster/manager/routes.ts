@@ -13,6 +13,7 @@ import {
   Renewed,
   RenewRequest,
 } from "../protocol.ts";
+import { AnswerBatch, AnswerReceipt, batchLimits } from "../questions/question.ts";
 import { heavyTokens, type NodeSession } from "./node-session.ts";
 
 function route<Body = undefined, Answer = void>(definition: ManagerRoute<NodeSession, Body, Answer>) {
@@ -92,6 +93,15 @@ export const managerRoutes = {
     admit: (session, head) => session.admitManager(head),
     answer: HeardNodes,
     run: (session) => session.heard(),
+  }),
+  /** Takes a part of the node's answer to a question of this manager. */
+  answer: route({
+    method: "POST",
+    path: "/v1/answers",
+    body: AnswerBatch,
+    bodyBytes: batchLimits.bytes,
+    answer: AnswerReceipt,
+    run: (session, batch) => session.answer(batch),
   }),
   /** Removes the node from the cluster. */
   leave: route({ method: "DELETE", path: "/v1/node", run: (session) => session.leave() }),

@@ -1,16 +1,18 @@
 import { WeftError } from "../../core/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
+import { broadcastTable, questionTable } from "../questions/question.ts";
 import { addressTables } from "./addresses.ts";
 import { speakerTable } from "./clones.ts";
-import { clusterTable, fabricTable } from "./cluster-records.ts";
+import { clusterTable, fabricTable, leaderTable } from "./cluster-records.ts";
 import { nodeKeysTable } from "./node-keys.ts";
 import { statusTables } from "./node-status.ts";
 import { nodeTable, overlayTable, removedManagerTable, retiredTable } from "./records.ts";
 
 const ownTables: readonly AnyTable[] = [
-  ...[clusterTable, fabricTable],
+  ...[clusterTable, fabricTable, leaderTable],
   ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, ...statusTables],
   ...[overlayTable, retiredTable, ...addressTables],
+  ...[broadcastTable, questionTable],
 ];
 
 /** Returns the tables of the cluster and of its features. Throws INTERNAL if two have the same name. */

@@ -21,7 +21,9 @@ import { managerRoutes } from "../manager/routes.ts";
 import { mtuProblemIn, type OverlayRequest } from "../manager/subnets.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
+import { Questions } from "../questions/questions.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
+import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
@@ -31,6 +33,7 @@ import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
+import type { NodePath } from "./paths.ts";
 import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
 import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
@@ -55,8 +58,8 @@ export interface ClusterNodeInit {
 /** What the user chose for a new cluster. */
 export type InitOptions = ClusterOptions & HostAddresses;
 
-/** An endpoint of an overlay network, with the host name of its node. */
-export type NodeEndpoint = RemoteRecord & { readonly hostname: string };
+/** An endpoint of an overlay network, with the host name of its node, and whether gossip hears the node. */
+export type NodeEndpoint = RemoteRecord & { readonly hostname: string; readonly isAlive: boolean };
 
 /**
  * This host as a node of a cluster, or as a host that can become one. It connects the controller with the cluster.
@@ -70,6 +73,8 @@ export class ClusterNode {
   readonly #etcd: EtcdProcess;
   /** What the controller needs for overlay networks. */
   readonly overlay: NodeOverlay;
+  /** How this host asks other nodes, and answers the managers. */
+  readonly questions: Questions;
   #controller: Controller | undefined;
   #session: Session | undefined;
 
@@ -80,6 +85,13 @@ export class ClusterNode {
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#managerStore = new FolderStore(store, "manager/");
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
+    this.questions = new Questions({
+      ...init,
+      records: this.#records,
+      hostname: () => this.#network.hostname(),
+      manager: () => this.manager,
+      managers: () => this.managers,
+    });
     this.overlay = new NodeOverlay({
       store,
       clock,
@@ -284,6 +296,27 @@ export class ClusterNode {
     return this.#session && healthOf(this.#quorumParts, this);
   }
 
+  /** Checks the ways to the nodes that answer anew, and returns the ways to all nodes. Throws NOT_IN_CLUSTER. */
+  async checkPaths(): Promise<readonly NodePath[]> {
+    await this.#joined.checkPaths({ again: true });
+    return this.#joined.paths.all();
+  }
+
+  /** Whether this host gets a manager's records now. */
+  get isFollowing(): boolean {
+    return this.#session?.follower.isFollowing ?? false;
+  }
+
+  /** Whether this host has the ports of the cluster's tunnels. Until then, another tunnel there would look like another program's. */
+  get hasTunnelPorts(): boolean {
+    return this.#session?.tunnels.hasPorts ?? false;
+  }
+
+  /** Undefined until this host gossips. */
+  get gossip(): Pick<EndpointGossip, "ping" | "lastPacketFrom" | "counters"> | undefined {
+    return this.#session?.gossip;
+  }
+
   /** How many entries of gossip did not count since the daemon's start. */
   get droppedEntries(): number {
     return this.#dropped.count;
@@ -302,6 +335,7 @@ export class ClusterNode {
       .map((endpoint) => ({
         ...endpoint,
         hostname: this.#records.node(endpoint.node)?.hostname ?? endpoint.node,
+        isAlive: this.isAlive(endpoint.node),
       }));
   }
 
@@ -345,6 +379,7 @@ export class ClusterNode {
   /** Stops. The containers continue, and the next start takes them up again. With `reason`, tells a manager first. */
   async close(reason?: Goodbye["Reason"]): Promise<void> {
     const session = this.#session;
+    this.questions.close();
     if (reason !== undefined) await session?.sayGoodbye(reason);
     this.#session = undefined;
     await session?.close();

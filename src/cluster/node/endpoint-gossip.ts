@@ -69,6 +69,8 @@ export class EndpointGossip {
   readonly #membership: Membership;
   /** What was read of the entries, by their values. Every check of the host reads all entries. */
   readonly #known = new WeakMap<Uint8Array, RemoteRecord | string>();
+  /** When a packet last came from each node's address, in ms of the monotonic clock. */
+  readonly #heard = new Map<IpAddress, number>();
   #unwatch: Unsubscribe = () => {};
 
   constructor(init: EndpointGossipInit) {
@@ -84,7 +86,9 @@ export class EndpointGossip {
     });
     this.#membership = new Membership({
       name,
-      transport: toGossipPort(transport),
+      transport: toGossipPort(transport, (address) => {
+        if (this.#heard.has(address)) this.#heard.set(address, environment.timers.monotonic());
+      }),
       environment,
       keyring: this.#keyring,
       delegate: this.#database,
@@ -135,6 +139,21 @@ export class EndpointGossip {
   /** Whether a node answers. */
   isAlive(node: Id): boolean {
     return node === this.#init.node || this.#membership.member(node)?.state === "alive";
+  }
+
+  get counters(): Membership["counters"] {
+    return this.#membership.counters;
+  }
+
+  /** Resolves with whether a node answers one ping by UDP, without the help of other nodes. */
+  ping({ id, address }: Pick<NodeRecord, "id" | "address">): Promise<boolean> {
+    if (!this.#heard.has(address)) this.#heard.set(address, Number.NEGATIVE_INFINITY);
+    return this.#membership.ping({ ...this.#membership.socketAddress, address }, id);
+  }
+
+  /** Returns when a packet last came from an address that {@link ping} has tried, in ms of the monotonic clock. */
+  lastPacketFrom(address: IpAddress): number | undefined {
+    return this.#heard.get(address);
   }
 
   /** Whether gossip has heard a node, and has given it up since. Its entries are hidden then. */
@@ -237,12 +256,19 @@ const leaveTimeoutMs = 2000;
  * Returns a transport that sends only to the port at which all nodes gossip. A ping names where its answer goes, so a worker could
  * otherwise make this node write to any server, also on its loopback.
  */
-function toGossipPort(transport: Transport): Transport {
+function toGossipPort(transport: Transport, onPacket: (from: IpAddress) => void): Transport {
   const { socketAddress } = transport;
   const { port } = socketAddress;
   return {
     socketAddress,
-    start: (events) => transport.start(events),
+    start: (events) =>
+      transport.start({
+        ...events,
+        packet: (packet, from) => {
+          onPacket(from.address);
+          events.packet(packet, from);
+        },
+      }),
     send: ({ address }, packet) => transport.send({ address, port }, packet),
     dial: ({ address }, outcome) => transport.dial({ address, port }, outcome),
     close: () => transport.close(),

@@ -2,6 +2,7 @@ import type { Id, Jobs } from "../../core/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import { keepMembers } from "../etcd/members.ts";
 import type { LeaderJob } from "../feature.ts";
+import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
 import { etcdOf } from "./member-record.ts";
 import type { NodeRecords } from "./node-records.ts";
@@ -48,7 +49,13 @@ function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): rea
     if (etcdOf(member) !== undefined)
       await keepMembers(manager.store, etcd.client, member.node, member.manager.port);
   };
+  const announce = async () => {
+    const { node } = records.joined;
+    if (leaderOf(manager.store) !== node)
+      await manager.store.transact((transaction) => leaderTable.put(transaction, settingsKey, { node }));
+  };
   return [
+    { name: "record of the leader", pauseMs: checkKeysEveryMs, run: announce },
     { name: "keys", pauseMs: checkKeysEveryMs, run: turnKeys },
     { name: "CA", pauseMs: checkKeysEveryMs, run: () => manager.rotation.turnCa() },
     // etcd refuses steps for some seconds after each change of its members, and a user waits for them.

@@ -144,6 +144,10 @@ export class ManagerTerm {
     const store = new MovableStore(backing);
     this.#open = { store, manager: new Manager(store, clock, random, features) };
     this.#watchNodes(this.#open.manager);
+    for (const feature of features) {
+      const stop = feature.watchRecords?.(this.#open.manager);
+      if (stop !== undefined) this.#end.signal.addEventListener("abort", stop);
+    }
   }
 
   /** Begins or ends the leader's jobs, and ends the nodes' streams when the quorum is lost. */

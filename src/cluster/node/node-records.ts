@@ -147,8 +147,8 @@ export class NodeRecords {
   }
 
   /**
-   * Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether more than addresses
-   * changed. Throws BAD_ANSWER if a record does not fit its schema; then nothing has changed.
+   * Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether the host may have to
+   * follow, which it need not for addresses and fleeting records. Throws BAD_ANSWER if a record does not fit its schema; then nothing has changed.
    */
   take({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
@@ -159,10 +159,13 @@ export class NodeRecords {
       if (Complete) this.addresses.clear();
       for (const [key, record] of assigned) this.addresses.take(key, record);
       if (!Complete && changes.length === 0) return false;
+      const lasting = changes.filter(([key]) => this.#tableOf(key)?.isFleeting === false);
+      const isLasting = Complete || lasting.length > 0;
       // The store comes first: after a crash, a task's container without its record would be removed.
-      await this.#write(copies, Complete || this.#isUnsaved ? undefined : changes).catch(() => {}); // save() reports the error
+      if (isLasting)
+        await this.#write(copies, Complete || this.#isUnsaved ? undefined : lasting).catch(() => {}); // save() reports the error
       this.#use(copies);
-      return true;
+      return isLasting;
     });
   }
 
@@ -233,8 +236,8 @@ export class NodeRecords {
 }
 
 function asChanges(copies: Copies): Changes {
-  return [...copies].flatMap(([{ folder }, values]) =>
-    Array.from(values, ([key, value]) => [folder + key, value] as const),
+  return [...copies].flatMap(([{ folder, isFleeting }, values]) =>
+    Array.from(isFleeting ? [] : values, ([key, value]) => [folder + key, value] as const),
   );
 }
 

@@ -10,7 +10,8 @@ import type { NodeRecords } from "./node-records.ts";
 export interface RecordNews {
   /** Set for the first message of a stream, which has all records. */
   readonly isComplete: boolean;
-  readonly isOnlyAddresses: boolean;
+  /** Whether the host may have to follow; see NodeRecords.take(). */
+  readonly needsUpdate: boolean;
 }
 
 /** The parts of a node that {@link RecordFollower} uses. */
@@ -99,11 +100,11 @@ export class RecordFollower {
   async #take(changes: RecordChanges): Promise<void> {
     const { records, controller, onRecords } = this.#init;
     const [vtep, mtu] = [records.own?.vtep, mtuBetween(records.nodes)];
-    const isOnlyAddresses = !(await records.take(changes));
+    const needsUpdate = await records.take(changes);
     this.#unfollowedSince = this.#clonedSince = undefined;
     this.job.succeed();
     if (vtep !== undefined && mtu !== mtuBetween(records.nodes)) this.#hasMtuChanged = true;
-    await onRecords({ isComplete: changes.Complete, isOnlyAddresses });
+    await onRecords({ isComplete: changes.Complete, needsUpdate });
     if (vtep !== undefined && vtep !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
   }
 

@@ -5,6 +5,7 @@ import type { NodeJob } from "../feature.ts";
 import { HostProbes, probeEveryMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
 import { type Goodbye, type Heartbeat, longestMessage } from "../protocol.ts";
+import { forgetQuestions } from "../questions/questions.ts";
 import { AddressKeeper } from "./address-keeper.ts";
 import { writeEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
@@ -148,6 +149,10 @@ export class Session {
       checkHostEveryMs,
       () => this.#init.records.joined.management && managers.followRestore(),
     );
+    repeat("old questions", checkHostEveryMs, () => {
+      const { manager, leadership } = this.role;
+      return manager && leadership !== "no quorum" && forgetQuestions(manager, this.#init.records);
+    });
     repeat("silent hosts", probeEveryMs, () => this.remotes.probe());
     this.follower.run();
     this.addresses.run();
@@ -244,7 +249,7 @@ export class Session {
   async #onRecords(news: RecordNews): Promise<void> {
     this.remotes.checkDoubted();
     this.addresses.onRecords(news);
-    if (news.isOnlyAddresses) return;
+    if (!news.needsUpdate) return;
     await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
     void this.update(); // further changes may arrive before it begins
   }

@@ -21,11 +21,17 @@ export class TunnelKeeper {
   #guarded: TunnelEnds | undefined;
   /** The address and port for which this host holds the ports. Undefined while another program may have one. */
   #held: Pick<TunnelEnds, "own" | "port"> | undefined;
+  #hasHeld = false;
 
   constructor(init: TunnelKeeperInit) {
     this.#init = init;
     this.#guardJob = init.jobs.add("guard of the tunnels");
     this.#portsJob = init.jobs.add("ports of the tunnels");
+  }
+
+  /** Whether this host has the ports of the tunnels. */
+  get hasPorts(): boolean {
+    return this.#hasHeld && this.#portsJob.failure === undefined;
   }
 
   /** Makes the guard match the nodes' records. Never rejects. */
@@ -52,6 +58,7 @@ export class TunnelKeeper {
       refuseTakenPorts(facts, ends.port);
       await controller.planHost("ports");
       this.#held = desired;
+      this.#hasHeld = true;
     });
   }
 }

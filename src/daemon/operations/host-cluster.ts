@@ -25,16 +25,25 @@ import {
   narrowOverlays,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
-import { quorumFinding, twoAddressesFinding } from "../../explain/index.ts";
+import {
+  type Loss,
+  lossFindings,
+  lossText,
+  type NodeProber,
+  quorumFinding,
+  twoAddressesFinding,
+} from "../../explain/index.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
 export class HostCluster implements ClusterOperations {
   readonly #node: ClusterNode;
+  readonly #prober: Pick<NodeProber, "probeNow" | "losses"> | undefined;
   /** This host joins or leaves one cluster after the other. */
   readonly #membership = new KeyedLock();
 
-  constructor(node: ClusterNode) {
+  constructor(node: ClusterNode, prober?: Pick<NodeProber, "probeNow" | "losses">) {
     this.#node = node;
+    this.#prober = prober;
   }
 
   async init(request: ClusterInit): Promise<ClusterMembership> {
@@ -59,7 +68,14 @@ export class HostCluster implements ClusterOperations {
       advertise: withoutPort(AdvertiseAddr, manager.port),
       dataPath: DataPathAddr,
     };
-    return this.#become(() => this.#node.join(options));
+    const membership = await this.#become(() => this.#node.join(options));
+    await this.#prober?.probeNow();
+    const isOwn = ({ from, to }: Loss) => from === membership.NodeId || to === membership.NodeId;
+    const losses = lossFindings(this.#node.records, this.#prober?.losses().filter(isOwn) ?? []);
+    return {
+      ...membership,
+      Warnings: [...(membership.Warnings ?? []), ...losses.map(({ Found, Advice }) => `${Found}: ${Advice}`)],
+    };
   }
 
   leave(options: { readonly force: boolean }): Promise<void> {
@@ -160,14 +176,15 @@ export class HostCluster implements ClusterOperations {
       availability: wordKey("availability", ["active", "pause", "drain"], ({ availability }) => availability),
       status: wordKey("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
     });
+    const losses = this.#prober?.losses() ?? [];
     return [...this.#node.manager.nodes()]
       .sort((a, b) => a.joined - b.joined)
       .filter((node) => passes({ ...node, name: node.hostname }))
-      .map((node) => this.#view(node));
+      .map((node) => this.#view(node, losses));
   }
 
   async node(reference: string): Promise<Node> {
-    return this.#view(this.#find(reference));
+    return this.#view(this.#find(reference), this.#prober?.losses() ?? []);
   }
 
   async updateNode(
@@ -213,7 +230,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   /** Returns the most urgent thing that a user has to know about a node, or an empty text. */
-  #messageAbout({ id, isNamesake }: NodeRecord): string {
+  #messageAbout({ id, isNamesake }: NodeRecord, losses: readonly Loss[]): string {
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
       return "its status may be old, because this manager has no quorum: see weft doctor";
@@ -226,11 +243,17 @@ export class HostCluster implements ClusterOperations {
       return `${Found}: ${Advice}`;
     }
     const { reason } = manager.statusOf(id);
-    if (reason !== "" || !isNamesake) return reason;
+    // A closed port is usually in the firewall of the receiver. But a node that does not reach its manager has the trouble itself.
+    const [loss, ...more] = losses.filter(
+      ({ from, to, channel }) => (channel === "manager" ? from : to) === id,
+    );
+    const lost =
+      loss && `${lossText(this.#node.records, loss)}${more.length > 0 ? ` (and ${more.length} more)` : ""}`;
+    if (reason !== "" || lost !== undefined || !isNamesake) return [reason, lost].filter(Boolean).join("; ");
     return "another node had its name first, so node.hostname== skips it: see weft node update --hostname";
   }
 
-  #view(node: NodeRecord): Node {
+  #view(node: NodeRecord, losses: readonly Loss[]): Node {
     const { id, hostname, version, role, availability, labels, address, vtep, machine, joined } = node;
     return {
       Id: id,
@@ -240,7 +263,7 @@ export class HostCluster implements ClusterOperations {
       Availability: availability,
       Labels: { ...labels },
       Status: this.#node.manager.statusOf(id).state,
-      Message: this.#messageAbout(node),
+      Message: this.#messageAbout(node, losses),
       Address: address,
       DataAddress: vtep,
       ...(machine && {

@@ -5,8 +5,6 @@ import { join } from "node:path";
 import type {
   DriftItem,
   Engine,
-  Event,
-  EventQuery,
   ExecCall,
   ExecCreate,
   Filters,
@@ -58,7 +56,7 @@ import {
   timeText,
   WeftError,
 } from "../../core/index.ts";
-import { diagnose, type EventLog } from "../../explain/index.ts";
+import { diagnose } from "../../explain/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { type PortBinding, parseExposed } from "../../ports/index.ts";
 import { type Launcher, readLog } from "../../runtime/index.ts";
@@ -69,11 +67,11 @@ import type { DaemonConfig } from "../config.ts";
 export interface HostInit {
   readonly controller: Controller;
   readonly cluster: Pick<ClusterNode, "health">;
+  readonly checkTraffic: () => Promise<readonly Finding[]>;
   readonly jobs: Pick<Jobs, "failing">;
   readonly facts: HostFacts;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
-  readonly events: Pick<EventLog, "follow">;
   readonly folders: Folders;
   readonly config: DaemonConfig;
   readonly clock: Clock;
@@ -223,12 +221,17 @@ export class Host implements HostOperations {
 
   async doctor(): Promise<readonly Finding[]> {
     const { controller, facts, folders, config, cluster } = this.#init;
-    const [health, engines] = await Promise.all([cluster.health(), this.#init.engines()]);
+    const [health, engines, traffic] = await Promise.all([
+      cluster.health(),
+      this.#init.engines(),
+      this.#init.checkTraffic(),
+    ]);
     return diagnose(facts, {
       controller,
       dns: config.dns,
       root: folders.root,
       cluster: health,
+      traffic,
       engines,
       jobs: this.#init.jobs.failing(),
     });
@@ -236,10 +239,6 @@ export class Host implements HostOperations {
 
   plan(request: PlanRequest): Promise<Plan> {
     return this.#init.plan(request);
-  }
-
-  events(query: EventQuery): AsyncIterable<Event> {
-    return this.#init.events.follow(query);
   }
 
   metrics(): Promise<string> {

@@ -15,7 +15,7 @@ import {
 import { Host, type HostInit } from "./host.ts";
 
 /** The parts of the real host that a plan needs. */
-export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan" | "events"> {
+export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan"> {
   readonly controller: Controller;
   readonly random: Random;
   readonly images: Pick<Images, "find" | "layersOf">;
@@ -59,7 +59,6 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       controller,
       registry,
       manager,
-      events: { follow: noEvents },
       plan: () => Promise.reject(new RangeError("a plan cannot contain a plan")),
     });
     const before = { kernel: twin.steps().length, commands: runner.steps.length };
@@ -105,8 +104,6 @@ function withoutTimers(clock: Clock): Clock {
       new Promise((_, reject) => signal?.addEventListener("abort", () => reject(signal.reason))),
   };
 }
-
-async function* noEvents(): AsyncIterable<never> {}
 
 /** The id of a container without one. Nobody reads it. */
 const nothing = "" as Id;

@@ -1,11 +1,23 @@
 import { encryptedMark, encryptionTableName, hostNetns, type KernelObject } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp } from "./filter.ts";
-import { addMark, isFromProgram, isMarked } from "./overlay-guard.ts";
+import { addMark, hasProbeVni, isFromProgram, isMarked } from "./overlay-guard.ts";
 import { elementOf } from "./table.ts";
 
-const { accept, drop, expressionClause, match, meta, payload, priorities, rules, set, setMeta, withBits } =
-  nftables;
+const {
+  accept,
+  drop,
+  expressionClause,
+  match,
+  meta,
+  payload,
+  payloadBits,
+  priorities,
+  rules,
+  set,
+  setMeta,
+  withBits,
+} = nftables;
 
 /** Matches packets whose route has no IPsec policy. */
 const hasNoIpsec = [
@@ -13,8 +25,21 @@ const hasNoIpsec = [
   expressionClause({ kind: "cmp", from: 0, op: "==", value: "00" }),
 ] as const;
 
+/**
+ * Matches a node's probe, which no bridge has marked: 6 bytes for port 7 in an IPv4 packet. A sandbox can forge one, and can let two
+ * bytes change after this rule. So the rule leaves nothing that would be of use in another network. The offsets are in bits.
+ */
+const isEcho = (bytes: number) =>
+  [
+    hasProbeVni,
+    match(meta("length"), "==", bytes),
+    match(payloadBits("transport", 224, 24), "==", 0x0800_45),
+    match(payloadBits("transport", 416, 16), "==", 7),
+  ] as const;
+
 function portTable(port: number): KernelObject {
   const isSecret = match(payload("udp dport"), "==", port);
+  const encrypt = setMeta("mark", withBits(meta("mark"), encryptedMark));
   const chains = {
     input: {
       hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
@@ -23,7 +48,11 @@ function portTable(port: number): KernelObject {
     // The IPsec policies are for packets with this mark. The kernel then routes the packet again.
     output: {
       hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
-      rules: rules("inet", [[isSecret, isMarked, setMeta("mark", withBits(meta("mark"), encryptedMark))]]),
+      rules: rules("inet", [
+        [isSecret, isMarked, encrypt],
+        [isSecret, ...isEcho(84), encrypt],
+        [isSecret, match(meta("nfproto"), "==", "ipv6"), ...isEcho(104), encrypt],
+      ]),
     },
     clear: {
       hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },

@@ -18,6 +18,7 @@ const {
   drop,
   goTo,
   jump,
+  limit,
   masked,
   match,
   meta,
@@ -96,6 +97,25 @@ const betweenNodes = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
 ];
 
+/** The VNI of the probes that nodes send to each other. No network has it. */
+export const probeVni = 2 ** 24 - 1;
+/** Matches a tunnel's packets with this VNI. */
+export const hasProbeVni = match(payloadBits("transport", 96, 24), "==", probeVni);
+
+/**
+ * Matches a probe, which any node may send. It is at most a TCP SYN inside the tunnel. So if the kernel splits it, no second part has
+ * room for an IP header.
+ */
+const isProbe = (header: "ip" | "ip6", family: Family) => [
+  ...betweenNodes(header, family),
+  match(payload("udp sport"), "==", tunnelSourcePorts),
+  hasProbeVni,
+  match(meta("length"), "<=", family === 4 ? 110 : 130),
+  limit(probesPerSecond, 1, probesPerSecond),
+];
+/** Each probe costs the daemon some time. */
+const probesPerSecond = 2000;
+
 /** Just before conntrack joins fragments (NF_IP_PRI_CONNTRACK_DEFRAG of linux/netfilter_ipv4.h). */
 const beforeReassembly = -401;
 
@@ -122,6 +142,8 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [isUntracked, ...fromPeerToNode("ip", 4), accept],
       // An extension header can hide the UDP header from the sender's rules; see the chain `forward`.
       [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
+      [isUntracked, ...isProbe("ip", 4), accept],
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), accept],
       [drop],
     ]),
   },

@@ -1,6 +1,7 @@
 import { isIpv4, leastMtu, WeftError } from "../../core/index.ts";
 import { bridgeOption, parseBridgeOptions } from "../bridge/options.ts";
 import type { DriverNetwork, DriverOptions } from "../contract.ts";
+import { probeVni } from "../firewall/overlay-guard.ts";
 import { booleanOption, mtuOption, refuseUnknownOptions } from "../options.ts";
 import type { OverlayNode } from "./facts.ts";
 
@@ -50,14 +51,14 @@ export function isClosed({ options }: Pick<DriverNetwork, "options">): boolean {
   return !booleanOption(options, overlayOption.icc, true);
 }
 
-/** Returns the network's VXLAN identifier. 0 belongs to the links that hold the tunnels' ports. Throws INVALID_OPTION. */
+/** Returns the network's VXLAN identifier. 0 belongs to the links that hold the tunnels' ports, and the last to probes. Throws INVALID_OPTION. */
 export function vniOf(options: DriverOptions): number {
   const text = options[overlayOption.vni] ?? "";
   const vni = /^[0-9]{1,8}$/.test(text) ? Number(text) : -1;
-  if (vni > 0 && vni < 2 ** 24) return vni;
+  if (vni > 0 && vni < probeVni) return vni;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: it should be one number from 1 to ${2 ** 24 - 1}`,
+    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: it should be one number from 1 to ${probeVni - 1}`,
   );
 }
 

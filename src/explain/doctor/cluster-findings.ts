@@ -20,7 +20,7 @@ export function clusterFindings({
     ...unready.map(
       ({ hostname, state, reason }): Finding => ({
         Check: `${Check}: node ${hostname}`,
-        Level: state === "away" || state === "down" ? "warning" : "problem",
+        Level: state === "away" ? "warning" : "problem",
         Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
         Advice: nodeAdvice[state],
       }),

@@ -29,6 +29,8 @@ export interface DaemonState {
   readonly root: string;
   /** Undefined if the host is in no cluster. */
   readonly cluster: NodeHealth | undefined;
+  /** The result of checkTraffic(). */
+  readonly traffic: readonly Finding[];
   readonly engines: readonly Engine[];
   readonly jobs: readonly FailingJob[];
 }
@@ -58,12 +60,13 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 async function daemonFindings(
   facts: HostFacts,
-  { controller, dns, root, cluster, engines, jobs }: DaemonState,
+  { controller, dns, root, cluster, traffic, engines, jobs }: DaemonState,
 ): Promise<readonly Finding[]> {
   const subnets = routedSubnets(controller.networks());
   return [
     ...diskFindings(root),
     ...(cluster === undefined ? [] : clusterFindings(cluster)),
+    ...traffic,
     ...engines.flatMap(engineFindings),
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),

@@ -32,6 +32,10 @@ const filterKeys: FilterKeys<Event> = {
     Type === "network" ? isActor(Actor, value) : Actor.Attributes.network === value,
   sandbox: isAboutSandbox,
   container: isAboutSandbox,
+  node: ({ Type, Actor }, value) =>
+    Type === "node" ? isActor(Actor, value) : Actor.Attributes.node === value,
+  service: ({ Type, Actor }, value) =>
+    Type === "service" ? isActor(Actor, value) : Actor.Attributes.service === value,
   label: ({ Actor }, value) => hasLabel(Actor.Attributes, value),
 };
 
@@ -44,6 +48,19 @@ export function newRunId(random: Random): string {
     const run = shortId(newId(random));
     if (/[a-f]/.test(run)) return run;
   }
+}
+
+/** Whether an event comes from the managers' records. The other events are those of one host. */
+export function isOfCluster({ Type }: Pick<Event, "Type">): boolean {
+  return Type === "node" || Type === "service" || Type === "task" || Type === "cluster";
+}
+
+/** What a reader of a whole cluster needs. */
+interface ClusterReading {
+  /** It becomes the attribute `node` of the host's own events. */
+  readonly hostname: string;
+  /** Called once, when all earlier events have been read. */
+  readonly onWait?: () => void;
 }
 
 /** The latest events of this run of the daemon. Clients can follow it. */
@@ -83,11 +100,18 @@ export class EventLog {
    * is reached. Throws INVALID_OPTION for an invalid filter, time or id. Throws EVENTS_LOST if events after `since` are
    * no longer kept, or if the reader falls so far behind.
    */
-  follow({ since, until, filters, signal }: EventQuery): AsyncIterable<Event> {
+  follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReading): AsyncIterable<Event> {
     const passes = filterBy(filters, filterKeys);
     const end = until === undefined ? undefined : parseTime("until", until, this.#clock.now());
     const from = since === undefined ? this.#first + this.#events.length : this.#after(since);
-    return this.#read(from, passes, end, signal);
+    return this.#read(from, passes, end, signal, cluster);
+  }
+
+  /** Returns the time that `since` means, in ms since 1970. Throws as {@link follow} does. */
+  timeOf(since: string): number {
+    if (idParts(since) === undefined) return parseTime("since", since, this.#clock.now());
+    const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
+    return event === undefined ? this.#clock.now() : Date.parse(event.Time);
   }
 
   async *#read(
@@ -95,18 +119,23 @@ export class EventLog {
     passes: (event: Event) => boolean,
     end: number | undefined,
     signal: AbortSignal,
+    cluster: ClusterReading | undefined,
   ): AsyncIterable<Event> {
+    let onWait = cluster?.onWait;
     for (let next = from; !signal.aborted; ) {
       if (next < this.#first) throw eventsLost();
       const event = this.#events[next - this.#first];
       if (event === undefined) {
         if (end !== undefined && this.#clock.now() >= end) return;
+        onWait?.();
+        onWait = undefined;
         await this.#wait(end, signal);
         continue;
       }
       next++;
       if (end !== undefined && Date.parse(event.Time) > end) return;
-      if (passes(event)) yield event;
+      const shown = cluster === undefined || isOfCluster(event) ? event : withNode(event, cluster.hostname);
+      if (passes(shown)) yield shown;
     }
   }
 
@@ -130,11 +159,11 @@ export class EventLog {
 
   /** Returns the number of the first event after an id or a time. */
   #after(since: string): number {
-    const [, run, number] = /^([0-9a-z-]+)\.([0-9]+)$/.exec(since) ?? [];
-    if (run !== undefined && !/^[0-9]+$/.test(run)) {
-      if (run !== this.#run) return this.#first; // the id is from an earlier run, so all events are newer
-      if (Number(number) + 1 < this.#first) throw eventsLost();
-      return Number(number) + 1;
+    const id = idParts(since);
+    if (id !== undefined) {
+      if (id.run !== this.#run) return this.#first; // the id is from an earlier run, so all events are newer
+      if (id.number + 1 < this.#first) throw eventsLost();
+      return id.number + 1;
     }
     const time = parseTime("since", since, this.#clock.now());
     const index = this.#events.findIndex((event) => Date.parse(event.Time) > time);
@@ -142,11 +171,23 @@ export class EventLog {
   }
 }
 
+/** Returns undefined for a text that is no event's id. */
+function idParts(text: string): { readonly run: string; readonly number: number } | undefined {
+  const [, run, number] = /^([0-9a-z-]+)\.([0-9]+)$/.exec(text) ?? [];
+  return run === undefined || /^[0-9]+$/.test(run) ? undefined : { run, number: Number(number) };
+}
+
+/** Returns an event with the name of the node on which it happened. */
+export function withNode(event: Event, node: string): Event {
+  return { ...event, Actor: { ...event.Actor, Attributes: { ...event.Actor.Attributes, node } } };
+}
+
 function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
   return Name === value || (value !== "" && Id.startsWith(value));
 }
 
-function eventsLost(): WeftError {
+/** Returns the error for a reader that is too far behind. */
+export function eventsLost(): WeftError {
   return new WeftError("EVENTS_LOST", `events were lost: the daemon keeps only the last ${maxEvents}`);
 }
 

@@ -2,7 +2,8 @@ import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type ContainerRegistry, statusOf } from "../../containers/index.ts";
 import type { Jobs } from "../../core/index.ts";
-import type { MetricValue } from "./metrics.ts";
+import { trafficOfContainers } from "../stats/container-stats.ts";
+import { counter, gauge, type MetricValue } from "./metrics.ts";
 
 /** The parts of a daemon that count something. */
 export interface MeasuredParts {
@@ -37,7 +38,21 @@ export async function hostMetrics({
       node.droppedEntries,
     ),
     ...(await controllerMetrics(controller)),
+    ...(await trafficMetrics(controller)),
   ];
+}
+
+async function trafficMetrics(controller: Controller): Promise<readonly MetricValue[]> {
+  return [...(await trafficOfContainers(controller))].flatMap(([container, traffic]) => {
+    const one = (name: string, help: string, value = 0) =>
+      counter(`container_network_${name}_total`, help, value, { container });
+    return [
+      one("receive_bytes", "Bytes that a container has received.", traffic.RxBytes),
+      one("receive_packets", "Number of packets that a container has received.", traffic.RxPackets),
+      one("transmit_bytes", "Bytes that a container has sent.", traffic.TxBytes),
+      one("transmit_packets", "Number of packets that a container has sent.", traffic.TxPackets),
+    ];
+  });
 }
 
 async function controllerMetrics(controller: Controller): Promise<readonly MetricValue[]> {
@@ -137,14 +152,4 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
           ),
         ]),
   ];
-}
-
-type Labels = Readonly<Record<string, string>>;
-
-function counter(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
-  return { name, help, counter: true, value, labels };
-}
-
-function gauge(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
-  return { name, help, counter: false, value, labels };
 }

@@ -12,6 +12,18 @@ export interface MetricValue {
   readonly labels?: Readonly<Record<string, string>>;
 }
 
+type Labels = Readonly<Record<string, string>>;
+
+/** Returns a value that only grows, until its part is restarted. */
+export function counter(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
+  return { name, help, counter: true, value, labels };
+}
+
+/** Returns a value that can rise and fall. */
+export function gauge(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
+  return { name, help, counter: false, value, labels };
+}
+
 /**
  * The daemon's metrics. All names begin with `weft_`. Their library is loaded when it is needed: that takes 40 ms, which
  * would delay the daemon's start.
@@ -44,13 +56,16 @@ export class DaemonMetrics {
   }
 }
 
+/** What a part has last counted, and the sum over all its runs. */
+type Count = { readonly value: number; readonly total: number };
+
 /** The metrics, with the loaded library. */
 class LoadedMetrics {
   readonly #prometheus: typeof Prometheus;
   readonly #registry: Prometheus.Registry;
   readonly #operations: Prometheus.Histogram<"operation" | "outcome">;
   readonly #gauges = new Map<string, Prometheus.Gauge | Prometheus.Counter>();
-  readonly #last = new Map<string, number>();
+  #counted = new Map<string, Count>();
   readonly #figures: MetricSource;
 
   constructor(prometheus: typeof Prometheus, source: MetricSource) {
@@ -75,9 +90,11 @@ class LoadedMetrics {
 
   async text(): Promise<string> {
     const figures = await this.#figures();
-    // A gauge must not keep the labels of something that is gone, such as a job that works again.
-    for (const metric of this.#gauges.values()) if (metric instanceof this.#prometheus.Gauge) metric.reset();
-    for (const figure of figures) this.#set(figure);
+    // A metric must not keep the labels of something that is gone, such as a container, or a job that works again.
+    for (const metric of this.#gauges.values()) metric.reset();
+    const last = this.#counted;
+    this.#counted = new Map();
+    for (const figure of figures) this.#set(figure, last);
     return this.#registry.metrics();
   }
 
@@ -85,7 +102,7 @@ class LoadedMetrics {
    * Other parts of weft keep their own counters, which begin at 0 when the part is restarted. So only the increase is
    * added here.
    */
-  #set({ name, help, counter, value, labels = {} }: MetricValue): void {
+  #set({ name, help, counter, value, labels = {} }: MetricValue, counted: ReadonlyMap<string, Count>): void {
     const { Counter, Gauge } = this.#prometheus;
     const full = `weft_${name}`;
     const registers = [this.#registry];
@@ -101,8 +118,9 @@ class LoadedMetrics {
       return;
     }
     const key = `${full} ${JSON.stringify(labels)}`;
-    const last = this.#last.get(key) ?? 0;
-    metric.inc(labels, value >= last ? value - last : value);
-    this.#last.set(key, value);
+    const last = counted.get(key) ?? { value: 0, total: 0 };
+    const total = last.total + (value >= last.value ? value - last.value : value);
+    metric.inc(labels, total);
+    this.#counted.set(key, { value, total });
   }
 }

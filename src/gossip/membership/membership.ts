@@ -159,6 +159,13 @@ export class Membership implements Cluster {
     this.#packetSender.sendUserMessage(to, message, this.member(to.name));
   }
 
+  /** Resolves with whether a node answers one ping by UDP. Stays pending if this node is closed meanwhile. */
+  ping(to: SocketAddress, node: string): Promise<boolean> {
+    return new Promise((resolve) =>
+      this.#state === "running" ? this.#prober.pingOnce(to, node, resolve) : resolve(false),
+    );
+  }
+
   /** Resolves when the member has closed the stream. Rejects with GOSSIP_UNREACHABLE. */
   sendReliable(to: Member, message: Uint8Array): Promise<void> {
     return this.#exchange((done) => this.#exchanges.sendUserMessage(to, message, done));

@@ -1,3 +1,4 @@
+import type { SocketAddress } from "../transport/index.ts";
 import { encodeFailureReport, encodeIndirectPing, encodePing, type PingSource } from "../wire/index.ts";
 import type { Exchanges } from "./exchanges.ts";
 import { isGone, type MemberRecord } from "./member-record.ts";
@@ -52,6 +53,17 @@ export class Prober {
     }
     const target = this.#nextTarget();
     if (target !== undefined) this.#probe(target);
+  }
+
+  /** Sends one ping by UDP, and tells whether its answer came within a probe's time. It has no effect on the member's state. */
+  pingOnce(to: SocketAddress, node: string, done: (isAnswered: boolean) => void): void {
+    const { context, pendingPings, packetSender, source } = this.#parts;
+    const seqNo = pendingPings.nextSeqNo();
+    pendingPings.add(seqNo, context.profile.probeInterval, {
+      ack: () => done(true),
+      expired: () => done(false),
+    });
+    packetSender.send(to, [encodePing({ seqNo, node, source })]);
   }
 
   /**

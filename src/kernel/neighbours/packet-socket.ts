@@ -2,7 +2,8 @@ import * as sys from "../syscalls.ts";
 
 /** Constants of include/uapi/linux/if_packet.h. */
 export const AF_PACKET = 17;
-const SOL_PACKET = 263;
+/** The level of a packet socket's options. */
+export const SOL_PACKET = 263;
 const PACKET_ADD_MEMBERSHIP = 1;
 const PACKET_DROP_MEMBERSHIP = 2;
 const PACKET_MR_MULTICAST = 0;

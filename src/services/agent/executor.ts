@@ -1,8 +1,8 @@
 import type { HealthCheck, Login } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
-import type { LogBatch } from "../protocol.ts";
-import { type LogRequest, type TaskRecord, taskTable } from "../records.ts";
+import type { LogLine, LogRequest } from "../protocol.ts";
+import { type TaskRecord, taskTable } from "../records.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
 export interface Executor {
@@ -35,7 +35,7 @@ export interface TaskContainer {
 }
 
 /** A line of a container's output. */
-export type OutputLine = LogBatch["Lines"][number];
+export type OutputLine = Omit<LogLine, "Task">;
 
 /** A host's executors: `runtime` runs tasks as `weft run` does, and `engine` gives them to Docker or Podman. */
 export interface Executors {

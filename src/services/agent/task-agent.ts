@@ -2,6 +2,7 @@ import { type ClusterNode, isManagerAway, longestMessage } from "../../cluster/i
 import {
   type Clock,
   ConcurrencyLimit,
+  deepEqual,
   isId,
   type Job,
   type Jobs,
@@ -9,19 +10,20 @@ import {
   messageOf,
 } from "../../core/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
-import { mostReports, type TaskReport } from "../protocol.ts";
-import { hasEnded, mayReturn, taskTable } from "../records.ts";
+import { logsQuestion, mostReports, type TaskReport } from "../protocol.ts";
+import { hasEnded, isNewRemark, mayReturn, taskTable } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
-import { LogSender } from "./log-sender.ts";
 import { liveTask, ownTask, type TaskContext } from "./task-life.ts";
+import { taskLogs } from "./task-logs.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
-  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp">;
+  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp" | "questions">;
   readonly executors: Executors;
   readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
   readonly onRun?: TaskContext["onRun"];
+  readonly listenersIn?: TaskContext["listenersIn"];
   readonly clock: Clock;
   readonly jobs: Jobs;
 }
@@ -57,12 +59,11 @@ export class TaskAgent {
   start(): void {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
-    const logs = new LogSender(this.#init, signal);
+    node.questions.answer(logsQuestion, taskLogs({ ...this.#init, records: node.records }));
     const update = () => {
       for (const task of node.records.all(taskTable).values())
         this.#follow(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager has older states
-      logs.update();
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
     update();
@@ -92,11 +93,11 @@ export class TaskAgent {
   #follow(Task: string, executor: Executor): void {
     if (this.#tasks.has(Task)) return;
     this.#tasks.set(Task, undefined);
-    const report = ({ State, Message }: Omit<TaskReport, "Task">) => {
+    const report = (status: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
       // Anybody can give a container the label of a task, with any text.
       if (isId(Task) && (last === undefined || !hasEnded({ state: last.State })))
-        this.#report({ Task, State, Message: Message.slice(0, longestMessage) });
+        this.#report({ Task, ...status, Message: status.Message.slice(0, longestMessage) });
     };
     const context = {
       ...this.#init,
@@ -136,8 +137,8 @@ export class TaskAgent {
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
       ? known.stillRuns && report.State === "running"
-      : hasEnded(known) || known.state === report.State;
-    if (isKnown || this.#unsent.get(report.Task) === report) return;
+      : hasEnded(known) || (known.state === report.State && !isNewRemark(known, report));
+    if (isKnown || deepEqual(this.#unsent.get(report.Task), report)) return;
     this.#unsent.set(report.Task, report);
     void this.#lock.run("reports", () => this.#reportJob.retry(pace, () => this.#sendReports()));
   }

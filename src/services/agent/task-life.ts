@@ -1,9 +1,10 @@
 import type { VirtualService } from "../../balancer/index.ts";
 import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
-import { Health, wholeCheck } from "../../containers/index.ts";
+import { deafness, Health, listenersIn, wholeCheck } from "../../containers/index.ts";
 import {
   type Clock,
   type ConcurrencyLimit,
+  deepEqual,
   isWeftError,
   type KeyedLock,
   messageOf,
@@ -25,7 +26,6 @@ import {
 } from "../records.ts";
 import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-import { isListening } from "./listening.ts";
 import { withSecrets } from "./task-secrets.ts";
 
 /** How a task is. */
@@ -43,6 +43,8 @@ export interface TaskContext {
   readonly pulls: KeyedLock;
   /** Called with the process of a running task, also if an earlier daemon has started it. */
   readonly onRun?: ((task: TaskRecord, pid: number) => void) | undefined;
+  /** Default: the kernel's. */
+  readonly listenersIn?: typeof listenersIn | undefined;
   /** Tells the managers, as soon as a manager answers. */
   readonly report: (status: Status) => void;
   /** Fires when the daemon ends. The container goes on then. */
@@ -54,6 +56,8 @@ const drainMs = 2000;
 /** How often a starting task is looked at, and how long weft waits for its networks and ports, in ms. */
 const checkStartEveryMs = 100;
 const readyWithinMs = 30_000;
+/** How often a task's listeners are looked at after its start, in ms: while one is missing, and otherwise. */
+const checkListenersEveryMs = { missing: 2000, present: 60_000 } as const;
 
 /** Returns the record of one of this host's tasks. */
 export function ownTask(records: NodeRecords, id: string): TaskRecord | undefined {
@@ -166,18 +170,44 @@ async function whileHealthy(
     const times = { withinMs: readyWithinMs, everyMs: checkStartEveryMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
       return "its engine has not connected it to weft's networks";
-    // Without a health check, an open port is the best sign that a server is ready. A task that never opens the port still runs.
-    const ports = publishedTcpPorts(context, task);
-    if (health !== undefined || ports.length > 0) await joinPeers(task, container);
-    if (health === undefined)
-      await waitUntil(context.clock, times, () => isListening(container.pid ?? 0, ports));
+    if (health !== undefined || publishedPorts(context, task).length > 0) await joinPeers(task, container);
     const failure = await health?.untilHealthy(signal);
     if (failure !== undefined) return failure;
+    await untilListening(context, task, container, signal);
   }
   return Promise.race([
     takeConnections(context, task, container, signal),
     ...(health ? [health.untilUnhealthy(signal)] : []),
   ]);
+}
+
+/**
+ * Waits until a server listens on its published ports. One that never does still runs in the end, unless it has to replace a task that
+ * listens. Then it takes no connections, and its update has failed.
+ */
+async function untilListening(
+  context: TaskContext,
+  task: TaskRecord,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<void> {
+  const { clock, report } = context;
+  const began = clock.monotonic();
+  for (;;) {
+    const { Message, isReady, isSilent } = checkListeners(context, task, container);
+    const waitedMs = clock.monotonic() - began;
+    const isLate = waitedMs >= readyWithinMs;
+    if (isReady || (isLate && !task.mustListen)) return;
+    if (isLate) report({ State: "starting", Message, IsUnreachable: true });
+    else if (!isSilent && waitedMs >= checkListenersEveryMs.missing) report({ State: "starting", Message });
+    await clock.sleep(isLate ? checkListenersEveryMs.missing : checkStartEveryMs, signal);
+  }
+}
+
+function checkListeners(context: TaskContext, task: TaskRecord, container: TaskContainer) {
+  const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
+  const found = deafness(publishedPorts(context, task), container.endpoints(), listeners);
+  return { ...found, Message: found.why === "" ? "" : `it ${found.why}` };
 }
 
 /** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */
@@ -210,9 +240,30 @@ async function takeConnections(
         }),
       ),
     );
-    context.report({ State: "running", Message: "" });
-    await until(context, () => weightNow() !== weight, signal);
+    await reportRunning(context, task, container, () => weightNow() !== weight, signal);
   }
+}
+
+/** Reports that a task runs, and whether it listens on its published ports, until a condition holds. Rejects when `signal` fires. */
+async function reportRunning(
+  context: TaskContext,
+  task: TaskRecord,
+  container: TaskContainer,
+  isOver: () => boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  do {
+    const ports = publishedPorts(context, task);
+    const { Message } = checkListeners(context, task, container);
+    context.report({ State: "running", Message });
+    const done = new AbortController();
+    const waiting = AbortSignal.any([signal, done.signal]);
+    const pauseMs = checkListenersEveryMs[Message === "" ? "present" : "missing"];
+    await Promise.race([
+      until(context, () => isOver() || !deepEqual(ports, publishedPorts(context, task)), waiting),
+      ...(ports.length === 0 ? [] : [context.clock.sleep(pauseMs, waiting)]),
+    ]).finally(() => done.abort());
+  } while (!isOver());
 }
 
 /** Takes a container out of its service's names and slots, and waits until no client chooses it any more. */
@@ -229,14 +280,12 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
   if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
 }
 
-function publishedTcpPorts({ node }: TaskContext, { service, ports }: TaskRecord): readonly number[] {
+/** Returns the ports in a task to which its published ports lead. */
+function publishedPorts({ node }: TaskContext, { service, ports }: TaskRecord) {
   const mesh = [...node.records.all(virtualTable).values()]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
     .flatMap((one) => one.ports);
-  return [
-    ...mesh.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port),
-    ...ports.filter(({ Protocol }) => Protocol === "tcp").map(({ Target }) => Target),
-  ];
+  return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
 }
 
 /** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */

@@ -6,6 +6,7 @@ import {
   closedPortTable,
   hasEnded,
   hasFailed,
+  isStuck,
   type ServiceRecord,
   type TaskRecord,
   taskTable,
@@ -24,7 +25,7 @@ export interface ServiceStatus extends ServiceRecord {
   readonly isSettled: boolean;
   /** Why tasks are missing. */
   readonly problems: readonly string[];
-  /** Why ports of the routing mesh are closed on some nodes. */
+  /** Why published ports are closed on some nodes, or in some tasks. */
   readonly closedPorts: readonly string[];
 }
 
@@ -39,12 +40,23 @@ function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly
   const culpritOf = (task: TaskRecord) => {
     if (task.state === "pending" && task.message !== "") return task;
     if (isUpdating) return undefined; // the update decides what follows a failure
-    if (hasFailed(task)) return task;
+    if (hasFailed(task) || isStuck(task)) return task;
     return task.state === "pending" && task.notBefore > 0 ? ended.get(slotKey(task)) : undefined;
   };
   return [...newest.values()]
     .flatMap((task) => culpritOf(task) ?? [])
     .map(({ name, message }) => `task ${name} does not run: ${message}`);
+}
+
+/** Says why clients do not reach tasks that run. Tasks with the same reason share a line. */
+function deafTasks(service: string, running: readonly TaskRecord[]): readonly string[] {
+  return [...new Set(running.map(({ message }) => message))]
+    .filter((message) => message !== "")
+    .map((message) => {
+      const [first, ...more] = running.filter((task) => task.message === message);
+      const which = more.length === 0 ? `task ${first?.name}` : `${more.length + 1} tasks of ${service}`;
+      return `a published port does not reach ${which}: ${message}`;
+    });
 }
 
 /** Returns a service's tasks, the oldest first. The tasks of removed slots count as stopping, also before the manager has decided so. */
@@ -107,7 +119,7 @@ export function statusOfServices(
         fitsNowhere && !isMoving && !isUpdating
           ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
           : problemsOf(tasks, isUpdating),
-      closedPorts: [...new Set(ports)],
+      closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
     };
   });
 }

@@ -58,6 +58,7 @@ export class ServiceTasks {
       ...(Constraints.length > 0 && { constraints: Constraints }),
       serviceVersion: service.version,
       ...taskTemplate(service.spec),
+      ...(mustListen(service, place) && { mustListen: true }),
       desiredState: "running",
       state: "pending",
       message: "",
@@ -79,6 +80,13 @@ export class ServiceTasks {
   stop(task: TaskRecord): void {
     this.board.change(task, { desiredState: "shutdown" });
   }
+}
+
+/** An update must not make a server unreachable. If the former task was so already, or if the service goes back, nothing gets worse. */
+function mustListen({ spec, update, taskVersion }: ServiceRecord, former: Partial<TaskRecord>): boolean {
+  if (spec.Ports.length === 0 || (update?.state !== "updating" && update?.state !== "paused")) return false;
+  if (former.version === undefined || (former.state === "running" && former.message !== "")) return false;
+  return former.version !== taskVersion || former.mustListen === true;
 }
 
 /** Returns what a task has in common with its successors, besides the service. */

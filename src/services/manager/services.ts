@@ -22,6 +22,7 @@ import type { TaskReport, TaskReports } from "../protocol.ts";
 import {
   closedPortTable,
   hasEnded,
+  isNewRemark,
   mayReturn,
   type ServiceRecord,
   serviceTable,
@@ -32,7 +33,6 @@ import {
 import { orchestrate } from "./orchestrate.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
-import { ServiceLogs } from "./service-logs.ts";
 import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import type { TaskBoard } from "./task-board.ts";
@@ -44,7 +44,7 @@ const checkClockEveryMs = 5000;
 const successorsMs = 5000;
 const checkSuccessorsEveryMs = 200;
 
-/** The services of each manager. Readers of logs wait in them, so all callers have to share one. */
+/** The services of each manager. They know since when it leads, so all callers have to share one. */
 const ofManagers = new WeakMap<ManagerParts, Services>();
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
@@ -52,7 +52,6 @@ export class Services {
   readonly #manager: ManagerParts;
   readonly #store: Store;
   readonly #parts: ServiceParts;
-  readonly logs: ServiceLogs;
   /** When this manager last became the leader, in ms since 1970. */
   #leadsSince = 0;
 
@@ -60,7 +59,6 @@ export class Services {
     this.#manager = manager;
     this.#store = manager.store;
     this.#parts = parts;
-    this.logs = new ServiceLogs(manager.store, parts);
   }
 
   /** Returns the services of a manager. */
@@ -231,9 +229,20 @@ export class Services {
 }
 
 /** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */
-function afterReport(task: TaskRecord, { State, Message }: TaskReport, now: number): TaskRecord | undefined {
+function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRecord | undefined {
+  const { State, Message, IsUnreachable } = report;
   if (State === "orphaned") return undefined;
-  const reported = { ...task, state: State, message: Message, changed: now };
+  const { isUnreachable, ...rest } = task;
+  const isLate = State === "starting" && (IsUnreachable ?? isUnreachable);
+  const reported = {
+    ...rest,
+    state: State,
+    message: Message,
+    changed: now,
+    ...(isLate && { isUnreachable: isLate }),
+  };
+  if (State === task.state && isNewRemark(task, report))
+    return { ...reported, changed: task.changed, remarks: (task.remarks ?? 0) + 1 };
   if (mayReturn(task)) {
     if (hasEnded(reported)) return { ...reported, desiredState: "shutdown" }; // it has a successor already
     return State === "running" && !task.stillRuns ? { ...task, stillRuns: true } : undefined;

@@ -1,4 +1,4 @@
-import { hasFailed, type TaskRecord } from "../records.ts";
+import { hasFailed, isStuck, type TaskRecord } from "../records.ts";
 import { type ServiceTasks, slotKey } from "./service-tasks.ts";
 
 /**
@@ -16,7 +16,7 @@ export function continueUpdate(tasks: ServiceTasks, leadsSince: number): void {
 
   // A task that is restarted after every end is meant to go on running, so status 0 is a failure too.
   const isFailure = (task: TaskRecord) =>
-    hasFailed(task) || (task.state === "complete" && spec.Restart.Condition === "any");
+    hasFailed(task) || isStuck(task) || (task.state === "complete" && spec.Restart.Condition === "any");
   const failures = board.of(service.id).filter((task) => isNew(task) && isFailure(task));
   const [failed] = failures;
   if (failed !== undefined && (isGoingBack || FailureAction !== "continue")) {

@@ -19,8 +19,8 @@ import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-cl
 import { parseAddress, systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { parseConstraint } from "../../../src/services/manager/constraints.ts";
-import { LogBatch } from "../../../src/services/protocol.ts";
-import { reportTasks, sendLogs } from "../../../src/services/routes.ts";
+import { TaskReports } from "../../../src/services/protocol.ts";
+import { reportTasks } from "../../../src/services/routes.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
@@ -100,13 +100,13 @@ const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/networks/ID/addresses", { ...addresses, Chosen: many(100) }, "INVALID_REQUEST"],
   ["/v1/networks/ID/addresses", { ...addresses, Kept: many(20_000) }, "BODY_TOO_LARGE"],
   [
-    "/v1/logs",
-    { Request: heartbeat.Run, Task: heartbeat.Run, Lines: new Array(1001).fill(line), Last: true },
+    "/v1/answers",
+    { Question: heartbeat.Run, Items: new Array(1001).fill(line), Last: true },
     "INVALID_REQUEST",
   ],
   [
-    "/v1/logs",
-    { Request: heartbeat.Run, Task: heartbeat.Run, Lines: [{ ...line, Time: "\n" }], Last: true },
+    "/v1/answers",
+    { Question: heartbeat.Run, Items: [], Last: true, Failure: "x".repeat(501) },
     "INVALID_REQUEST",
   ],
   ["/v1/heartbeat", { ...heartbeat, Hindrance: "x".repeat(501) }, "INVALID_REQUEST"],
@@ -158,13 +158,11 @@ test("every route refuses a stranger before the body has come, and closes the co
   }));
 
 test("the length of a list is checked before its items, and no item after the first wrong one", () => {
-  const line = { Time: "", Stream: "stdout", Text: "" };
-  const issuesOf = (Lines: readonly object[]) =>
-    LogBatch.safeParse({ Request: heartbeat.Run, Task: heartbeat.Run, Lines, Last: true }).error?.issues.map(
-      ({ code, path }) => `${code} ${path.join(".")}`,
-    );
-  assert.deepEqual(issuesOf(new Array(43_000).fill({})), ["too_big Lines"]);
-  assert.deepEqual(issuesOf([line, ...new Array(999).fill({})]), ["custom Lines.1.Time"]);
+  const report = { Task: heartbeat.Run, State: "running" };
+  const issuesOf = (Tasks: readonly object[]) =>
+    TaskReports.safeParse({ Tasks }).error?.issues.map(({ code, path }) => `${code} ${path.join(".")}`);
+  assert.deepEqual(issuesOf(new Array(43_000).fill({})), ["too_big Tasks"]);
+  assert.deepEqual(issuesOf([report, ...new Array(39).fill({})]), ["custom Tasks.1.Task"]);
 });
 
 test("no value in any field of a request makes its check throw anything but a refusal", () => {
@@ -210,7 +208,7 @@ test("a worker that asks without end is refused, but its heartbeats and the othe
       const Lines = new Array(15).fill({ ...line, Text: "x".repeat(8000) });
       assert.ok(
         (await untilRefused(() =>
-          one.client.call(sendLogs, { Request: one.node, Task: one.node, Lines, Last: true }),
+          one.client.call(managerRoutes.answer, { Question: one.node, Items: Lines, Last: true }),
         )) < 100,
       );
       assert.equal(await untilRefused(() => one.client.call(managerRoutes.heartbeat, heartbeat)), 50);

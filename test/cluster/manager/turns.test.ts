@@ -5,7 +5,7 @@ import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-ses
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import { Turns } from "../../../src/cluster/manager/turns.ts";
 import { systemClock } from "../../../src/core/index.ts";
-import { reportTasks, sendLogs } from "../../../src/services/routes.ts";
+import { reportTasks } from "../../../src/services/routes.ts";
 import { facts, front, heartbeat, join, withManager } from "./manager-fixture.ts";
 
 test("a holder has 64 open requests at most, and other holders do not wait for them", async () => {
@@ -48,7 +48,7 @@ test("every request of a node that writes or signs needs the node's turn, except
       leave: () => session.leave(),
       assignAddresses: () => session.assignAddresses(id, wanted),
       reportTasks: () => ask(reportTasks, { Tasks: [], ClosedPorts: [] }),
-      sendLogs: () => ask(sendLogs, { Request: node, Task: node, Lines: [], Last: true }),
+      answer: () => session.answer({ Question: node, Items: [], Last: true }),
     };
     for (const [name, request] of Object.entries(requests))
       await assert.rejects(async () => request(), /64 requests of this node are open/, name);

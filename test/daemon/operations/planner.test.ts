@@ -34,6 +34,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     engines: async () => [],
     metrics: async () => "",
     jobs: testJobs(),
+    checkTraffic: async () => [],
     cluster: { health: async () => undefined },
   };
 }

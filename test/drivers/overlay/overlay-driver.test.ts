@@ -330,15 +330,15 @@ const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp]
     "two VNIs",
     { options: { [overlayOption.vni]: "1,2" } },
     {},
-    /it should be one number from 1 to 16777215$/,
+    /it should be one number from 1 to 16777214$/,
   ],
   [
     "a VNI of 25 bits",
     { options: { [overlayOption.vni]: "16777216" } },
     {},
-    /one number from 1 to 16777215$/,
+    /one number from 1 to 16777214$/,
   ],
-  ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777215$/],
+  ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777214$/],
   [
     "no word for communication",
     { options: { [bridgeOption.icc]: "maybe" } },

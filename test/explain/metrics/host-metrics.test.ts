@@ -19,7 +19,15 @@ containerTest("the metrics and doctor list a job while it fails", async ({ world
     'weft_jobs_failing{component="",name=""} 0',
     'weft_jobs_failing{component="cluster",name="keys"} 1',
   ]);
-  const daemon = { controller, dns: [], root: "/", cluster: undefined, engines: [], jobs: jobs.failing() };
+  const daemon = {
+    controller,
+    dns: [],
+    root: "/",
+    cluster: undefined,
+    traffic: [],
+    engines: [],
+    jobs: jobs.failing(),
+  };
   const finding = (await diagnose(world.bare.facts, daemon)).find(({ Check }) => Check === "cluster: keys");
   assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
   job.succeed();

@@ -4,13 +4,15 @@ import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/inde
 import type { Backend, MeshPort } from "../../../src/balancer/index.ts";
 import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import { Questions } from "../../../src/cluster/questions/questions.ts";
 import type { Endpoint } from "../../../src/cnm/index.ts";
-import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import type { Listener } from "../../../src/kernel/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { ownTask } from "../../../src/services/agent/task-life.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
-import { LogBatch, TaskReports } from "../../../src/services/protocol.ts";
+import { TaskReports } from "../../../src/services/protocol.ts";
 import {
   mayReturn,
   type TaskRecord,
@@ -20,7 +22,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../../../src/services/records.ts";
-import { fetchLogin, fetchSecret, sendLogs } from "../../../src/services/routes.ts";
+import { fetchLogin, fetchSecret } from "../../../src/services/routes.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { DaemonLife } from "../../cluster/node/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
@@ -93,7 +95,11 @@ class ScriptedContainer {
   handle(note: (what: string) => void, remove: () => void): TaskContainer {
     const endpoint = {
       networkId,
-      record: () => ({ state: this.isConnected ? "ready" : "creating", join: { backend: this.backend } }),
+      record: () => ({
+        state: this.isConnected ? "ready" : "creating",
+        addresses: [{ address: "10.0.0.5/24" }],
+        join: { backend: this.backend },
+      }),
       setBackend: async (backend: Backend) => {
         assert.equal(backend.service, ids.virtual);
         this.backend = backend;
@@ -127,11 +133,14 @@ export class AgentScene {
   readonly clock = new DaemonLife(this.time).clock;
   readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
   readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
+  /** The test asks this node as its own daemon would. */
+  readonly questions = new Questions({
+    ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
+    ...{ manager: () => assert.fail(), managers: () => assert.fail() },
+  });
   readonly containers = new Map<string, ScriptedContainer>();
   /** What the agent has done, each with the time in ms. */
   readonly #story: string[] = [];
-  /** The batches of output that the manager has taken. */
-  readonly batches: LogBatch[] = [];
   /** The errors of the next calls. */
   readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
   /** The data of each task's secrets. */
@@ -140,18 +149,19 @@ export class AgentScene {
   readonly started: TaskRecord[] = [];
   /** Gets each image. */
   onPull: Executor["pull"] = async () => {};
-  isReaderBehind = false;
   /** Prepares each new container. */
   onStart = async (_container: ScriptedContainer) => {};
+  /** What listens in each container. */
+  listeners: readonly Listener[] = [];
   readonly agent: TaskAgent;
 
   constructor() {
     const executor = this.#executor();
     const manager = { call: (route: unknown, body: unknown) => this.#answer(route, body) };
-    const at = (id: Id) => (id === managerId ? manager : assert.fail("another manager"));
     const node = {
       records: this.records,
-      managers: { ...manager, at } as unknown as ClusterNode["managers"], // the agent uses nothing else
+      questions: this.questions,
+      managers: manager as unknown as ClusterNode["managers"], // the agent uses nothing else
       catchUp: async () => this.#throw(this.faults.catchUp),
     };
     const start = (task: TaskRecord) =>
@@ -163,6 +173,7 @@ export class AgentScene {
         engine: { ...executor, tasks: async () => [], start, isAdded: true },
       },
       secretFiles: this.#secretFiles(),
+      listenersIn: () => () => this.listeners,
       clock: this.clock,
       jobs: this.jobs,
     });
@@ -266,15 +277,16 @@ export class AgentScene {
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
       return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };
-    if (route === sendLogs) {
-      if (!this.isReaderBehind) this.batches.push(LogBatch.parse(body));
-      return { Taken: !this.isReaderBehind };
-    }
-    for (const { Task, State, Message } of TaskReports.parse(body).Tasks) {
-      this.#note(Message === "" ? State : `${State}: ${Message}`);
+    for (const { Task, State, Message, IsUnreachable } of TaskReports.parse(body).Tasks) {
+      this.#note(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
       const task = ownTask(this.records, Task);
       if (task !== undefined)
-        await this.putTask(task, mayReturn(task) ? { stillRuns: true } : { state: State });
+        await this.putTask(
+          task,
+          mayReturn(task)
+            ? { stillRuns: true }
+            : { state: State, message: Message, isUnreachable: IsUnreachable },
+        );
     }
     return undefined;
   }

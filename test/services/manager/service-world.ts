@@ -26,6 +26,8 @@ export class ServiceWorld {
   readonly statuses = new Map<Id, NodeStatus>();
   /** Returns why a task fails as soon as it starts, or undefined if it runs. */
   fault: (task: TaskRecord) => string | undefined = () => undefined;
+  /** Says why a task does not listen on its published ports. Empty if it does. */
+  deafness: (task: TaskRecord) => string = () => "";
   faultState: "failed" | "rejected" = "failed";
   /** Called after every step. */
   onStep = () => {};
@@ -142,8 +144,13 @@ export class ServiceWorld {
     if (desiredState === "shutdown") return this.#report(node, id, "shutdown");
     if (state !== "assigned") return;
     const fault = this.fault(task);
+    const Message = this.deafness(task);
+    if (Message !== "" && task.mustListen)
+      return this.services.report(node, {
+        Tasks: [{ Task: id, State: "starting", Message, IsUnreachable: true }],
+      });
     await (fault === undefined
-      ? this.#report(node, id, "running")
+      ? this.#report(node, id, "running", Message)
       : this.#report(node, id, this.faultState, fault));
   }
 

@@ -88,10 +88,11 @@ export const hostRoutes: readonly AnyRoute[] = [
     method: "GET",
     path: "/v1/events",
     operation: "events",
-    summary: "Streams events as they happen. To resume, pass the last event's Id as `since`.",
+    summary:
+      "Streams events as they happen, on a manager those of the whole cluster. To resume, pass the last event's Id as `since`.",
     query: EventParameters,
     answer: { kind: "lines", item: Event },
-    run: ({ host }, { query, signal }) => host.events({ ...query, signal }),
+    run: ({ explain }, { query, signal }) => explain.events({ ...query, signal }),
   }),
   route({
     method: "GET",

@@ -4,6 +4,7 @@ import { openApiDocument } from "../openapi.ts";
 import { type AnyRoute, route } from "../route.ts";
 import { clusterRoutes } from "./cluster-routes.ts";
 import { engineRoutes } from "./engine-routes.ts";
+import { explainRoutes } from "./explain-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
@@ -26,6 +27,7 @@ const openApiRoute = route({
 /** All routes of the HTTP interface. */
 export const routes: readonly AnyRoute[] = [
   ...hostRoutes,
+  ...explainRoutes,
   ...networkRoutes,
   ...sandboxRoutes,
   ...imageRoutes,

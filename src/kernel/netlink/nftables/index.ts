@@ -24,7 +24,7 @@ export {
 } from "./commit.ts";
 export type { Verdict } from "./data.ts";
 export type { FieldValue } from "./datatypes.ts";
-export { listAllChains, listElements, listRules, listTables } from "./dump.ts";
+export { listAllChains, listElements, listRules, listSets, listTables } from "./dump.ts";
 export {
   addElements,
   deleteElements,
@@ -45,6 +45,7 @@ export {
   type Rule,
   type RuleStep,
 } from "./rule.ts";
+export { ruleText } from "./rule-text.ts";
 export * from "./rules/index.ts";
 export { addSet, deleteSet, type SetType } from "./set.ts";
 export { addTable, deleteTable } from "./table.ts";
@@ -55,4 +56,5 @@ export {
   rebuildTable,
   type TableDefinition,
 } from "./table-definition.ts";
+export { decodeTraceEvent, NFNLGRP_NFTRACE, type TracedHeaders, type TraceEvent } from "./trace.ts";
 export type { TypeofField } from "./typeof.ts";

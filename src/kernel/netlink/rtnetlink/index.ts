@@ -13,6 +13,7 @@ export * from "./namespace-id.ts";
 export * from "./neighbour.ts";
 export * from "./netconf.ts";
 export * from "./protocol.ts";
+export * from "./qdisc.ts";
 export * from "./route.ts";
 export * from "./routes-on-links.ts";
 export * from "./rule.ts";

@@ -1,0 +1,64 @@
+import { z } from "zod";
+import { Engine } from "./engine.ts";
+import { Time } from "./fields.ts";
+import { Finding } from "./host.ts";
+import { SandboxSummary } from "./sandbox.ts";
+
+const Count = z.number().min(0).optional();
+
+/** The counters of a running container. Those that its host cannot tell are absent. */
+export const SandboxStats = z
+  .strictObject({
+    Name: z.string(),
+    Read: Time,
+    CpuSeconds: Count,
+    MemoryBytes: Count,
+    Pids: Count,
+    RxBytes: Count,
+    RxPackets: Count,
+    TxBytes: Count,
+    TxPackets: Count,
+  })
+  .meta({ id: "SandboxStats" });
+export type SandboxStats = z.infer<typeof SandboxStats>;
+
+/** What one node's probes of another have found. */
+export const NodePing = z
+  .strictObject({
+    From: z.string(),
+    To: z.string(),
+    RoundTripMs: z.number().optional().meta({ description: "Through the tunnel, from daemon to daemon." }),
+    MTU: z
+      .number()
+      .int()
+      .optional()
+      .meta({ description: "The largest IP packet that travels whole between the hosts, in bytes." }),
+    Problems: z.array(z.string()),
+  })
+  .meta({ id: "NodePing" });
+export type NodePing = z.infer<typeof NodePing>;
+
+/** One node's part of a list of the whole cluster. With a failure, items may be missing. */
+export interface NodeList<Item> {
+  readonly Node: string;
+  readonly Items: Item[];
+  readonly Failure?: string | undefined;
+}
+
+function nodeList<Item extends z.ZodType>(item: Item, id: string) {
+  const Failure = z
+    .string()
+    .optional()
+    .meta({ description: "Why the node has not answered, or not wholly." });
+  return z.strictObject({ Node: z.string(), Items: z.array(item), Failure }).meta({ id });
+}
+
+/** The {@link NodeList} of each kind. */
+export const NodeFindings = nodeList(Finding, "NodeFindings");
+export type NodeFindings = z.infer<typeof NodeFindings>;
+export const NodeEngines = nodeList(Engine, "NodeEngines");
+export type NodeEngines = z.infer<typeof NodeEngines>;
+export const NodeSandboxes = nodeList(SandboxSummary, "NodeSandboxes");
+export type NodeSandboxes = z.infer<typeof NodeSandboxes>;
+export const NodeStats = nodeList(SandboxStats, "NodeStats");
+export type NodeStats = z.infer<typeof NodeStats>;

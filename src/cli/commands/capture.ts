@@ -1,0 +1,71 @@
+import { type FileHandle, open } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type Command, InvalidArgumentError } from "commander";
+import type { CliContext } from "../context.ts";
+import { UsageError } from "../failures.ts";
+import { withSandboxOrTask } from "./own-task.ts";
+
+const help = `
+The format is pcapng. The capture ends with Ctrl-C, or with the container.
+
+Examples:
+  weft capture web --port 80 | tcpdump -n -r -
+  weft capture web -w web.pcapng
+  ssh HOST weft capture web | wireshark -k -i -`;
+
+/** `weft capture`. */
+export function captureCommand(command: Command, context: CliContext): void {
+  command
+    .argument("<sandbox>", "A container of any engine on this host")
+    .option("-w, --write <file>", "Write to this file (default: standard output)")
+    .option("--port <port>", "Only packets from and to this port", parsePort)
+    .addHelpText("after", help)
+    .action(
+      async (name: string, { write = "-", port }: { readonly write?: string; readonly port?: number }) => {
+        const { terminals, cwd } = context.environment;
+        if (write === "-" && terminals().stdout)
+          throw new UsageError("packets are no text: add -w FILE, or | tcpdump -n -r -");
+        await withSandboxOrTask(context, name, async (sandbox) => {
+          const drops = new DropReader();
+          let file: FileHandle | undefined;
+          try {
+            for await (const chunk of context.client.capture(sandbox, { port })) {
+              // Only now, so that a wrong name leaves an existing file as it is. Packets can hold passwords.
+              if (write !== "-") file ??= await open(resolve(cwd(), write), "w", 0o600);
+              await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
+              if (drops.isFirst(chunk))
+                await context.printWarnings([
+                  "packets come too fast, so some are missing: choose fewer with --port",
+                ]);
+            }
+          } finally {
+            await file?.close();
+          }
+        });
+      },
+    );
+}
+
+function parsePort(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= 65_535) return Number(text);
+  throw new InvalidArgumentError("It should be a port from 1 to 65535.");
+}
+
+/** Finds the first block of statistics in a pcapng stream. The daemon writes one when the kernel has dropped packets. */
+class DropReader {
+  #unread = Buffer.alloc(0);
+  #isFound = false;
+
+  isFirst(chunk: Uint8Array): boolean {
+    if (this.#isFound) return false;
+    this.#unread = Buffer.concat([this.#unread, chunk]);
+    // Each block begins with its type and its length.
+    while (this.#unread.length >= 8 && this.#unread.length >= this.#unread.readUInt32LE(4)) {
+      this.#isFound ||= this.#unread.readUInt32LE(0) === statisticsBlock;
+      this.#unread = this.#unread.subarray(Math.max(8, this.#unread.readUInt32LE(4)));
+    }
+    return this.#isFound;
+  }
+}
+
+const statisticsBlock = 5;

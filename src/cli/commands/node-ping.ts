@@ -1,0 +1,38 @@
+import type { Command } from "commander";
+import type { NodePing } from "../../api/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import { type Listing, listingRenderer } from "../text/listing.ts";
+import { addFormatOption } from "../text/template.ts";
+
+const listing: Listing<NodePing> = {
+  columns: [
+    { name: "From", header: "FROM", value: ({ From }) => From },
+    { name: "To", header: "TO", value: ({ To }) => To },
+    {
+      name: "RoundTrip",
+      header: "ROUND TRIP",
+      value: ({ RoundTripMs }) => (RoundTripMs === undefined ? "--" : `${RoundTripMs.toFixed(1)} ms`),
+    },
+    { name: "MTU", header: "MTU", value: ({ MTU }) => String(MTU ?? "--") },
+    { name: "Problems", header: "PROBLEMS", value: ({ Problems }) => Problems.join("; ") },
+  ],
+  shown: ["From", "To", "RoundTrip", "MTU", "Problems"],
+};
+
+const help = `
+The round trip is that of the tunnel, and the MTU that between the hosts. A worker lists only its own probes.
+The exit status is 1 if there is a problem.`;
+
+/** `weft node ping`. */
+export function nodePingCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .description("Let all nodes probe each other")
+    .addHelpText("after", help)
+    .action(async (options: { readonly format?: string }) => {
+      const render = listingRenderer(listing, options);
+      const pings = await context.client.pingNodes();
+      await context.print(render(pings, 0));
+      if (pings.some(({ Problems }) => Problems.length > 0)) throw new ExitError(1);
+    });
+}

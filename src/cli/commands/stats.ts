@@ -1,0 +1,122 @@
+import type { Command } from "commander";
+import type { NodeList, SandboxStats } from "../../api/index.ts";
+import { byteSizeText, systemClock } from "../../core/index.ts";
+import { type CliContext, write } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import { type Listing, listingRenderer } from "../text/listing.ts";
+import { addFormatOption } from "../text/template.ts";
+import {
+  allNodesOption,
+  failuresOf,
+  itemsOf,
+  type OnNode,
+  refuseIncomplete,
+  withNodeColumn,
+} from "./all-nodes.ts";
+
+/** A container's counters, with what has changed per second since the sample before. */
+interface Usage extends SandboxStats {
+  readonly CpuPercent: number | undefined;
+  readonly RxBytesPerSecond: number | undefined;
+  readonly TxBytesPerSecond: number | undefined;
+}
+
+const known = (value: number | undefined, text: (value: number) => string) =>
+  value === undefined ? "--" : text(value);
+const bytes = (...values: readonly (number | undefined)[]) =>
+  values.map((value) => known(value && Math.round(value), byteSizeText)).join(" / ");
+
+/** The names of the columns are those of `docker stats`, which has no rate. */
+const listing: Listing<Usage> = {
+  columns: [
+    { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    {
+      name: "CPUPerc",
+      header: "CPU %",
+      value: ({ CpuPercent }) => known(CpuPercent, (value) => `${value.toFixed(2)}%`),
+    },
+    { name: "MemUsage", header: "MEM USAGE", value: ({ MemoryBytes }) => bytes(MemoryBytes) },
+    {
+      name: "NetRate",
+      header: "NET I/O PER S",
+      value: (usage) => bytes(usage.RxBytesPerSecond, usage.TxBytesPerSecond),
+    },
+    { name: "NetIO", header: "NET I/O", value: ({ RxBytes, TxBytes }) => bytes(RxBytes, TxBytes) },
+    { name: "PIDs", header: "PIDS", value: ({ Pids }) => known(Pids, String) },
+  ],
+  shown: ["Name", "CPUPerc", "MemUsage", "NetRate", "NetIO", "PIDs"],
+};
+
+/** The time between two samples, in ms. */
+const sampleMs = 1000;
+/** Moves the cursor to the top, and erases the screen (ECMA-48 §8.3.21 and §8.3.39). */
+const clearScreen = "\u001b[H\u001b[2J";
+
+interface StatsOptions {
+  readonly allNodes?: boolean;
+  readonly stream: boolean;
+  readonly format?: string;
+}
+
+/** `weft stats`. */
+export function statsCommand(command: Command, context: CliContext): void {
+  addFormatOption(command, "--format <format>")
+    .argument("[sandbox...]", "Names of containers or services (default: all that run)")
+    .option(...allNodesOption)
+    .option("--no-stream", "Print one table, also on a terminal")
+    .action(async (names: readonly string[], options: StatsOptions) => {
+      const { client, environment } = context;
+      const render = listingRenderer<OnNode<Usage>>(
+        options.allNodes ? withNodeColumn(listing) : listing,
+        options,
+      );
+      const sample = async (): Promise<readonly NodeList<SandboxStats>[]> =>
+        options.allNodes ? client.clusterStats() : [{ Node: "", Items: [...(await client.stats())] }];
+      const isLive = options.stream && environment.terminals().stdout;
+      for (let before = await sample(); ; ) {
+        const missing = names.find((name) => !itemsOf(before).some(({ Name }) => isCalled(Name, name)));
+        if (missing !== undefined)
+          throw new ExitError(
+            1,
+            `no container or service ${missing} runs${options.allNodes ? "" : " on this host"}`,
+          );
+        await systemClock.sleep(sampleMs);
+        const after = await sample();
+        const shown = itemsOf(after).filter(
+          ({ Name }) => names.length === 0 || names.some((name) => isCalled(Name, name)),
+        );
+        if (isLive) await write(environment.stdout, clearScreen);
+        await context.print(render(withRates(itemsOf(before), shown), 0));
+        if (!isLive) return refuseIncomplete(context, after);
+        await context.printWarnings(failuresOf(after));
+        before = after;
+      }
+    });
+}
+
+/** A task's name begins with that of its service. */
+function isCalled(container: string, name: string): boolean {
+  return container === name || container.startsWith(`${name}.`);
+}
+
+/** Adds the rates to the later of two samples. A container that has started or restarted between them has none. */
+export function withRates(
+  before: readonly OnNode<SandboxStats>[],
+  after: readonly OnNode<SandboxStats>[],
+): readonly OnNode<Usage>[] {
+  const former = new Map(before.map((stats) => [`${stats.Node} ${stats.Name}`, stats]));
+  return after.map((now) => {
+    const then = former.get(`${now.Node} ${now.Name}`);
+    const rate = (counter: "CpuSeconds" | "RxBytes" | "TxBytes", factor = 1) => {
+      const change = (now[counter] ?? Number.NaN) - (then?.[counter] ?? Number.NaN);
+      const seconds = (Date.parse(now.Read) - Date.parse(then?.Read ?? "")) / 1000;
+      return change >= 0 && seconds > 0 ? (factor * change) / seconds : undefined;
+    };
+    return {
+      ...now,
+      CpuPercent: rate("CpuSeconds", 100),
+      RxBytesPerSecond: rate("RxBytes"),
+      TxBytesPerSecond: rate("TxBytes"),
+    };
+  });
+}

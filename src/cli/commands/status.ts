@@ -1,0 +1,161 @@
+import type { Command } from "commander";
+import type { Engine, Finding, Network, Node, Service } from "../../api/index.ts";
+import { isWeftError } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import type { Line } from "../text/colour.ts";
+import { alignColumns } from "../text/listing.ts";
+import { printable } from "../text/printable.ts";
+import { addFormatOption, objectRenderer } from "../text/template.ts";
+import { itemsOf, type OnNode } from "./all-nodes.ts";
+import { clusterFindings, worstFirst } from "./doctor.ts";
+import { portsText } from "./tasks.ts";
+
+/** What `weft status` shows. `Scope` says whether it is about the whole cluster. */
+interface Status {
+  readonly Scope: "cluster" | "node" | "host";
+  readonly Problems: readonly OnNode<Finding>[];
+  readonly Nodes: readonly Node[];
+  readonly Engines: readonly OnNode<Engine>[];
+  readonly Networks: readonly Network[];
+  readonly Services: readonly Service[];
+}
+
+/** A table has no more rows, so that the status fits a screen. */
+const mostRows = 12;
+
+/** `weft status`. */
+export function statusCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .addHelpText("after", "\nOn a manager, it checks all nodes. The exit status is 1 if there is a problem.")
+    .action(async ({ format }: { readonly format?: string }) => {
+      const render = objectRenderer<Status>(format, () => "");
+      const status = await readStatus(context);
+      if (format === undefined) await context.printLines(statusLines(status));
+      else await context.print(render(status));
+      if (status.Problems.some(({ Level }) => Level === "problem")) throw new ExitError(1);
+    });
+}
+
+async function readStatus({ client }: CliContext): Promise<Status> {
+  const problemsIn = (findings: readonly OnNode<Finding>[]) =>
+    worstFirst(findings.filter(({ Level }) => Level === "problem" || Level === "warning"));
+  const Networks = (await client.networks()).filter(({ Driver }) => Driver !== "host" && Driver !== "null");
+  try {
+    await client.nodes(); // fails at once unless this host is a manager
+    const [findings, engines] = await Promise.all([client.clusterDoctor(), client.clusterEngines()]);
+    const [Nodes, Services] = await Promise.all([client.nodes(), client.services()]); // the checks have renewed the nodes' messages
+    return {
+      Scope: "cluster",
+      Problems: problemsIn(clusterFindings(findings)),
+      Nodes,
+      Engines: itemsOf(engines),
+      Networks,
+      Services,
+    };
+  } catch (error) {
+    const isAlone = isWeftError(error, "NOT_IN_CLUSTER");
+    if (
+      !isAlone &&
+      !(["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED"] as const).some((code) => isWeftError(error, code))
+    )
+      throw error;
+    const [findings, engines] = await Promise.all([client.doctor(), client.engines()]);
+    const here = <Item>(Items: readonly Item[]) => itemsOf([{ Node: "", Items: [...Items] }]);
+    return {
+      Scope: isAlone ? "host" : "node",
+      Problems: problemsIn(here(findings)),
+      Nodes: [],
+      Engines: here(engines),
+      Networks,
+      Services: [],
+    };
+  }
+}
+
+function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: Status): readonly Line[] {
+  const enginesOn = (node: string) =>
+    Engines.filter(({ Node }) => Node === node)
+      .map(({ Name, Version }) => `${Name} ${Version}`.trim())
+      .join(", ");
+  const nodes = Nodes.toSorted((a, b) => Number(b.Message !== "") - Number(a.Message !== ""));
+  const services = Services.toSorted((a, b) => Number(a.Settled) - Number(b.Settled));
+  return [
+    ...problemLines(Problems),
+    ...table(
+      ["NODE", "STATUS", "ROLE", "AVAILABILITY", "ADDRESS", "ENGINES"],
+      nodes.map(({ Hostname, Status, Role, Availability, Address }) => [
+        Hostname,
+        Status,
+        Role,
+        Availability,
+        Address,
+        enginesOn(Hostname),
+      ]),
+      "weft node ls",
+    ),
+    ...table(
+      ["ENGINE", "VERSION"],
+      Scope === "cluster" ? [] : Engines.map(({ Name, Version }) => [Name, Version]),
+      "weft engine ls",
+    ),
+    ...table(
+      ["NETWORK", "DRIVER", "SUBNETS"],
+      Networks.map(({ Name, Driver, IPAM }) => [
+        Name,
+        Driver,
+        IPAM.Config.map(({ Subnet }) => Subnet).join(", "),
+      ]),
+      "weft network ls",
+    ),
+    ...table(
+      ["SERVICE", "REPLICAS", "PORTS", "UPDATE"],
+      services.map(({ Spec, Running, Desired, UpdateStatus }) => [
+        Spec.Name,
+        `${Running}/${Desired}`,
+        portsText(Spec.Ports),
+        UpdateStatus?.State ?? "",
+      ]),
+      "weft service ls",
+    ),
+    ...(Scope === "node"
+      ? [
+          { text: "" },
+          {
+            text: "This is one node's view. On a manager with a quorum, weft status shows the whole cluster.",
+          },
+        ]
+      : []),
+  ];
+}
+
+function problemLines(problems: Status["Problems"]): readonly Line[] {
+  if (problems.length === 0) return [{ text: "No problems found.", level: "ok" }];
+  const lines = problems.slice(0, mostRows).flatMap(({ Node, Check, Level, Found, Advice }, at): Line[] => {
+    const isOfHost = Node !== "" && !/^(cluster|service|checks)\b/.test(Check);
+    const text = `${Level.toUpperCase()}  ${isOfHost ? `${Node}: ` : ""}${Check}: ${Found}`;
+    const isSaidLater = at + 1 < mostRows && problems[at + 1]?.Advice === Advice;
+    return [
+      { text, level: Level },
+      ...(Advice === "" || isSaidLater ? [] : [{ text: `         ${Advice}` }]),
+    ];
+  });
+  return [...lines, ...rest(problems.length, "weft doctor")];
+}
+
+function table(
+  header: readonly string[],
+  rows: readonly (readonly string[])[],
+  command: string,
+): readonly Line[] {
+  if (rows.length === 0) return [];
+  const cells = [header, ...rows.slice(0, mostRows)].map((row) => row.map((cell) => printable(cell)));
+  return [
+    ...["", ...alignColumns(cells).trimEnd().split("\n")].map((text) => ({ text })),
+    ...rest(rows.length, command),
+  ];
+}
+
+function rest(count: number, command: string): readonly Line[] {
+  return count > mostRows ? [{ text: `and ${count - mostRows} more: see ${command}` }] : [];
+}

@@ -1,0 +1,88 @@
+import { type Command, InvalidArgumentError } from "commander";
+import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import type { Line } from "../text/colour.ts";
+import { printable } from "../text/printable.ts";
+import { addFormatOption, objectRenderer } from "../text/template.ts";
+
+interface TraceOptions {
+  readonly size?: number;
+  readonly ipv6?: boolean;
+  readonly verbose?: boolean;
+  readonly format?: string;
+}
+
+const help = `
+FROM is a container of any engine, a service, a task or a node. TO is a name or an address, inside or outside.
+Without a port, the probe is a ping. The server sees a real connection, or a datagram.
+The exit status is 0 if TO is reachable.
+
+Examples:
+  weft trace web db:5432
+  weft trace web 1.1.1.1:53/udp
+  weft trace node1 [fd00::2]:8080 --size 1400`;
+
+/** `weft trace`. */
+export function traceCommand(command: Command, context: CliContext): void {
+  addFormatOption(command, "--format <format>")
+    .argument("<from>", "Where the probe starts")
+    .argument("<to>", "TO[:PORT][/udp]")
+    .option("--size <bytes>", "Also send a packet of this size, to find an MTU that is too small", parseSize)
+    .option("-6, --ipv6", "Use the name's IPv6 address")
+    .option("-v, --verbose", "List each firewall rule that matches")
+    .addHelpText("after", help)
+    .action(async (From: string, to: string, { size, ipv6, verbose, format }: TraceOptions) => {
+      const render = objectRenderer<Trace>(format, () => "");
+      const request = { From, ...parseTarget(to), IPv6: ipv6 === true, Verbose: verbose === true };
+      const trace = await context.client.trace({ ...request, ...(size !== undefined && { Size: size }) });
+      if (format === undefined) await context.printLines(traceLines(trace));
+      else await context.print(render(trace));
+      if (!trace.Reachable) throw new ExitError(1);
+    });
+}
+
+/** Reads HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. A port may have a protocol. Throws UsageError. */
+export function parseTarget(text: string): Pick<TraceRequest, "To" | "Port" | "Protocol"> {
+  const [, bracketed, plain, digits, protocol] =
+    /^(?:\[([\da-f:.]+)\]|([^\s:/[\]]+|[\da-f]*:[\da-f]*:[\da-f:.]*))(?::(\d{1,5})(?:\/(tcp|udp))?)?$/i.exec(
+      text,
+    ) ?? [];
+  const [To, Port] = [bracketed ?? plain, digits === undefined ? undefined : Number(digits)];
+  if (To === undefined || Port === 0 || (Port ?? 0) > 65_535)
+    throw new UsageError(
+      `invalid target ${text}: it should look like db, db:5432, 10.0.0.5:53/udp or [fd00::5]:80`,
+    );
+  return {
+    To,
+    ...(Port !== undefined && { Port }),
+    Protocol: protocol?.toLowerCase() === "udp" ? "udp" : "tcp",
+  };
+}
+
+function parseSize(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) >= 100 && Number(text) <= 65_000) return Number(text);
+  throw new InvalidArgumentError("It should be a number of bytes from 100 to 65000.");
+}
+
+const lastSteps: readonly TraceHop["Step"][] = ["dropped", "lost", "not seen"];
+
+function traceLines({ Hops, Reachable, Verdict, Advice, AlsoFound }: Trace): readonly Line[] {
+  const width = Math.max(0, ...Hops.map(({ Place }) => printable(Place).length));
+  const hops = Hops.flatMap(({ Place, Way, Step, Text, Rules }, at): Line[] => {
+    const isLast = lastSteps.includes(Step);
+    const text = `${printable(Place).padEnd(width)}  ${(isLast ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
+    return [
+      ...(Way === "back" && Hops[at - 1]?.Way === "there" ? [{ text: "" }, { text: "The answer:" }] : []),
+      ...Rules.map((rule) => ({ text: `${" ".repeat(width + 2)}rule      ${rule}` })),
+      { text, level: isLast ? "problem" : undefined },
+    ];
+  });
+  return [
+    ...hops,
+    ...(hops.length === 0 ? [] : [{ text: "" }]),
+    { text: Verdict, level: Reachable ? "ok" : "problem" },
+    ...(Advice === "" ? [] : [{ text: Advice }]),
+    ...AlsoFound.map((text) => ({ text: `Also found: ${text}` })),
+  ];
+}

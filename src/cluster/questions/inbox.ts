@@ -1,0 +1,103 @@
+import type { z } from "zod";
+import type { Clock, Id } from "../../core/index.ts";
+import type { AnswerBatch, AnswerReceipt } from "./question.ts";
+
+/** A part of one node's answer. */
+export interface AnswerPart<Item> {
+  readonly node: Id;
+  readonly items: readonly Item[];
+  /** Set on a node's last part. */
+  readonly isLast: boolean;
+  /** Why the answer is not complete. */
+  readonly failure?: string | undefined;
+}
+
+/** While so many batches of a node wait for the reader, the node has to wait too. */
+const mostWaiting = 4;
+
+interface InboxRules {
+  /** Whether nodes that join later may answer too. */
+  readonly isOpen: boolean;
+  /** Limits each node's answer. Then a batch also gives its node no more time. */
+  readonly mostItems: number | undefined;
+}
+
+/** Collects what the nodes answer to one question. */
+export class Inbox<Item> {
+  readonly #item: z.ZodType<Item>;
+  readonly #clock: Clock;
+  readonly #rules: InboxRules;
+  readonly #counts = new Map<Id, number>();
+  /** The nodes that have not ended their answer, each with the time of its last word, in ms of the monotonic clock. */
+  readonly #awaited: Map<Id, number>;
+  readonly #ended = new Set<Id>();
+  readonly #parts: AnswerPart<Item>[] = [];
+  #woken = new AbortController();
+
+  constructor(item: z.ZodType<Item>, clock: Clock, nodes: readonly Id[], rules: InboxRules) {
+    this.#item = item;
+    this.#clock = clock;
+    this.#rules = rules;
+    this.#awaited = new Map(nodes.map((node) => [node, clock.monotonic()]));
+  }
+
+  /** Takes a batch. It drops the batch of a node that was not asked, and ends the answer of a node that breaks the schema. */
+  take(node: Id, { Items, Last, Failure }: Omit<AnswerBatch, "Question">): AnswerReceipt {
+    const { isOpen, mostItems } = this.#rules;
+    if (this.#ended.has(node) || !(isOpen || this.#awaited.has(node))) return { Taken: true };
+    if (mostItems === undefined) this.#awaited.set(node, this.#clock.monotonic());
+    if (this.#parts.filter((part) => part.node === node).length >= mostWaiting) return { Taken: false };
+    const count = (this.#counts.get(node) ?? 0) + Items.length;
+    this.#counts.set(node, count);
+    if (count > (mostItems ?? count)) return this.end(node, `its answer has more than ${mostItems} items`);
+    const items: Item[] = [];
+    for (const input of Items) {
+      const parsed = this.#item.safeParse(input);
+      if (!parsed.success)
+        return this.end(node, "its answer cannot be read: it may have another version of weft");
+      items.push(parsed.data);
+    }
+    return this.#add({ node, items, isLast: Last, failure: Failure });
+  }
+
+  /** Ends a node's answer with a failure. */
+  end(node: Id, failure: string): AnswerReceipt {
+    return this.#add({ node, items: [], isLast: true, failure });
+  }
+
+  /** Yields the parts until all nodes have ended, or until `signal` fires. A node that says nothing for `silenceMs` has failed. */
+  async *read(silenceMs: number, signal: AbortSignal): AsyncIterable<AnswerPart<Item>> {
+    while (!signal.aborted) {
+      const part = this.#parts.shift();
+      if (part !== undefined) yield part;
+      else if (this.#awaited.size === 0) return;
+      else await this.#wait(silenceMs, signal);
+    }
+  }
+
+  #add(part: AnswerPart<Item>): AnswerReceipt {
+    this.#parts.push(part);
+    if (part.isLast) {
+      this.#awaited.delete(part.node);
+      this.#ended.add(part.node);
+    }
+    this.#woken.abort();
+    return { Taken: true };
+  }
+
+  async #wait(silenceMs: number, signal: AbortSignal): Promise<void> {
+    const woken = new AbortController();
+    const wake = () => woken.abort();
+    this.#woken = woken;
+    signal.addEventListener("abort", wake);
+    const leftMs = Math.min(...this.#awaited.values()) + silenceMs - this.#clock.monotonic();
+    await this.#clock.sleep(Math.max(0, Math.min(leftMs, longestSleepMs)), woken.signal).catch(() => {}); // woken
+    signal.removeEventListener("abort", wake);
+    for (const [node, heard] of this.#awaited)
+      if (this.#clock.monotonic() - heard >= silenceMs)
+        this.end(node, `it has not answered within ${silenceMs / 1000} s`);
+  }
+}
+
+/** A timer cannot wait for ever. */
+const longestSleepMs = 3_600_000;

@@ -1,0 +1,100 @@
+import { existsSync } from "node:fs";
+import type { Endpoint } from "../cnm/index.ts";
+import { addressPart, familyOf, type IpAddress, resolverAddress } from "../core/index.ts";
+import { isKernelError, type Listener, listListeners } from "../kernel/index.ts";
+import { formatSocketAddress, isUnspecified } from "../ports/index.ts";
+
+/** How many of a server's other ports a message names. */
+const mostNamed = 5;
+
+/** Returns the listener that takes what is sent to an address and a port. */
+export function listenerFor(
+  listeners: readonly Listener[],
+  address: IpAddress,
+  port: number,
+): Listener | undefined {
+  const onPort = listeners.filter((listener) => listener.port === port);
+  const takesAll = (listener: Listener) =>
+    isUnspecified(listener.address) &&
+    (familyOf(listener.address) === familyOf(address) || (listener.address === "::" && !listener.isIpv6Only));
+  return onPort.find((listener) => listener.address === address) ?? onPort.find(takesAll);
+}
+
+/**
+ * Says why nobody takes what is sent to an address and a port, as the rest of a sentence about the server: `listens on 127.0.0.1:80
+ * only`. Returns undefined if somebody does.
+ */
+export function whyNotListening(
+  listeners: readonly Listener[],
+  address: IpAddress,
+  port: number,
+): string | undefined {
+  if (listenerFor(listeners, address, port) !== undefined) return undefined;
+  const programs = listeners.filter((listener) => listener.address !== resolverAddress);
+  const onPort = programs.filter((listener) => listener.port === port);
+  if (onPort.length > 0) {
+    const places = new Set(onPort.map((listener) => formatSocketAddress(listener.address, port)).sort());
+    const family = onPort.some((listener) => isUnspecified(listener.address))
+      ? `, not for IPv${familyOf(address)}`
+      : "";
+    return `listens on ${[...places].slice(0, mostNamed).join(" and ")} only${family}`;
+  }
+  const ports = [...new Set(programs.map((listener) => listener.port))].sort((a, b) => a - b);
+  if (ports.length === 0) return `listens on no port, so not on ${port}`;
+  return `listens on ${ports.slice(0, mostNamed).join(", ")}${ports.length > mostNamed ? " and more" : ""}, not on ${port}`;
+}
+
+/** Returns a container's listeners. Undefined if the kernel cannot list them. */
+export type ListenersOf = (protocol: "tcp" | "udp") => readonly Listener[] | undefined;
+
+/** Reads the listeners of a network namespace. One that is gone has none. */
+export function listenersIn(netns: string): ListenersOf {
+  return (protocol) => {
+    try {
+      return listListeners(netns, protocol);
+    } catch (error) {
+      if (!isKernelError(error) && existsSync(netns)) throw error;
+      return existsSync(netns) ? undefined : [];
+    }
+  };
+}
+
+/** Whether a container's server takes what is sent to its published ports. */
+export interface Deafness {
+  /** Empty if it takes everything. Otherwise as in {@link whyNotListening}, for the first port that lacks a listener. */
+  readonly why: string;
+  /** Whether it has no listener at all, as a server that still starts. */
+  readonly isSilent: boolean;
+  /** Whether it takes all TCP ports, and at least one port. Many servers leave a UDP port closed, such as that of HTTP/3. */
+  readonly isReady: boolean;
+}
+
+/** Compares a container's listeners with the ports to which others connect. One of its addresses is enough. */
+export function deafness(
+  ports: readonly { readonly protocol: string; readonly port: number }[],
+  endpoints: readonly Pick<Endpoint, "record">[],
+  listenersOf: ListenersOf,
+): Deafness {
+  const addresses = (ports.length === 0 ? [] : endpoints)
+    .flatMap((endpoint) => endpoint.record().addresses)
+    .map(({ address }) => addressPart(address))
+    .sort((a, b) => familyOf(a) - familyOf(b));
+  const checks = (["tcp", "udp"] as const).flatMap((protocol) => {
+    const wanted = addresses.length === 0 ? [] : ports.filter((port) => port.protocol === protocol);
+    const listeners = wanted.length === 0 ? undefined : listenersOf(protocol);
+    if (listeners === undefined) return [];
+    return wanted.map(({ port }) => {
+      const whys = addresses.map((address) => whyNotListening(listeners, address, port));
+      const isSilent = listeners.every(({ address }) => address === resolverAddress);
+      return { protocol, isSilent, why: whys.includes(undefined) ? undefined : whys[0] };
+    });
+  });
+  const failed = checks.filter(({ why }) => why !== undefined);
+  const [first] = failed;
+  if (first === undefined) return { why: "", isSilent: false, isReady: true };
+  return {
+    why: `${first.why}${first.protocol === "udp" ? " (UDP)" : ""}`,
+    isSilent: checks.every(({ isSilent }) => isSilent),
+    isReady: first.protocol === "udp" && failed.length < checks.length,
+  };
+}

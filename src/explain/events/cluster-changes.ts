@@ -1,0 +1,182 @@
+import type { NewEvent } from "../../api/index.ts";
+import {
+  type ClusterFeature,
+  type ClusterTable,
+  fabricTable,
+  leaderTable,
+  nodeTable,
+  statusOf,
+  statusTables,
+} from "../../cluster/index.ts";
+import { type DaemonLog, deepEqual, type Id, isId, type Unsubscribe } from "../../core/index.ts";
+import { serviceTable, taskTable } from "../../services/index.ts";
+import type { Store } from "../../store/index.ts";
+import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
+import { troubleTable } from "../probes/records.ts";
+import type { EventLog } from "./event-log.ts";
+
+/** What events tell of a record. A change of `action` is an event, and so is a change of `settings`, which is called `update`. */
+interface View {
+  readonly id: string;
+  readonly name: string;
+  readonly action?: string | undefined;
+  readonly settings?: Readonly<Record<string, string>>;
+  /** They go with an action. */
+  readonly details?: Readonly<Record<string, string>>;
+}
+
+/** What a record's beginning and its end are called. Without them, only its changes are events. */
+type Life = { readonly begins?: string; readonly ends?: string };
+
+/** Returns the feature by which a manager tells the history of its cluster, as events and in its log. */
+export function clusterHistory(
+  describe: (loss: Loss) => string,
+  events: Pick<EventLog, "add">,
+  log: Pick<DaemonLog, "info">,
+): ClusterFeature {
+  const emit = (event: NewEvent) => {
+    const { Type, Action, Actor } = event;
+    events.add(event);
+    // The log lasts longer than the events. Tasks would fill it.
+    if (Type !== "task")
+      log.info({ component: "cluster", [Type]: Actor.Name, ...Actor.Attributes }, `${Type} ${Action}`);
+  };
+  return { tables: [], watchRecords: ({ store }) => followClusterChanges(store, describe, emit) };
+}
+
+/** Turns the changes of a manager's records into events, until the returned function is called. Every manager tells the same. */
+function followClusterChanges(
+  store: Store,
+  describe: (loss: Loss) => string,
+  emit: (event: NewEvent) => void,
+): Unsubscribe {
+  const hostnameOf = (id: Id | undefined) => (id && nodeTable.get(store, id)?.hostname) ?? "";
+  const follow = <R, Index extends string>(
+    Type: NewEvent["Type"],
+    table: ClusterTable<R, Index>,
+    life: Life,
+    viewOf: (record: R) => View,
+  ) => {
+    const views = new Map(Array.from(table.entries(store), ([key, record]) => [key, viewOf(record)]));
+    const look = (keys: readonly string[]) => {
+      for (const key of keys) {
+        const [before, record] = [views.get(key), table.get(store, key)];
+        const after = record === undefined ? undefined : viewOf(record);
+        if (after === undefined) views.delete(key);
+        else views.set(key, after);
+        for (const event of eventsOf(before, after, life)) emit({ Type, ...event });
+      }
+    };
+    return { look, stop: table.watch(store, look) };
+  };
+
+  const nodes = follow(
+    "node",
+    nodeTable,
+    { begins: "join", ends: "remove" },
+    ({ id, hostname, role, availability, address, labels }) => {
+      const { state, reason } = statusOf(store, id);
+      return {
+        id,
+        name: hostname,
+        action: state,
+        details: { reason },
+        settings: { hostname, role, availability, address, labels: JSON.stringify(labels) },
+      };
+    },
+  );
+  const followed = [
+    nodes,
+    follow(
+      "service",
+      serviceTable,
+      { begins: "create", ends: "remove" },
+      ({ id, spec, version, update }) => ({
+        ...{
+          id,
+          name: spec.Name,
+          action: update && `update-${update.state}`,
+          details: { message: update?.message ?? "" },
+        },
+        settings: {
+          version: String(version),
+          replicas: String(spec.Replicas),
+          image: spec.Sandbox.Command.Image ?? "",
+        },
+      }),
+    ),
+    follow("task", taskTable, {}, ({ id, name, state, message, node }) => ({
+      ...{
+        id,
+        name,
+        action: state === "preparing" || (state === "pending" && message === "") ? undefined : state,
+      },
+      details: { service: name.slice(0, name.indexOf(".")), node: hostnameOf(node), message },
+    })),
+    follow("cluster", leaderTable, {}, ({ node }) => ({
+      id: node,
+      name: hostnameOf(node),
+      action: "leader",
+    })),
+    ...(["keyring", "cas"] as const).map((ring) =>
+      follow("cluster", fabricTable, {}, (fabric) => {
+        const { keys, revision } = fabric[ring];
+        const name = ring === "cas" ? "ca" : "keys";
+        return {
+          id: "",
+          name,
+          action: revision === 0 ? undefined : `${name}-${keys.length > 1 ? "rotating" : "rotated"}`,
+        };
+      }),
+    ),
+  ];
+  const stops = [
+    ...followed.map(({ stop }) => stop),
+    ...statusTables.map((table) => table.watch(store, (keys) => nodes.look(keys.filter(isId)))),
+    followLosses(store, (Action, loss) =>
+      emit({
+        Type: "node",
+        Action,
+        Actor: { Id: loss.to, Name: hostnameOf(loss.to), Attributes: { loss: describe(loss) } },
+      }),
+    ),
+  ];
+  return () => {
+    for (const stop of stops) stop();
+  };
+}
+
+function eventsOf(
+  before: View | undefined,
+  after: View | undefined,
+  { begins, ends }: Life,
+): readonly Omit<NewEvent, "Type">[] {
+  const event = (Action: string | undefined, { id, name }: View, facts: View["details"] = {}) => {
+    const Attributes = Object.fromEntries(
+      Object.entries(facts).filter(([, value]) => value !== "" && value !== "{}"),
+    );
+    return Action === undefined ? [] : [{ Action, Actor: { Id: id, Name: name, Attributes } }];
+  };
+  if (after === undefined) return before === undefined ? [] : event(ends, before);
+  if (before === undefined && begins !== undefined) return event(begins, after, after.settings);
+  const changed = Object.entries(after.settings ?? {}).filter(
+    ([key, value]) => before?.settings?.[key] !== value,
+  );
+  const hasActed = !deepEqual([before?.id, before?.action], [after.id, after.action]);
+  return [
+    ...(changed.length > 0 ? event("update", after, Object.fromEntries(changed)) : []),
+    ...(hasActed ? event(after.action, after, after.details) : []),
+  ];
+}
+
+/** A loss is one event, although the nodes find its direction a moment later. */
+function followLosses(store: Store, tell: (action: string, loss: Loss) => void): Unsubscribe {
+  const read = () => new Map(lossesOf(troubleTable.list(store)).map((loss) => [pairOf(loss), loss]));
+  let known = read();
+  return troubleTable.watch(store, () => {
+    const now = read();
+    for (const [key, loss] of now) if (!known.has(key)) tell("probes-lost", loss);
+    for (const [key, loss] of known) if (!now.has(key)) tell("probes-pass", loss);
+    known = now;
+  });
+}

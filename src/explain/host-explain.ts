@@ -1,0 +1,127 @@
+import { z } from "zod";
+import {
+  type CaptureQuery,
+  Engine,
+  type Event,
+  type EventQuery,
+  type ExplainOperations,
+  Filters,
+  Finding,
+  type HostOperations,
+  type NodeList,
+  type NodePing,
+  SandboxStats,
+  SandboxSummary,
+  type Trace,
+  type TraceRequest,
+} from "../api/index.ts";
+import { type Question, question } from "../cluster/index.ts";
+import type { ContainerRegistry } from "../containers/index.ts";
+import { compact, WeftError } from "../core/index.ts";
+import { capture } from "./capture/capture.ts";
+import { answerEvents, clusterEvents } from "./events/cluster-events.ts";
+import type { EventLog } from "./events/event-log.ts";
+import type { NodeProber } from "./probes/node-prober.ts";
+import { answerPings, pingNodes } from "./probes/ping-nodes.ts";
+import { containerStats } from "./stats/container-stats.ts";
+import { answerTraces } from "./trace/node/answers.ts";
+import type { TraceParts } from "./trace/node/trace-parts.ts";
+import { traceConnection } from "./trace/trace.ts";
+
+/** The parts of a daemon that {@link HostExplain} uses. */
+export interface HostExplainInit extends TraceParts {
+  readonly registry: ContainerRegistry;
+  readonly host: Pick<HostOperations, "doctor" | "sandboxes">;
+  readonly engines: () => Promise<readonly Engine[]>;
+  readonly events: EventLog;
+  readonly prober: NodeProber;
+}
+
+const doctorQuestion = question({ name: "doctor", body: z.null(), item: Finding });
+const enginesQuestion = question({ name: "engines", body: z.null(), item: Engine });
+const statsQuestion = question({ name: "stats", body: z.null(), item: SandboxStats });
+const sandboxesQuestion = question({
+  name: "sandboxes",
+  body: z.object({ filters: Filters, all: z.boolean() }),
+  item: SandboxSummary,
+});
+
+/** How long a node may take for a list, and for its checks, in ms. */
+const withinMs = { list: 10_000, doctor: 30_000 } as const;
+
+/** Says how the network is, and why something does not work. It also answers such questions of the managers. */
+export class HostExplain implements ExplainOperations {
+  readonly #init: HostExplainInit;
+
+  /** This host answers until `signal` fires. */
+  constructor(init: HostExplainInit, signal: AbortSignal) {
+    const { node, host, prober } = init;
+    this.#init = init;
+    answerTraces(init, signal);
+    answerPings(node, prober);
+    answerEvents(init);
+    node.questions.answer(doctorQuestion, () => host.doctor());
+    node.questions.answer(enginesQuestion, () => init.engines());
+    node.questions.answer(statsQuestion, () => this.stats());
+    node.questions.answer(sandboxesQuestion, ({ filters, all }) => host.sandboxes(filters, { all }));
+  }
+
+  async trace(request: TraceRequest): Promise<Trace> {
+    const { trace, evidence } = await traceConnection(this.#init, request);
+    return request.Verbose ? { ...trace, Evidence: evidence } : trace;
+  }
+
+  capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array> {
+    const { id, name } = this.#init.registry.find(reference);
+    const sandbox = this.#init.controller.sandboxes().find((one) => one.id === id);
+    if (sandbox === undefined) throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${name} is not running`);
+    return capture(this.#init, sandbox, query);
+  }
+
+  events(query: EventQuery): AsyncIterable<Event> {
+    return this.#init.node.isManager ? clusterEvents(this.#init, query) : this.#init.events.follow(query);
+  }
+
+  stats(): Promise<readonly SandboxStats[]> {
+    return containerStats(this.#init);
+  }
+
+  pingNodes(): Promise<readonly NodePing[]> {
+    return pingNodes(this.#init.node);
+  }
+
+  clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
+    return this.#askAll(doctorQuestion, null, withinMs.doctor);
+  }
+
+  clusterEngines(): Promise<readonly NodeList<Engine>[]> {
+    return this.#askAll(enginesQuestion, null, withinMs.list);
+  }
+
+  clusterStats(): Promise<readonly NodeList<SandboxStats>[]> {
+    return this.#askAll(statsQuestion, null, withinMs.list);
+  }
+
+  clusterSandboxes(
+    filters: Filters,
+    { all }: { readonly all: boolean },
+  ): Promise<readonly NodeList<SandboxSummary>[]> {
+    this.#init.host.sandboxes(filters, { all }); // refuses a wrong filter once, and not for each node
+    return this.#askAll(sandboxesQuestion, { filters, all }, withinMs.list);
+  }
+
+  async #askAll<Body, Item>(
+    asked: Question<Body, Item>,
+    body: Body,
+    silenceMs: number,
+  ): Promise<readonly NodeList<Item>[]> {
+    const { node } = this.#init;
+    if (node.member !== undefined) await node.manager.catchUp(); // says so on a worker, and without a quorum
+    const answers = await node.questions.collect(asked, body, { nodes: "all", silenceMs });
+    return answers.map(({ hostname, items, failure }) => ({
+      Node: hostname,
+      Items: [...items],
+      ...compact({ Failure: failure }),
+    }));
+  }
+}

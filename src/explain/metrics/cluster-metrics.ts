@@ -1,0 +1,101 @@
+import { X509Certificate } from "node:crypto";
+import { NodeState } from "../../api/index.ts";
+import { type ClusterNode, leaderOf } from "../../cluster/index.ts";
+import { serviceTable, statusOfServices } from "../../services/index.ts";
+import { portText } from "../probes/losses.ts";
+import type { NodeProber } from "../probes/node-prober.ts";
+import { counter, gauge, type MetricValue } from "./metrics.ts";
+
+/** Returns the metrics of a host's part in its cluster. A manager adds those of the whole cluster. */
+export function clusterMetrics(
+  node: ClusterNode,
+  prober: Pick<NodeProber, "peers" | "losses">,
+): readonly MetricValue[] {
+  const { member, records, questions } = node;
+  if (member === undefined) return [];
+  const expiry = Date.parse(new X509Certificate(member.credentials.certificate).validTo) / 1000;
+  const alive = records.nodes.filter(({ id }) => node.isAlive(id)).length;
+  const losses = prober.losses();
+  return [
+    gauge(
+      "certificate_expiry_timestamp_seconds",
+      "When this node's certificate expires, in seconds since 1970.",
+      expiry,
+    ),
+    gauge("cluster_connected", "1 while this node follows a manager's records.", Number(node.isFollowing)),
+    ...Object.entries({ alive, silent: records.nodes.length - alive }).map(([state, count]) =>
+      gauge("gossip_members", "Number of nodes, by whether gossip hears them.", count, { state }),
+    ),
+    ...gossipCounters(node),
+    gauge("probe_losses", "Number of ports that are lost between two nodes.", losses.length),
+    ...losses.map(({ from, to, channel }) =>
+      gauge("probe_lost", "1 for each port that is lost between two nodes.", 1, {
+        ...{ from: questions.hostnameOf(from), to: questions.hostnameOf(to) },
+        port: portText(records, channel).replace(/,$/, ""),
+      }),
+    ),
+    ...[...prober.peers].flatMap(([id, { roundTripMs }]) =>
+      roundTripMs === undefined || records.node(id) === undefined
+        ? []
+        : gauge(
+            "probe_round_trip_seconds",
+            "The last round trip to a node through the tunnel.",
+            roundTripMs / 1000,
+            { node: questions.hostnameOf(id) },
+          ),
+    ),
+    ...(records.own?.role === "manager"
+      ? [gauge("cluster_quorum", "1 while this manager takes changes.", Number(node.hasQuorum))]
+      : []),
+    ...(node.isManager ? managerMetrics(node) : []),
+  ];
+}
+
+function gossipCounters({ gossip }: ClusterNode): readonly MetricValue[] {
+  if (gossip === undefined) return [];
+  const { probes, failedProbes, bytesReceived, bytesSent } = gossip.counters;
+  return [
+    counter("gossip_probes_total", "Number of times that gossip has probed a node.", probes),
+    counter("gossip_failed_probes_total", "Number of these probes that got no answer.", failedProbes),
+    ...Object.entries({ in: bytesReceived, out: bytesSent }).map(([direction, bytes]) =>
+      counter("gossip_bytes_total", "Bytes of gossip.", bytes, { direction }),
+    ),
+  ];
+}
+
+function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly MetricValue[] {
+  const states = manager.nodes().map(({ id }) => manager.statusOf(id).state);
+  return [
+    gauge(
+      "cluster_leader",
+      "1 while this manager leads.",
+      Number(hasQuorum && leaderOf(manager.store) === member?.node),
+    ),
+    ...NodeState.options.map((state) =>
+      gauge("cluster_nodes", "Number of nodes, by state.", states.filter((one) => one === state).length, {
+        state,
+      }),
+    ),
+    ...statusOfServices(manager.store, serviceTable.list(manager.store)).flatMap(
+      ({ spec, desired, running, update, closedPorts }) => {
+        const labels = { service: spec.Name };
+        return [
+          gauge("service_tasks_desired", "Number of tasks that a service should have.", desired, labels),
+          gauge("service_tasks_running", "Number of a service's tasks that run.", running, labels),
+          gauge(
+            "service_update_paused",
+            "1 while a service's update is paused.",
+            Number(update?.state === "paused"),
+            labels,
+          ),
+          gauge(
+            "service_port_problems",
+            "Number of nodes and tasks on which a published port does not work.",
+            closedPorts.length,
+            labels,
+          ),
+        ];
+      },
+    ),
+  ];
+}

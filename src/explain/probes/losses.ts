@@ -1,0 +1,80 @@
+import type { Finding } from "../../api/index.ts";
+import type { NodeRecords } from "../../cluster/index.ts";
+import type { Id } from "../../core/index.ts";
+import type { Channel, TroubleReport } from "./records.ts";
+
+/** Traffic between two nodes that does not arrive. */
+export interface Loss {
+  readonly from: Id;
+  readonly to: Id;
+  readonly channel: Channel;
+  /** False if both directions are lost, or if the nodes do not know yet which one is. */
+  readonly isDirected: boolean;
+}
+
+/** Puts the nodes' reports together. One node that knows the direction is enough. */
+export function lossesOf(reports: readonly TroubleReport[]): readonly Loss[] {
+  const all = reports.flatMap(({ reporter, troubles }) =>
+    troubles.map(({ peer, channel, direction }): Loss => {
+      const isOut = direction === "unknown" ? reporter < peer : direction === "out";
+      return {
+        from: isOut ? reporter : peer,
+        to: isOut ? peer : reporter,
+        channel,
+        isDirected: direction !== "unknown",
+      };
+    }),
+  );
+  const directed = new Set(all.filter(({ isDirected }) => isDirected).map(pairOf));
+  const known = all.filter((loss) => loss.isDirected || !directed.has(pairOf(loss)));
+  return [...new Map(known.map((loss) => [`${loss.from} ${loss.to} ${loss.channel}`, loss])).values()];
+}
+
+/** Returns a key that is the same for both directions. */
+export function pairOf({ from, to, channel }: Loss): string {
+  return `${[from, to].sort().join(" ")} ${channel}`;
+}
+
+type Names = Pick<NodeRecords, "node" | "fabric" | "member">;
+
+/** Returns a channel as the rules of a firewall name it: `4789/udp`. */
+export function portText({ fabric, member }: Names, channel: Channel): string {
+  const { dataPort = 0, gossipPort = 0 } = fabric ?? {};
+  return {
+    tunnel: `${dataPort}/udp`,
+    "tunnel TCP": `TCP inside the tunnel on ${dataPort}/udp`,
+    ESP: `ESP, or ${dataPort + 1}/udp inside it,`,
+    "gossip UDP": `${gossipPort}/udp`,
+    "gossip TCP": `${gossipPort}/tcp`,
+    manager: `${member?.manager.port}/tcp`,
+  }[channel];
+}
+
+/** Returns `4789/udp from node1 to node3 is lost`. */
+export function lossText(names: Names, { from, to, channel, isDirected }: Loss): string {
+  const ends = [from, to].map((id) => names.node(id)?.hostname ?? id);
+  return `${portText(names, channel)} ${isDirected ? `from ${ends.join(" to ")}` : `between ${ends.sort().join(" and ")}`} is lost`;
+}
+
+const open = "open it in the firewalls on both nodes and between them";
+
+/** What a loss does, and what to do about it. */
+const lossAdvice: Readonly<Record<Channel, string>> = {
+  tunnel: `containers on these nodes do not reach each other: ${open}; weft trace names the rule`,
+  "tunnel TCP":
+    "some virtual network cards, such as VMware's, write wrong checksums there: try ethtool -K LINK tx-checksum-ip-generic off on both nodes",
+  ESP: `encrypted networks do not work between these nodes: ${open}; weft trace names the rule`,
+  "gossip UDP": `the nodes hear late of each other's containers: ${open}`,
+  "gossip TCP": `the nodes may not hear of each other's containers: ${open}`,
+  manager: `the node gets no tasks and no networks from this manager: ${open}`,
+};
+
+/** Returns losses as problems. */
+export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
+  return losses.map((loss) => ({
+    Check: "cluster: probes",
+    Level: "problem",
+    Found: lossText(names, loss),
+    Advice: lossAdvice[loss.channel],
+  }));
+}

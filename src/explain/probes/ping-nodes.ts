@@ -1,0 +1,63 @@
+import { z } from "zod";
+import type { NodePing } from "../../api/index.ts";
+import { type ClusterNode, listOf, Message, question } from "../../cluster/index.ts";
+import { compact } from "../../core/index.ts";
+import { IdText } from "../../store/index.ts";
+import { lossText } from "./losses.ts";
+import type { NodeProber } from "./node-prober.ts";
+
+/** Asks a node to probe its peers now. It answers with one item for each. */
+const pingQuestion = question({
+  name: "ping",
+  body: z.null(),
+  item: z.object({
+    peer: IdText,
+    isUp: z.boolean(),
+    roundTripMs: z.number().optional(),
+    mtu: z.int().optional(),
+    lost: listOf(Message, 16),
+  }),
+});
+
+/** How long a node may take for its probes, in ms. */
+const silenceMs = 20_000;
+
+/** Lets this host answer `weft node ping`. */
+export function answerPings(node: ClusterNode, prober: NodeProber): void {
+  node.questions.answer(pingQuestion, async () => {
+    const paths = await node.checkPaths();
+    await prober.probeNow();
+    const losses = prober.losses();
+    const isOwn = (id: string) => id === node.questions.own;
+    return Array.from(prober.peers, ([peer, { isUp, roundTripMs }]) => ({
+      ...{ peer, isUp, roundTripMs },
+      mtu: paths.find((path) => path.node.id === peer)?.result?.mtu,
+      lost: losses
+        .filter(({ from, to }) => (isOwn(from) && to === peer) || (isOwn(to) && from === peer))
+        .map((loss) => lossText(node.records, loss)),
+    }));
+  });
+}
+
+/** Lets the nodes probe each other now: all nodes on a manager, and only itself on a worker. Throws NOT_IN_CLUSTER. */
+export async function pingNodes({
+  questions,
+  records,
+  isManager,
+}: ClusterNode): Promise<readonly NodePing[]> {
+  const nodes = isManager ? "all" : [records.joined.node];
+  const peers = records.nodes.toSorted((a, b) =>
+    a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
+  );
+  return (await questions.collect(pingQuestion, null, { nodes, silenceMs })).flatMap(
+    ({ node, hostname: From, items, failure }) =>
+      peers.flatMap(({ id, hostname: To }): NodePing[] => {
+        const item = items.find(({ peer }) => peer === id);
+        const isAway = records.goodbyes.has(id);
+        if (id === node || (item === undefined && failure === undefined && !isAway)) return [];
+        const silence = failure === undefined ? `${To} does not answer` : `${From} was not asked: ${failure}`;
+        const Problems = item?.isUp && !isAway ? item.lost : [silence];
+        return [compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Problems })];
+      }),
+  );
+}

@@ -1,0 +1,138 @@
+import { createSocket, type Socket } from "node:dgram";
+import { createServer, type Server } from "node:net";
+import type { NodeRecord } from "../../cluster/index.ts";
+import { type IpAddress, interfaceAddress, nodeMac, parseAddress } from "../../core/index.ts";
+import { probeVni, type TunnelPorts } from "../../drivers/index.ts";
+import {
+  inNetnsAt,
+  inNewNetns,
+  linkGroup,
+  openNetns,
+  socketAddress,
+  sys,
+  vxlanSettings,
+} from "../../kernel/index.ts";
+import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../kernel/netlink/index.ts";
+
+/** Which of the cluster's two tunnels a probe takes. */
+export type TunnelKind = keyof TunnelPorts;
+type Peer = Pick<NodeRecord, "number" | "vtep">;
+
+/** A datagram of another node. A request wants its `number` back. `lacksManager`: the sender does not reach this node's manager. */
+export interface Echo {
+  readonly isRequest: boolean;
+  readonly lacksManager: boolean;
+  readonly number: number;
+}
+
+/** Each tunnel's link, and the second byte of its addresses. The last two bytes are a node's number. */
+const linkIndexes: Readonly<Record<TunnelKind, number>> = { clear: 101, encrypted: 102 };
+const kinds = ["clear", "encrypted"] as const;
+/** The port of the echo for UDP and of the server for TCP (RFC 862). */
+export const echoPort = 7;
+
+/**
+ * A network of its own for the nodes' probes, over the cluster's real tunnels. Its namespace has no name, and only this process holds
+ * it. So nothing on the host can reach it, and the kernel removes it when the daemon ends.
+ */
+export class ProbeTunnel {
+  /** The path of the namespace. */
+  readonly netns: string;
+  readonly #netnsFd = inNewNetns(() => openNetns("/proc/thread-self/ns/net"));
+  readonly #links: NetlinkSocket;
+  readonly #echo: Socket;
+  readonly #server: Server;
+  /** The VTEP that the entries of each peer lead to, by its address. */
+  readonly #entries = new Map<IpAddress, IpAddress>();
+
+  /** `onEcho` gets each datagram, with the number of the node that its address names. Throws KernelError; then nothing is left. */
+  constructor(own: Peer, ports: TunnelPorts, onEcho: (echo: Echo, node: number, kind: TunnelKind) => void) {
+    this.netns = `/proc/self/fd/${this.#netnsFd}`;
+    this.#links = inNetnsAt(this.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+    this.#echo = createSocket("udp4").on("error", () => {}); // a datagram that cannot be sent is lost
+    this.#server = createServer((client) => client.destroy()).on("error", () => {}); // so is a connection that cannot be accepted
+    try {
+      for (const kind of kinds) this.#addLink(own, kind, ports[kind]);
+      this.#echo.bind({ fd: this.#bound(sys.SOCK_DGRAM) });
+      this.#server.listen({ fd: this.#bound(sys.SOCK_STREAM) });
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+    this.#echo.on("message", (message, { address }) => {
+      const [, link, high = 0, low = 0] = address.split(".").map(Number);
+      const kind = kinds.find((one) => linkIndexes[one] === link);
+      if (kind === undefined || message.length !== 6) return;
+      onEcho(
+        { isRequest: message[0] === 1, lacksManager: message[1] === 1, number: message.readUInt32BE(2) },
+        256 * high + low,
+        kind,
+      );
+    });
+  }
+
+  /** Returns a peer's address, and gives the tunnel its entries for the peer. Throws KernelError. */
+  addressOf(peer: Peer, kind: TunnelKind): IpAddress {
+    const [address, link, mac] = [addressOf(peer, kind), linkIndexes[kind], nodeMac(peer.number)];
+    if (this.#entries.get(address) === peer.vtep) return address;
+    this.#links.execute(rtnetlink.replaceFdbEntry({ link, mac, owner: "self", destination: peer.vtep }));
+    this.#links.execute(rtnetlink.replaceNeighbour({ link, address, mac }));
+    this.#entries.set(address, peer.vtep);
+    return address;
+  }
+
+  /** Throws KernelError. */
+  send(peer: Peer, kind: TunnelKind, { isRequest, lacksManager, number }: Echo): void {
+    const message = Buffer.of(Number(isRequest), Number(lacksManager), 0, 0, 0, 0);
+    message.writeUInt32BE(number, 2);
+    this.#echo.send(message, echoPort, this.addressOf(peer, kind));
+  }
+
+  /** The links go at once, because a new cluster may need their ports. */
+  close(): void {
+    this.#echo.close();
+    this.#server.close();
+    this.#links.request([rtnetlink.deleteLinkGroup(linkGroup)]);
+    this.#links.close();
+    sys.close(this.#netnsFd);
+  }
+
+  /** A VXLAN link keeps its socket in the namespace from which it was created. */
+  #addLink(own: Peer, kind: TunnelKind, port: number): void {
+    const index = linkIndexes[kind];
+    const vxlan = { kind: "vxlan", id: probeVni, local: own.vtep, port, ...vxlanSettings } as const;
+    const host = NetlinkSocket.open(NETLINK_ROUTE);
+    try {
+      host.execute(
+        rtnetlink.createLink({
+          name: `probe-${kind}`,
+          index,
+          kind: vxlan,
+          mac: nodeMac(own.number),
+          group: linkGroup,
+          netnsFd: this.#netnsFd,
+        }),
+      );
+    } finally {
+      host.close();
+    }
+    this.#links.execute(
+      rtnetlink.addAddress({ link: index, address: interfaceAddress(addressOf(own, kind), 16) }),
+    );
+    this.#links.execute(rtnetlink.changeLink(index, { up: true }));
+  }
+
+  #bound(type: number): number {
+    const fd = inNetnsAt(this.netns, () => sys.socket(sys.AF_INET, type | sys.SOCK_NONBLOCK, 0));
+    sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the port of the probes"); // nothing else is in the namespace
+    // Without a checksum, the network card has nothing to write into a datagram. So only TCP fails if the card writes wrong ones.
+    if (type === sys.SOCK_DGRAM) sys.setsockopt(fd, sys.SOL_SOCKET, SO_NO_CHECK, 1);
+    return fd;
+  }
+}
+
+const SO_NO_CHECK = 11;
+
+function addressOf({ number }: Peer, kind: TunnelKind): IpAddress {
+  return parseAddress(`10.${linkIndexes[kind]}.${number >> 8}.${number & 0xff}`);
+}

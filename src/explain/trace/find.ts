@@ -1,0 +1,108 @@
+import type { Questions } from "../../cluster/index.ts";
+import type { Controller } from "../../cnm/index.ts";
+import { type Id, isWeftError, WeftError } from "../../core/index.ts";
+import { hasEnded, tasksCalled, taskTable, whereTasksRun } from "../../services/index.ts";
+import type { TraceParts } from "./node/trace-parts.ts";
+import { locateQuestion } from "./questions.ts";
+import type { Namesake } from "./verdict/names.ts";
+
+/** Where a probe starts. Without a container, the node's host sends it. */
+export interface Source {
+  readonly node: Id;
+  readonly container?: string | undefined;
+}
+
+/** How long a node may take to answer a question of a trace, in ms. */
+export const silenceMs = 5000;
+
+/**
+ * Finds what a user has named as the start of a trace: a container of this host, a task, a node, or a container of another node.
+ * Throws SANDBOX_NOT_FOUND and AMBIGUOUS_ID.
+ */
+export async function findSource({ node, controller }: TraceParts, reference: string): Promise<Source> {
+  const { questions, records } = node;
+  const [name = "", hostname] = reference.split("@");
+  const isWanted = (id: Id) => hostname === undefined || questions.hostnameOf(id) === hostname;
+  const own = isWanted(questions.own)
+    ? controller.sandboxes().find(({ containerId }) => containerId === name)
+    : undefined;
+  if (own !== undefined) return { node: questions.own, container: own.info().hostNetns ? undefined : name };
+
+  const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
+  const [task] = tasksCalled(tasks, name)
+    .filter(
+      (one) => one.node !== undefined && isWanted(one.node) && !hasEnded(one) && one.state !== "assigned",
+    )
+    .sort(
+      (a, b) =>
+        Number(b.state === "running") - Number(a.state === "running") ||
+        Number(b.node === questions.own) - Number(a.node === questions.own) ||
+        a.slot - b.slot,
+    );
+  if (task?.node !== undefined)
+    return { node: task.node, container: task.sandbox.NetworkMode === "host" ? undefined : task.name };
+
+  const host = [questions.own, ...records.nodes.map(({ id }) => id)].find(
+    (id) => questions.hostnameOf(id) === reference,
+  );
+  if (host !== undefined) return { node: host };
+
+  const found = (await locate(questions, name)).filter((one) => !one.isAlias && isWanted(one.node));
+  const [first, second] = found;
+  if (first !== undefined && second === undefined) return first;
+  if (first !== undefined)
+    throw new WeftError(
+      "AMBIGUOUS_ID",
+      `several nodes have a container ${name}: name one, as in ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
+    );
+  return {
+    node: questions.own,
+    container: byId(controller, reference, whereTasksRun(node, name) ?? adviceOn(node)),
+  };
+}
+
+function adviceOn({ member, isManager }: TraceParts["node"]): string {
+  const elsewhere =
+    member !== undefined && !isManager ? "; only a manager can start a trace on another node" : "";
+  return `it has to run, and a container of Docker or Podman has to be on one of weft's networks${elsewhere}`;
+}
+
+function byId(controller: Controller, reference: string, advice: string): string {
+  try {
+    if (reference.length >= 12) return controller.sandbox(reference).containerId;
+  } catch (error) {
+    if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
+  }
+  throw new WeftError("SANDBOX_NOT_FOUND", `no container, service or node is called ${reference}: ${advice}`);
+}
+
+/** Returns a service or a container with a name that the source has not found. */
+export async function findNamesake(
+  { node, controller }: TraceParts,
+  source: Source,
+  name: string,
+): Promise<Namesake | undefined> {
+  const plain = name.replace(/^(tasks|peers)\./, "");
+  const services = controller.services().filter((one) => one.name === plain || one.aliases.includes(plain));
+  const overlays = new Map(node.records.overlays.map((overlay) => [overlay.id, overlay.name]));
+  if (services[0] !== undefined)
+    return {
+      text: `service ${services[0].name}`,
+      networks: services.map(({ network }) => ({ name: overlays.get(network) ?? "", isReachable: true })),
+    };
+  const found = await locate(node.questions, name);
+  const container = found.find((one) => one.node === source.node) ?? found[0];
+  const isShared = (network: string) =>
+    container?.node === source.node || [...overlays.values()].includes(network);
+  return (
+    container && {
+      text: `container ${container.container} on ${container.hostname}`,
+      networks: container.networks.map((network) => ({ name: network, isReachable: isShared(network) })),
+    }
+  );
+}
+
+async function locate(questions: Questions, name: string) {
+  const answers = await questions.collect(locateQuestion, { name }, { nodes: "all", silenceMs });
+  return answers.flatMap(({ node, hostname, items }) => items.map((item) => ({ ...item, node, hostname })));
+}

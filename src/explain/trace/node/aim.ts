@@ -1,0 +1,53 @@
+import { contains, type Id, type IpAddress } from "../../../core/index.ts";
+import { nodesWithTasks } from "../../../services/index.ts";
+import { most } from "../evidence.ts";
+import type { Aim, Sender } from "../questions.ts";
+import { lookUp } from "./look-up.ts";
+import { freeTags } from "./probe.ts";
+import { netnsOf, servicesAt, type TraceParts } from "./trace-parts.ts";
+
+/**
+ * Looks up the target as the sender would, and chooses the probes. The kernel gives the connections of a service to its tasks in turn,
+ * so a service gets two probes for each task. Throws SANDBOX_NOT_FOUND.
+ */
+export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6: boolean): Promise<Aim> {
+  const { controller, node, facts } = parts;
+  const sandbox = sender.container === undefined ? undefined : controller.sandbox(sender.container);
+  const networks = (sandbox?.endpoints() ?? []).map(({ networkId }) => controller.network(networkId).name);
+  const lookup = await lookUp(parts, sandbox, to, isIpv6);
+  const { addresses } = lookup;
+
+  const hosts = hostsAt(parts, addresses);
+  const isToHost =
+    hosts.length > 0 || facts.hostAddresses().some(({ address }) => addresses.includes(address));
+  const [service] = servicesAt(parts, sender, addresses).filter(
+    ({ vips }) => isToHost || vips.some((vip) => addresses.includes(vip)),
+  );
+  const tasks = service === undefined ? new Map<Id, number>() : nodesWithTasks(node.records, service.id);
+  const count = [...tasks.values()].reduce((sum, one) => sum + one, 0);
+  const copies = count > 1 && addresses.length === 1 ? Math.min(most.probes, 2 * count) : 1;
+  const targets = addresses.flatMap((address) => Array.from({ length: copies }, () => address));
+  const holders = node.records.overlays.flatMap(({ id }) =>
+    addresses.flatMap((address) => node.records.addresses.holderOf(id, address) ?? []),
+  );
+
+  return {
+    lookup,
+    networks: networks.slice(0, most.items),
+    ...(service && { service: { name: service.name, isVip: !isToHost, tasks: count } }),
+    ...freeTags(netnsOf(parts, sender), sender, targets, parts.random),
+    nodes: [...new Set([...holders, ...tasks.keys(), ...hosts])]
+      .filter((id) => node.records.node(id) !== undefined)
+      .slice(0, most.items),
+  };
+}
+
+/** Returns the nodes that have one of these addresses. The records know only one or two of each node, so any node on the subnet may. */
+function hostsAt({ node }: TraceParts, addresses: readonly IpAddress[]): readonly Id[] {
+  const { nodes } = node.records;
+  const known = nodes.filter(({ address, vtep }) => addresses.includes(address) || addresses.includes(vtep));
+  const nearby = nodes.filter(({ subnets }) =>
+    subnets.some((subnet) => addresses.some((address) => contains(subnet, address))),
+  );
+  return (known.length > 0 ? known : nearby).map(({ id }) => id);
+}

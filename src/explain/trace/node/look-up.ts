@@ -1,0 +1,119 @@
+import { readFileSync, statSync } from "node:fs";
+import { isIP } from "node:net";
+import type { Sandbox } from "../../../cnm/index.ts";
+import { containerProcesses } from "../../../containers/index.ts";
+import { type Family, familyOf, parseAddress, resolverAddress } from "../../../core/index.ts";
+import { askServer, type ServerReply } from "../../../dns/index.ts";
+import { parseResolvConf, type ResolvConf } from "../../../facts/index.ts";
+import { readUntrustedFile } from "../../../runtime/index.ts";
+import { most } from "../evidence.ts";
+import type { Lookup } from "../questions.ts";
+import type { TraceParts } from "./trace-parts.ts";
+
+/** How long a name server may take, in ms. A node's name has a second meaning, so the trace waits less for it. */
+const answerMs = { usual: 2200, forNode: 300 } as const;
+/** The C library asks no more servers than this (resolv.conf(5)). */
+const mostServers = 3;
+
+/** Finds a name's addresses as a program in the sandbox would, or on the host: in its /etc/hosts, and then by its /etc/resolv.conf. */
+export async function lookUp(
+  parts: TraceParts,
+  sandbox: Sandbox | undefined,
+  name: string,
+  isIpv6: boolean,
+): Promise<Lookup> {
+  if (isIP(name) !== 0) return { result: "address", addresses: [parseAddress(name)], asked: [] };
+  const families: readonly Family[] = isIpv6 ? [6] : [4, 6];
+  const read = filesOf(sandbox);
+  const listed = addressesIn(read("/etc/hosts"), name);
+  for (const family of families) {
+    const addresses = listed.filter((address) => familyOf(address) === family).slice(0, most.probes);
+    if (addresses.length > 0) return { result: "found", addresses, asked: ["/etc/hosts"] };
+  }
+
+  const conf = parseResolvConf(read("/etc/resolv.conf"));
+  const servers = conf.nameservers.slice(0, mostServers);
+  const asked = servers.map(({ address }) => address);
+  const node = parts.node.records.nodes.find(({ hostname }) => hostname === name);
+  const withinMs = node === undefined ? answerMs.usual : answerMs.forNode;
+  const ask = (one: string, family: Family) =>
+    firstReply(
+      servers.map((server) =>
+        askServer({ netns: sandbox?.key ?? parts.hostNetns, server, name: one, family, withinMs }, parts),
+      ),
+    );
+  const search = (family: Family) => firstAddresses(candidates(name, conf).map((one) => ask(one, family)));
+  // weft's resolver knows this name by itself. So its answer tells whose fault a silence is.
+  const ownName =
+    sandbox && asked.includes(parseAddress(resolverAddress)) ? ask(sandbox.containerId, 4) : undefined;
+  const replies = { 4: search(4), 6: search(6) };
+  for (const family of families) {
+    const reply = await replies[family];
+    if (reply.kind === "addresses")
+      return { result: "found", addresses: reply.addresses.slice(0, most.probes), asked };
+  }
+  if (node !== undefined && families.includes(familyOf(node.address)))
+    return { result: "node", addresses: [node.address], asked };
+  const [{ kind }, ofIpv4] = [await replies[isIpv6 ? 6 : 4], await replies[4]];
+  const result =
+    ofIpv4.kind === "addresses" || listed.length > 0 ? "other family" : kind === "addresses" ? "none" : kind;
+  const isResolverAlive = sandbox !== undefined && ownName !== undefined && (await ownName).kind !== "silent";
+  return { result, addresses: [], asked, ...(isResolverAlive && { upstream: upstreamOf(sandbox) }) };
+}
+
+/** A container may have changed its files, and Docker gives it others than weft's. So a process of the container shows them. */
+function filesOf(sandbox: Sandbox | undefined): (path: string) => string {
+  const pid =
+    sandbox?.info().hostNetns === false ? containerProcesses().get(statSync(sandbox.key).ino) : undefined;
+  return (path) => {
+    if (sandbox === undefined || pid !== undefined)
+      return readUntrustedFile(`/proc/${pid ?? "self"}/root`, path) ?? "";
+    const file = sandbox.files.find(({ target }) => target === path);
+    return file === undefined ? "" : readFileSync(file.source, "utf8");
+  };
+}
+
+function addressesIn(hosts: string, name: string) {
+  return hosts.split("\n").flatMap((line) => {
+    const [address = "", ...names] = line.replace(/#.*/, "").toLowerCase().trim().split(/\s+/);
+    return names.includes(name.toLowerCase()) && isIP(address) !== 0 && !address.includes("%")
+      ? [parseAddress(address)]
+      : [];
+  });
+}
+
+/** Returns the names to ask for, in the order of resolv.conf(5). */
+function candidates(name: string, { search, options }: ResolvConf): readonly string[] {
+  if (name.endsWith(".")) return [name];
+  const leastDots = Number(
+    options.findLast((option) => option.startsWith("ndots:"))?.slice("ndots:".length) ?? 1,
+  );
+  const inDomains = search.slice(0, 6).map((domain) => `${name}.${domain}`);
+  return name.split(".").length > leastDots ? [name, ...inDomains] : [...inDomains, name];
+}
+
+/** A program takes the word of the first server that has one. */
+async function firstReply(replies: readonly Promise<ServerReply>[]): Promise<ServerReply> {
+  let failure: ServerReply = { kind: "silent" };
+  for await (const reply of replies) {
+    if (reply.kind === "addresses" || reply.kind === "none") return reply;
+    if (reply.kind === "failed") failure = reply;
+  }
+  return failure;
+}
+
+async function firstAddresses(replies: readonly Promise<ServerReply>[]): Promise<ServerReply> {
+  let worst: ServerReply = { kind: "none" };
+  for await (const reply of replies) {
+    if (reply.kind === "addresses") return reply;
+    if (reply.kind !== "none") worst = reply;
+  }
+  return worst;
+}
+
+function upstreamOf(sandbox: Sandbox): string[] {
+  const { dns, hostResolvConf } = sandbox.info();
+  const servers =
+    dns.length > 0 ? dns : parseResolvConf(hostResolvConf).nameservers.map(({ address }) => address);
+  return servers.slice(0, mostServers);
+}

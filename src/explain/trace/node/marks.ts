@@ -1,0 +1,134 @@
+// The tables that let the kernel report a probe. The kernel forgets `nftrace` at each veth and in a tunnel, so each hook sets it again.
+
+import { familyOf, protocolNumbers } from "../../../core/index.ts";
+import type { TunnelPorts } from "../../../drivers/index.ts";
+import { nftables } from "../../../kernel/netlink/index.ts";
+import type { Sighting } from "../evidence.ts";
+import type { Round } from "../questions.ts";
+
+const { jump, limit, match, meta, payload, payloadBits, rules, setMeta } = nftables;
+
+/** A rule that recognizes a packet, with what this says about the packet. */
+export interface Mark extends Pick<Sighting, "probe" | "way" | "layer"> {
+  readonly clauses: readonly nftables.Clause[];
+}
+
+/** The chain with one rule for each {@link Mark}, in their order. */
+export const markChain = "mark";
+
+/** A chain at the start and one at the end of each hook prove that a packet has entered the hook, and that it has left it. */
+const edges = { start: -(2 ** 31) + 1, end: 2 ** 31 - 2 } as const;
+const hooks = ["prerouting", "input", "forward", "output", "postrouting"] as const;
+
+/** TCP's flags (RFC 9293 §3.1), and what ICMP and ICMPv6 call themselves and their echoes (RFC 792, RFC 4443 §4). */
+const flags = { syn: 0x02, reset: 0x04, push: 0x08 } as const;
+const icmp = { 4: { protocol: 1, there: 8, back: 0 }, 6: { protocol: 58, there: 128, back: 129 } } as const;
+/** The bytes of the headers of UDP, VXLAN and Ethernet, and what the inner IP header looks like. */
+const beforeInnerIp = 8 + 8 + 14;
+const innerIp = {
+  4: { type: 0x0800, protocolAt: 9, bytes: 20 },
+  6: { type: 0x86dd, protocolAt: 6, bytes: 40 },
+} as const;
+const neighbourDiscovery = { from: 135, to: 136 } as const;
+/** A trace looks at no more than so many samples a second. */
+const samplesPerSecond = 20;
+
+/** Returns the marks for a table of a family. A host passes `tunnels`, to see the packets that carry the probes to other hosts. */
+export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: TunnelPorts): readonly Mark[] {
+  const ofProbes = round.probes.flatMap(({ address, tag }, probe) =>
+    (["there", "back"] as const).flatMap((way): Mark[] => {
+      const ip = innerIp[familyOf(address)];
+      const protocol =
+        round.protocol === "icmp" ? icmp[familyOf(address)].protocol : protocolNumbers[round.protocol];
+      const isTagged = (offset: number) => transportMatches(round, { address, tag }, way, offset);
+      const inner: Mark = {
+        probe,
+        way,
+        layer: "inner",
+        clauses: [match(meta("l4proto"), "==", protocol), ...isTagged(0)],
+      };
+      if (tunnels === undefined) return [inner];
+      const clauses = [
+        match(payload("udp dport"), "==", { from: tunnels.clear, to: tunnels.encrypted }),
+        match(bytesAt(beforeInnerIp - 2, 2), "==", ip.type),
+        match(bytesAt(beforeInnerIp + ip.protocolAt, 1), "==", protocol),
+        ...isTagged(beforeInnerIp + ip.bytes),
+      ];
+      return [inner, { probe, way, layer: "tunnel", clauses }];
+    }),
+  );
+  const sample = (layer: Mark["layer"], clause: nftables.Clause): Mark => ({
+    way: "there",
+    layer,
+    // Each packet meets the limit in several chains.
+    clauses: [clause, limit(samplesPerSecond * hooks.length, 1, samplesPerSecond * hooks.length)],
+  });
+  return [
+    ...ofProbes,
+    sample("neighbour", match(payload("icmpv6 type"), "==", neighbourDiscovery)),
+    ...(family === "bridge" ? [sample("neighbour", match(meta("protocol"), "==", "arp"))] : []),
+    ...(tunnels === undefined ? [] : [sample("esp", match(meta("l4proto"), "==", "esp"))]),
+  ];
+}
+
+/** Matches the transport header of a probe or of its answer. It begins `offset` bytes after the packet's own transport header. */
+function transportMatches(
+  { protocol, size }: Round,
+  { address, tag }: Round["probes"][number],
+  way: Mark["way"],
+  offset: number,
+): readonly nftables.Clause[] {
+  if (protocol === "icmp")
+    return [
+      match(bytesAt(offset, 1), "==", icmp[familyOf(address)][way]),
+      match(bytesAt(offset + 4, 2), "==", tag),
+    ];
+  const hasPort = match(bytesAt(offset + (way === "there" ? 0 : 2), 2), "==", tag);
+  if (protocol === "udp") return [hasPort];
+  // Of a whole connection, only the first packet counts, or the large one that follows the handshake.
+  const tcpFlags = bytesAt(offset + 13, 1);
+  if (size === undefined)
+    return [hasPort, match(tcpFlags, "has", way === "there" ? flags.syn : flags.syn | flags.reset)];
+  return [
+    hasPort,
+    way === "there" ? match(tcpFlags, "has", flags.push) : match(tcpFlags, "lacks", flags.syn),
+  ];
+}
+
+function bytesAt(offset: number, length: number): nftables.Term {
+  return payloadBits("transport", 8 * offset, 8 * length);
+}
+
+/**
+ * Returns a table that marks packets and changes nothing else. A chain's name is its hook and its edge: `input start`. A table of the
+ * family netdev watches the hook `ingress` of `devices`.
+ */
+export function markTable(
+  { family, table }: nftables.TableName,
+  marks: readonly Mark[],
+  devices: readonly string[] = [],
+): nftables.TableDefinition {
+  const chains = (family === "netdev" ? (["ingress"] as const) : hooks).flatMap((hook) =>
+    Object.entries(edges).map(([edge, priority]) => {
+      const base = {
+        type: "filter",
+        hook,
+        priority,
+        policy: "accept",
+        ...(family === "netdev" && { devices }),
+      } as const;
+      return [`${hook} ${edge}`, { hook: base, rules: rules(family, [[jump(markChain)]]) }] as const;
+    }),
+  );
+  const marking = rules(
+    family,
+    marks.map(({ clauses }) => [...clauses, setMeta("nftrace", 1)]),
+  );
+  return {
+    family,
+    table,
+    flags: ["owner"],
+    sets: {},
+    chains: { [markChain]: { rules: marking }, ...Object.fromEntries(chains) },
+  };
+}

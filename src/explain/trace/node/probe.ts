@@ -1,0 +1,183 @@
+// Sends probes by ordinary sockets in the source's namespace. So they meet the same routes and rules as the source's own packets.
+
+import {
+  type Clock,
+  familyOf,
+  type IpAddress,
+  parseAddress,
+  type Random,
+  waitUntil,
+} from "../../../core/index.ts";
+import { harmlessQuery } from "../../../dns/index.ts";
+import {
+  connectionState,
+  inNetnsAt,
+  internetChecksum,
+  isKernelError,
+  segmentsOf,
+  socketAddress,
+  sys,
+} from "../../../kernel/index.ts";
+import type { Outcome } from "../evidence.ts";
+import type { Aim, Probe, Round, Sender } from "../questions.ts";
+
+/** How long a probe waits for its answer, in ms. TCP sends it again after a second, and so does the trace for UDP and ICMP. */
+const answerMs = 1900;
+const againAfterMs = 1000;
+/** How long a new connection is watched for its end, and how often a socket is looked at, in ms. */
+const closeMs = 20;
+const everyMs = 4;
+
+/** The socket's family, the bytes of the IP header, and the numbers of ICMP (RFC 792) or ICMPv6 (RFC 4443 §4). */
+const families = {
+  4: { domain: sys.AF_INET, any: parseAddress("0.0.0.0"), ipBytes: 20, icmp: 1, request: 8, reply: 0 },
+  6: { domain: sys.AF_INET6, any: parseAddress("::"), ipBytes: 40, icmp: 58, request: 128, reply: 129 },
+} as const;
+/** The bytes of the header of TCP with timestamps, and of UDP or an echo. */
+const headerBytes = { tcp: 32, datagram: 8 } as const;
+/** Above the ports that Linux chooses by default, and above that of weft's resolver. */
+const sparePorts = { from: 61_100, count: 4400 } as const;
+
+/** Gives each target a tag. The kernel chooses the ports, so that a firewall treats the probes like the source's own connections. */
+export function freeTags(
+  netns: string,
+  sender: Sender,
+  targets: readonly IpAddress[],
+  random: Random,
+): Pick<Aim, "probes" | "hasNoFreePort"> {
+  const spare =
+    sparePorts.from + (Buffer.from(random.bytes(2)).readUInt16BE() % (sparePorts.count - targets.length));
+  const sockets: number[] = [];
+  let hasNoFreePort = false;
+  const tagFor = (address: IpAddress, at: number) => {
+    if (sender.protocol === "icmp") return spare + at;
+    const fd = open(netns, sender, address);
+    sockets.push(fd);
+    if (errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined)
+      return sys.getsockname(fd).readUInt16BE(2);
+    // Each port is in use. Connections to different targets can share one, so only a connection tells whether the source can go on.
+    const errno =
+      at === 0
+        ? errnoOf(() => sys.connectNow(fd, socketAddress(address, sender.port ?? 0), address))
+        : undefined;
+    hasNoFreePort ||= errno === "EADDRNOTAVAIL" || errno === "EAGAIN";
+    return spare + at;
+  };
+  try {
+    const probes = targets.map((address, at) => ({ address, tag: tagFor(address, at) }));
+    return { probes, hasNoFreePort };
+  } finally {
+    for (const fd of sockets) sys.close(fd);
+  }
+}
+
+/** Sends one probe and waits for its answer. Throws KernelError only if the namespace has no such socket. */
+export async function sendProbe(netns: string, round: Round, probe: Probe, clock: Clock): Promise<Outcome> {
+  const { address, tag } = probe;
+  const fd = open(netns, round, address);
+  try {
+    if (round.protocol !== "icmp")
+      sys.bind(fd, socketAddress(families[familyOf(address)].any, tag), `port ${tag}`);
+    sys.connectNow(fd, socketAddress(address, round.port ?? 0), address);
+    return { result: await (round.protocol === "tcp" ? connection : datagram)(fd, round, probe, clock) };
+  } catch (error) {
+    if (isKernelError(error) && error.call !== "bind") return { result: "error", errno: error.errnoName };
+    if (error instanceof SocketError) return { result: "error", errno: error.message };
+    throw error;
+  } finally {
+    sys.close(fd);
+  }
+}
+
+/** An error that the kernel has stored in a socket. Its message is the errno's name. */
+class SocketError extends Error {}
+
+async function connection(
+  fd: number,
+  { size }: Round,
+  { address }: Probe,
+  clock: Clock,
+): Promise<Outcome["result"]> {
+  const until = (condition: () => boolean, withinMs = answerMs) =>
+    waitUntil(clock, { withinMs, everyMs }, condition);
+  let state = connectionState(fd);
+  const hasAnswer = () => {
+    if (state === "pending") state = connectionState(fd);
+    return state !== "pending";
+  };
+  if (!(await until(hasAnswer))) return "silent";
+  if (state !== "connected" && state !== "closed") throw new SocketError(state);
+  const hasEnded = () => {
+    let length: number | undefined;
+    return (
+      errnoOf(() => {
+        length = sys.recvNow(fd, Buffer.alloc(1), "probe", sys.MSG_PEEK);
+      }) !== undefined || length === 0
+    );
+  };
+  if (size === undefined)
+    return state === "closed" || (await until(hasEnded, closeMs)) ? "closed" : "answered";
+  // More than one segment would travel as one large packet, which veths and bridges pass whatever their MTU is.
+  const bytes = Math.min(
+    size - families[familyOf(address)].ipBytes - headerBytes.tcp,
+    segmentsOf(fd).mostBytes,
+  );
+  // Most servers ignore empty lines.
+  if (errnoOf(() => sys.sendNow(fd, Buffer.alloc(bytes, "\n"), bytes)) !== undefined) return "closed";
+  return (await until(() => segmentsOf(fd).unacknowledged === 0)) ? "answered" : "silent";
+}
+
+async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): Promise<Outcome["result"]> {
+  const message = messageOf(round, probe);
+  const { domain, reply } = families[familyOf(probe.address)];
+  const received = Buffer.alloc(128);
+  // A router's word that the packet is too large is no failure: the kernel splits the next one.
+  const unlessTooLarge = <T>(call: () => T) => {
+    try {
+      return call();
+    } catch (error) {
+      if (isKernelError(error, "EMSGSIZE")) return undefined;
+      throw error;
+    }
+  };
+  const isAnswered = () => {
+    for (let count = 0; count < 1000; count++) {
+      if (unlessTooLarge(() => sys.recvNow(fd, received, "probe")) === undefined) return false;
+      // A raw socket gets all ICMP from the target, and with IPv4 also the IP header (raw(7)).
+      const echo = received.subarray(domain === sys.AF_INET ? ((received[0] ?? 0) & 0xf) * 4 : 0);
+      if (round.protocol === "udp" || (echo[0] === reply && echo.readUInt16BE(4) === probe.tag)) return true;
+    }
+    return false;
+  };
+  for (const withinMs of [againAfterMs, answerMs - againAfterMs]) {
+    unlessTooLarge(() => sys.sendNow(fd, message, message.length));
+    if (await waitUntil(clock, { withinMs, everyMs }, isAnswered)) return "answered";
+  }
+  return "silent";
+}
+
+function messageOf({ protocol, port, size = 0 }: Round, { address, tag }: Probe): Buffer {
+  const { ipBytes, request } = families[familyOf(address)];
+  const words = protocol === "udp" && port === 53 ? harmlessQuery() : Buffer.from("weft trace\n");
+  const padding = Buffer.alloc(Math.max(0, size - ipBytes - headerBytes.datagram - words.length), "\n");
+  if (protocol === "udp") return Buffer.concat([words, padding]);
+  const echo = Buffer.concat([Buffer.of(request, 0, 0, 0, tag >> 8, tag & 0xff, 0, 1), words, padding]);
+  echo.writeUInt16BE(internetChecksum(echo), 2); // the kernel writes that of ICMPv6
+  return echo;
+}
+
+function open(netns: string, { protocol }: Sender, address: IpAddress): number {
+  const { domain, icmp } = families[familyOf(address)];
+  const type = { tcp: sys.SOCK_STREAM, udp: sys.SOCK_DGRAM, icmp: sys.SOCK_RAW }[protocol];
+  return inNetnsAt(netns, () => sys.socket(domain, type | sys.SOCK_NONBLOCK, protocol === "icmp" ? icmp : 0));
+}
+
+function errnoOf(call: () => unknown): string | undefined {
+  try {
+    call();
+    return undefined;
+  } catch (error) {
+    if (isKernelError(error)) return error.errnoName;
+    throw error;
+  }
+}

@@ -1,0 +1,105 @@
+import {
+  addressFromBytes,
+  compact,
+  macFromBytes,
+  parseAddress,
+  protocolNumbers,
+} from "../../../core/index.ts";
+import { traceTablePrefix } from "../../../kernel/index.ts";
+import type { nftables } from "../../../kernel/netlink/index.ts";
+import { most, type RuleMatch, type Sighting } from "../evidence.ts";
+import { type Mark, markChain } from "./marks.ts";
+
+/** What {@link sightingsOf} needs to know about a namespace. */
+export interface Legend {
+  /** The name of the trace's tables. */
+  readonly table: string;
+  /** Returns the mark of a rule of these tables. */
+  readonly markOf: (event: nftables.TraceEvent) => Omit<Mark, "clauses"> | undefined;
+  /** Returns what to tell of another table's event. Undefined leaves it out. */
+  readonly matchOf: (event: nftables.TraceEvent) => RuleMatch | undefined;
+  readonly linkName: (index: number | undefined) => string | undefined;
+}
+
+/** What is known of a packet while its events come. */
+interface Packet {
+  headers?: nftables.TracedHeaders | undefined;
+  mark?: Omit<Mark, "clauses"> | undefined;
+  last?: Sighting | undefined;
+}
+
+const levels: Partial<Record<nftables.TableFamily, Sighting["level"]>> = { netdev: "link", bridge: "bridge" };
+
+/**
+ * Turns the kernel's events in one namespace into sightings, in their order. A packet that is sent again adds no sighting, and its
+ * rules replace those of the first copy. Events about packets that others have marked do not count.
+ */
+export function sightingsOf(events: Iterable<nftables.TraceEvent>, legend: Legend): readonly Sighting[] {
+  const packets = new Map<number, Packet>();
+  const sightings = new Map<string, Sighting>();
+  for (const event of events) {
+    const packet = packets.get(event.packet) ?? {};
+    packets.set(event.packet, packet);
+    if (event.table !== legend.table) {
+      const rules = event.table.startsWith(traceTablePrefix) ? undefined : packet.last?.rules;
+      const match = rules && legend.matchOf(event);
+      if (rules?.length === most.rules && match !== undefined) rules.shift(); // the last rule decides
+      if (match !== undefined) rules?.push(match);
+      continue;
+    }
+    packet.headers = event.headers ?? packet.headers;
+    if (event.type === "rule" && event.chain === markChain) packet.mark = legend.markOf(event);
+    if (event.type !== "policy") continue;
+    const sighting = sightingAt(event, packet, legend);
+    if (sighting !== undefined) sightings.set(JSON.stringify({ ...sighting, length: 0 }), sighting);
+    packets.set(event.packet, { last: sighting });
+  }
+  return [...sightings.values()];
+}
+
+function sightingAt(
+  { family, chain }: nftables.TraceEvent,
+  { headers, mark, last }: Packet,
+  legend: Legend,
+): Sighting | undefined {
+  const [hook, edge] = chain.split(" ") as [Sighting["hook"], Sighting["edge"]]; // markTable() has named the chain
+  // NAT may change the port by which the rules find a packet. The packet is traced to the end of that hook anyway.
+  const known = mark ?? (edge === "end" && last?.hook === hook ? last : undefined);
+  if (known === undefined || headers === undefined) return undefined;
+  const { probe, way, layer } = known;
+  const level = levels[family] ?? "ip";
+  return compact({
+    ...{ probe, way, layer, level, hook, edge },
+    in: legend.linkName(headers.in),
+    out: legend.linkName(headers.out),
+    mac:
+      level === "bridge" && headers.link !== undefined
+        ? macFromBytes(headers.link.subarray(0, 6))
+        : undefined,
+    ...packetFields(Buffer.from(headers.network), Buffer.from(headers.transport ?? []), layer),
+    rules: [],
+  });
+}
+
+/** Reads the headers of IPv4 (RFC 791 §3.1), IPv6 (RFC 8200 §3), TCP, UDP and VXLAN (RFC 7348 §5). */
+function packetFields(network: Buffer, transport: Buffer, layer: Sighting["layer"]) {
+  const version = (network[0] ?? 0) >> 4;
+  const nobody = parseAddress("0.0.0.0");
+  if (network.length < (version === 6 ? 40 : 20) || (version !== 4 && version !== 6))
+    return { source: nobody, destination: nobody, length: 0 }; // ARP
+  const [at, bytes, protocol, length] =
+    version === 4
+      ? [12, 4, network[9], network.readUInt16BE(2)]
+      : [8, 16, network[6], 40 + network.readUInt16BE(4)];
+  const hasPorts =
+    (protocol === protocolNumbers.tcp || protocol === protocolNumbers.udp) && transport.length >= 4;
+  return {
+    source: addressFromBytes(network.subarray(at, at + bytes)),
+    destination: addressFromBytes(network.subarray(at + bytes, at + 2 * bytes)),
+    // A tunnel's source port is a hash, which changes when TCP sends a packet again.
+    sourcePort: hasPorts && layer === "inner" ? transport.readUInt16BE(0) : undefined,
+    destinationPort: hasPorts ? transport.readUInt16BE(2) : undefined,
+    vni: layer === "tunnel" && transport.length >= 15 ? transport.readUIntBE(12, 3) : undefined,
+    length,
+  };
+}

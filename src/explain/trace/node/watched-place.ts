@@ -1,0 +1,233 @@
+import { addressPart, compact, familyOf, type IpAddress, isLinkLocal } from "../../../core/index.ts";
+import type { TunnelPorts } from "../../../drivers/index.ts";
+import { inNetnsAt, isKernelError, isOwnLink, listListeners } from "../../../kernel/index.ts";
+import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../../kernel/netlink/index.ts";
+import { type Link, most, type Place, type Sighting } from "../evidence.ts";
+import type { ReportRequest, Round } from "../questions.ts";
+import { readProcFiles, watchCounters } from "./counters.ts";
+import { NamespaceWatch } from "./namespace-watch.ts";
+
+/** A namespace that a probe may pass. */
+export interface PlaceToWatch extends Pick<Place, "container" | "endpoints"> {
+  readonly netns: string;
+}
+
+/** What a host has to tell of beside its own sightings: the links and the networks of its containers, and remote MAC addresses. */
+export interface Concerns {
+  readonly addresses: readonly IpAddress[];
+  readonly links: readonly string[];
+  readonly networks: readonly string[];
+  readonly macs: readonly string[];
+}
+
+/** A neighbour in one of these states has not answered: NUD_INCOMPLETE and NUD_FAILED. */
+const unanswered = 0x01 | 0x20;
+
+/** One namespace from the start of a trace to its report. All methods throw KernelError. */
+export class WatchedPlace {
+  readonly #place: PlaceToWatch;
+  readonly #round: Round;
+  readonly #tunnels: TunnelPorts | undefined;
+  readonly #socket: NetlinkSocket;
+  readonly #watch: NamespaceWatch;
+  readonly #risenCounters: ReturnType<typeof watchCounters>;
+  readonly #qdiscs: readonly rtnetlink.Qdisc[];
+
+  constructor(place: PlaceToWatch, round: Round, tunnels: TunnelPorts | undefined) {
+    this.#place = place;
+    this.#round = round;
+    this.#tunnels = tunnels;
+    this.#risenCounters = watchCounters(place.netns);
+    this.#socket = inNetnsAt(place.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+    try {
+      this.#qdiscs = rtnetlink.listQdiscs(this.#socket);
+      this.#watch = new NamespaceWatch(place.netns, round, place.container === "" ? { tunnels } : undefined);
+    } catch (error) {
+      this.#socket.close();
+      throw error;
+    }
+  }
+
+  links(): readonly rtnetlink.Link[] {
+    return rtnetlink.listLinks(this.#socket);
+  }
+
+  /** Returns the sightings of some probes, and the samples that tell something. */
+  sightings(links: readonly rtnetlink.Link[], { probes, isVerbose }: ReportRequest): readonly Sighting[] {
+    const isTelling = ({ probe, layer, hook, rules }: Sighting) =>
+      probe === undefined
+        ? rules.some(({ verdict }) => verdict === "drop") || (layer === "esp" && hook === "input")
+        : probes.includes(probe);
+    return this.#watch
+      .sightings((index) => nameOf(links, index), isVerbose)
+      .filter(isTelling)
+      .slice(0, most.sightings);
+  }
+
+  /** Returns how the namespace is now, as far as it concerns the probes. */
+  describe(
+    sightings: readonly Sighting[],
+    links: readonly rtnetlink.Link[],
+    hostLinks: readonly rtnetlink.Link[],
+    concerns: Concerns,
+  ): Place {
+    const { container, endpoints, netns } = this.#place;
+    const seen = sightings.flatMap(({ source, destination }) => [source, destination]);
+    const addresses = [...new Set([...concerns.addresses, ...seen])].slice(0, most.items);
+    const routes = addresses.flatMap((to) => {
+      const route = rtnetlink.routeTo(this.#socket, to);
+      return route
+        ? [
+            compact({
+              to,
+              link: nameOf(links, route.link),
+              gateway: route.gateway,
+              isLocal: route.type === "local",
+            }),
+          ]
+        : [];
+    });
+    const nextHops = new Set([...addresses, ...routes.flatMap(({ gateway }) => gateway ?? [])]);
+    const neighbours = rtnetlink
+      .listNeighbours(this.#socket)
+      .filter(({ address }) => nextHops.has(address))
+      .map(({ address, link, mac, state = 0 }) =>
+        compact({ address, link: nameOf(links, link) ?? "", mac: state & unanswered ? undefined : mac }),
+      );
+    const described = this.#describeLinks(links, hostLinks, sightings, {
+      ...concerns,
+      addresses,
+      links: [...concerns.links, ...routes.flatMap(({ link }) => link ?? [])],
+    });
+    const files = [
+      "sys/net/netfilter/nf_conntrack_count",
+      "sys/net/netfilter/nf_conntrack_max",
+      "thread-self/net/ip_tables_names",
+      "thread-self/net/ip6_tables_names",
+    ];
+    const [flows, mostFlows, ...legacyTables] = readProcFiles(netns, files);
+    return {
+      ...{ container, endpoints, routes },
+      sightings: [...sightings],
+      links: described,
+      neighbours: neighbours.slice(0, most.items),
+      fdb: this.#tunnelEntries(links, described, concerns),
+      listeners: this.#listeners(sightings),
+      counters: [...this.#risenCounters()],
+      usesLegacyIptables: legacyTables.join("") !== "",
+      isConntrackFull: Number(mostFlows) > 0 && Number(flows) >= 0.99 * Number(mostFlows),
+    };
+  }
+
+  close(): Promise<void> {
+    this.#socket.close();
+    return this.#watch.close();
+  }
+
+  #describeLinks(
+    links: readonly rtnetlink.Link[],
+    hostLinks: readonly rtnetlink.Link[],
+    sightings: readonly Sighting[],
+    concerns: Concerns,
+  ): Link[] {
+    const { container, netns } = this.#place;
+    const allAddresses = rtnetlink.listAddresses(this.#socket);
+    const addressesOf = ({ index }: rtnetlink.Link) =>
+      allAddresses
+        .flatMap(({ link, address }) => (link === index ? addressPart(address) : []))
+        .filter((one) => !isLinkLocal(one));
+    const names = new Set([...concerns.links, ...sightings.flatMap((one) => [one.in, one.out])]);
+    const networks = new Set([
+      ...concerns.networks,
+      ...links.flatMap((link) => (names.has(link.name) ? (networkOf(link) ?? []) : [])),
+    ]);
+    const isConcerned = (link: rtnetlink.Link) =>
+      container !== "" ||
+      names.has(link.name) ||
+      networks.has(networkOf(link) ?? "") ||
+      sightings.some(({ vni }) => vni !== undefined && vni === vniOf(link)) ||
+      addressesOf(link).some((address) => concerns.addresses.includes(address));
+    const qdiscs = rtnetlink.listQdiscs(this.#socket);
+    const isIpv6 = this.#round.probes.some(({ address }) => familyOf(address) === 6);
+    return links
+      .filter(isConcerned)
+      .slice(0, 2 * most.items)
+      .map((link) => {
+        const [forwarding] = readProcFiles(netns, [
+          `sys/net/${isIpv6 ? "ipv6/conf/all" : `ipv4/conf/${link.name}`}/forwarding`,
+        ]);
+        return compact({
+          ...{ name: link.name, isUp: link.up, mtu: link.mtu, mac: link.mac },
+          hasCarrier: (link.flags & rtnetlink.IFF_RUNNING) !== 0,
+          addresses: addressesOf(link).slice(0, most.items),
+          bridge: nameOf(links, link.master),
+          isIsolated: link.port?.isolated === true,
+          forwards: forwarding !== "0",
+          network: networkOf(link),
+          vni: vniOf(link),
+          isEncrypted: link.kind?.kind === "vxlan" ? link.kind.port === this.#tunnels?.encrypted : undefined,
+          hostEnd: container === "" ? undefined : hostEndOf(link, hostLinks),
+          qdisc: this.#busyQdisc(qdiscs, link),
+        });
+      });
+  }
+
+  /** The kernel's own qdiscs drop only when a link is overloaded, and then not each copy of a probe. */
+  #busyQdisc(qdiscs: readonly rtnetlink.Qdisc[], { index }: rtnetlink.Link): Link["qdisc"] {
+    return qdiscs
+      .filter(({ link, handle }) => link === index && handle !== 0)
+      .map(({ kind, handle, drops, waiting }) => {
+        const before = this.#qdiscs.find((one) => one.link === index && one.handle === handle);
+        return { kind, packets: Math.max(0, drops - (before?.drops ?? 0)) + waiting };
+      })
+      .find(({ packets }) => packets > 0);
+  }
+
+  #tunnelEntries(
+    links: readonly rtnetlink.Link[],
+    described: readonly Link[],
+    { macs }: Concerns,
+  ): Place["fdb"] {
+    return links
+      .filter((link) => described.some(({ name, vni }) => name === link.name && vni !== undefined))
+      .flatMap(({ index, name }) =>
+        rtnetlink
+          .listFdb(this.#socket, { link: index })
+          .filter(({ mac }) => macs.includes(mac))
+          .map(({ mac, destination }) => compact({ link: name, mac, vtep: destination })),
+      )
+      .slice(0, most.items);
+  }
+
+  #listeners(sightings: readonly Sighting[]): Place["listeners"] {
+    const { protocol, port } = this.#round;
+    if (protocol === "icmp") return undefined;
+    const ports = new Set([port, ...sightings.map(({ destinationPort }) => destinationPort)]);
+    try {
+      return listListeners(this.#place.netns, protocol)
+        .toSorted((a, b) => Number(ports.has(b.port)) - Number(ports.has(a.port)))
+        .slice(0, most.items);
+    } catch (error) {
+      if (isKernelError(error, "ENOENT", "EPROTONOSUPPORT")) return undefined; // the kernel has no sock_diag
+      throw error;
+    }
+  }
+}
+
+/** Returns the name of the other end of a container's veth, if it is on the host. */
+export function hostEndOf(link: rtnetlink.Link, hostLinks: readonly rtnetlink.Link[]): string | undefined {
+  if (link.kind?.kind !== "veth" || link.lowerNetnsId === undefined) return undefined;
+  return hostLinks.find(({ index, lower }) => index === link.lower && lower === link.index)?.name;
+}
+
+function nameOf(links: readonly rtnetlink.Link[], index: number | undefined): string | undefined {
+  return links.find((link) => link.index === index)?.name;
+}
+
+function networkOf(link: rtnetlink.Link): string | undefined {
+  return isOwnLink(link) ? /^weft network (.+)$/.exec(link.alias ?? "")?.[1] : undefined;
+}
+
+function vniOf(link: rtnetlink.Link): number | undefined {
+  return link.kind?.kind === "vxlan" && isOwnLink(link) ? link.kind.id : undefined;
+}

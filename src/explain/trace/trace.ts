@@ -1,0 +1,184 @@
+import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
+import type { NodeAnswer, Question } from "../../cluster/index.ts";
+import { type Id, newId, WeftError } from "../../core/index.ts";
+import { formatSocketAddress } from "../../ports/index.ts";
+import { findNamesake, findSource, type Source, silenceMs } from "./find.ts";
+import type { TraceParts } from "./node/trace-parts.ts";
+import {
+  type Aim,
+  aimQuestion,
+  probeQuestion,
+  type Round,
+  reportQuestion,
+  watchQuestion,
+} from "./questions.ts";
+import { nameHops, whyUnknown } from "./verdict/names.ts";
+import type { Evidence, Failure } from "./verdict/scene.ts";
+import { judge, proxyReached } from "./verdict/verdict.ts";
+
+/** A trace with what it was made from. */
+export interface Traced {
+  readonly trace: Trace;
+  readonly evidence?: Evidence | undefined;
+}
+
+/**
+ * Sends real probes from a container or a node, and says how far they get and why. Throws the errors of {@link findSource}, and
+ * NODE_SILENT if the source's node does not take part.
+ */
+export async function traceConnection(parts: TraceParts, request: TraceRequest): Promise<Traced> {
+  const source = await findSource(parts, request.From);
+  const small = await traceFrom(parts, source, request, undefined);
+  const isAnswered = small.trace.Reachable && small.evidence?.outcome.result !== "closed";
+  const traced =
+    isAnswered && request.Size !== undefined ? await traceFrom(parts, source, request, request.Size) : small;
+
+  // A proxy accepts a connection before it knows whether it reaches its server. So the trace goes on from there.
+  const proxy = traced.trace.Reachable && traced.evidence ? proxyReached(traced.evidence) : undefined;
+  const node =
+    proxy &&
+    [parts.node.questions.own, ...parts.node.records.nodes.map(({ id }) => id)].find(
+      (id) => parts.node.questions.hostnameOf(id) === proxy.node,
+    );
+  if (proxy === undefined || node === undefined) return traced;
+  const onward = await traceFrom(
+    parts,
+    { node },
+    { ...request, To: proxy.address, Port: proxy.port },
+    undefined,
+  );
+  const Text = `weft's proxy connects to ${formatSocketAddress(proxy.address, proxy.port)}`;
+  const hop: TraceHop = { Node: proxy.node, Place: proxy.node, Way: "there", Step: "proxy", Text, Rules: [] };
+  const Hops = [...traced.trace.Hops.filter(({ Way }) => Way === "there"), hop, ...onward.trace.Hops];
+  if (onward.evidence && proxyReached(onward.evidence)) return { trace: failed(lostRules(proxy.node), Hops) };
+  return { ...onward, trace: { ...(onward.trace.Reachable ? traced.trace : onward.trace), Hops } };
+}
+
+/** Looks up the target, sends one round of probes, and judges the one that has fared worst. */
+async function traceFrom(
+  parts: TraceParts,
+  source: Source,
+  request: TraceRequest,
+  size: number | undefined,
+): Promise<Traced> {
+  const { To, Port: port, Verbose } = request;
+  const { container } = source;
+  const sender = { container, port, protocol: port === undefined ? "icmp" : request.Protocol } as const;
+  const node = parts.node.questions.hostnameOf(source.node);
+  const asker = {
+    name: container ?? node,
+    node,
+    isHost: container === undefined,
+    isTask: /\.[0-9a-f]{12}$/.test(container ?? ""),
+  };
+
+  const [aim] = await askSource(parts, source, aimQuestion, { ...sender, to: To, isIpv6: request.IPv6 }, 1);
+  const names = nameHops(asker, To, aim);
+  if (aim.probes.length === 0)
+    return { trace: failed(whyUnknown(asker, To, aim, await findNamesake(parts, source, To)), names) };
+  if (aim.hasNoFreePort) return { trace: failed(noFreePort(asker.name), names) };
+
+  const round = { ...sender, id: newId(parts.random), node: source.node, probes: aim.probes, size };
+  const judged = (await runRound(parts, round, aim, Verbose)).map((evidence) => ({
+    evidence,
+    trace: judge(evidence, Verbose),
+  }));
+  const failures = judged.filter(({ trace }) => !trace.Reachable);
+  const { trace, evidence } =
+    failures.find((one) => one.trace.Cause !== "not-seen") ?? failures[0] ?? (judged[0] as Traced); // a round has a probe
+  return {
+    evidence,
+    trace: {
+      ...trace,
+      Hops: [...names, ...trace.Hops],
+      AlsoFound: [...tally(aim, failures.length), ...trace.AlsoFound],
+    },
+  };
+}
+
+/** Lets the nodes watch, sends the probes, and returns the evidence about the first probe and about each that got no answer. */
+async function runRound(
+  parts: TraceParts,
+  round: Round,
+  aim: Aim,
+  isVerbose: boolean,
+): Promise<readonly Evidence[]> {
+  const { questions } = parts.node;
+  const ids = [...new Set([round.node, ...aim.nodes])];
+  const watching = await questions.collect(watchQuestion, round, { nodes: ids, silenceMs });
+  const nodes = watching.flatMap(({ node, failure }) => (failure === undefined ? node : []));
+  const report = (probes: number[], hasFailed: boolean) =>
+    questions.collect(reportQuestion, { id: round.id, probes, isVerbose, hasFailed }, { nodes, silenceMs });
+  const outcomes = await askSource(parts, round, probeQuestion, round, round.probes.length).catch(
+    async (error: unknown) => {
+      await report([], false); // ends the watches
+      throw error;
+    },
+  );
+  const unanswered = outcomes.flatMap(({ result }, probe) => (result === "answered" ? [] : probe));
+  const probes = [...new Set([...unanswered, 0])];
+  const reports = await report(probes, unanswered.length > 0);
+  const of = <Item>(answers: readonly NodeAnswer<Item>[], id: Id) => answers.find(({ node }) => node === id);
+  const seen = ids.map((id) => ({
+    name: questions.hostnameOf(id),
+    report: of(reports, id)?.items[0],
+    failure: of(watching, id)?.failure ?? of(reports, id)?.failure,
+  }));
+  return round.probes.flatMap(({ address }, probe) => {
+    const { protocol, port, container = "", size } = round;
+    const outcome = outcomes[probe];
+    return outcome && probes.includes(probe)
+      ? { protocol, address, port, probe, outcome, isLarge: size !== undefined, container, nodes: seen }
+      : [];
+  });
+}
+
+/** Returns `count` items of the source's node. Throws NODE_SILENT. */
+async function askSource<Body, Item>(
+  { node }: TraceParts,
+  source: Source,
+  question: Question<Body, Item>,
+  body: Body,
+  count: number,
+): Promise<readonly [Item, ...Item[]]> {
+  const [answer] = await node.questions.collect(question, body, {
+    nodes: [source.node],
+    silenceMs: 2 * silenceMs,
+  });
+  const [first, ...rest] = answer?.items ?? [];
+  if (first !== undefined && rest.length === count - 1) return [first, ...rest];
+  throw new WeftError(
+    "NODE_SILENT",
+    `cannot send a probe on ${node.questions.hostnameOf(source.node)}: ${answer?.failure ?? "its answer is not complete"}`,
+  );
+}
+
+function tally({ probes, service }: Aim, failures: number): readonly string[] {
+  if (probes.length === 1) return [];
+  const targets =
+    service === undefined
+      ? `the ${probes.length} addresses`
+      : `the ${service.tasks} tasks of service ${service.name}`;
+  return [`${probes.length} probes went to ${targets}, and ${failures === 0 ? "none" : failures} failed.`];
+}
+
+function failed({ cause, verdict, advice }: Failure, hops: readonly TraceHop[]): Trace {
+  return { Reachable: false, Cause: cause, Verdict: verdict, Advice: advice, Hops: [...hops], AlsoFound: [] };
+}
+
+function noFreePort(name: string): Failure {
+  return {
+    cause: "no-free-port",
+    verdict: `${name} has no free port for another connection to this target.`,
+    advice:
+      "Let its program close or reuse its connections, or widen its sysctl net.ipv4.ip_local_port_range.",
+  };
+}
+
+function lostRules(node: string): Failure {
+  return {
+    cause: "missing-mesh-rules",
+    verdict: `${node} has lost the rules that lead this port to the service's tasks.`,
+    advice: `Run \`weft drift --repair\` on ${node}, and stop the program that changes this.`,
+  };
+}

@@ -1,0 +1,198 @@
+import {
+  closedTableName,
+  encryptionTableName,
+  overlayTableName,
+  serviceTableName,
+  tableName,
+} from "../../../kernel/index.ts";
+import type { RuleMatch, Sighting } from "../evidence.ts";
+import { isOwnRule, ruleLine } from "./hops.ts";
+import {
+  type Failure,
+  linkOf,
+  nameAt,
+  ownerOf,
+  packetText,
+  repairOn,
+  type Scene,
+  type SeenPlace,
+  type Step,
+} from "./scene.ts";
+
+/** Returns the rule that has ended a packet's way after a sighting. */
+export function dropAfter({ rules }: Sighting): RuleMatch | undefined {
+  const last = rules.at(-1);
+  return last?.verdict === "drop" || last?.verdict === "queue" ? last : undefined;
+}
+
+/** Explains why a rule has dropped the packet of `step`. `there` is the probe's path. */
+export function whyDropped(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure {
+  if (!isOwnRule(rule)) return byFirewall(scene, step.place, step, rule);
+  const detail = `by weft: ${ruleLine(rule)}`;
+  const failure = byOwnRule(scene, there, step, rule);
+  return failure === undefined ? byFirewall(scene, step.place, step, rule) : { ...failure, detail };
+}
+
+/** Blames a rule that weft has not written. */
+export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rule: RuleMatch): Failure {
+  const [from, to] = [packet.source, packet.destination].map((address) => nameAt(scene, place, address));
+  const detail = `by ${isOwnRule(rule) ? "a user's rule" : "another firewall"}: ${ruleLine(rule)}`;
+  const where = `${place.container === "" ? "on" : "in"} ${place.name}`;
+  const culprit =
+    rule.handle === undefined
+      ? `the policy of ${rule.table} ${rule.chain}`
+      : `the rule "${rule.text}" of ${rule.table} ${rule.chain}`;
+  const list = `\`nft -a list chain ${rule.table} ${rule.chain}\` ${where} shows the chain.`;
+  const failure = (verdict: string, advice: string): Failure => ({
+    cause: "firewall",
+    verdict,
+    advice: `${advice} ${list}`,
+    detail,
+  });
+  if (rule.verdict === "queue")
+    return failure(
+      `${where}, ${culprit} hands ${packetText(packet)} to a program, which does not pass it on.`,
+      "Let that program accept it.",
+    );
+  if (packet.layer === "neighbour")
+    return failure(
+      `${where}, ${culprit} drops ARP or neighbour discovery, so nobody finds a MAC address.`,
+      "Let these packets pass.",
+    );
+  if (packet.layer === "inner")
+    return failure(
+      `${where}, ${culprit} drops ${packetText(packet)}.`,
+      "Remove the rule, or accept this traffic before it.",
+    );
+  const traffic = packet.layer === "esp" ? "ESP" : `UDP port ${packet.destinationPort}`;
+  const isLeaving = packet.hook === "output" || packet.hook === "postrouting";
+  return failure(
+    isLeaving
+      ? `${place.name} does not let ${traffic} out to ${to}: ${culprit} drops it.`
+      : `${place.name} does not accept ${traffic} from ${from}: ${culprit} drops it.`,
+    "Open it between all nodes.",
+  );
+}
+
+/** Returns undefined for a rule that a user has put into weft's table. */
+function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure | undefined {
+  const { place } = step;
+  const { chain } = rule;
+  const table = rule.table.slice(rule.table.indexOf(" ") + 1);
+  if (table === serviceTableName) return noTask(step);
+  if (table === encryptionTableName) return missingIpsec(scene, step);
+  if (
+    table === tableName &&
+    !["raw", "strangers", "related", "input", "forward", "to-others", "to-docker", "spoofed"].includes(chain)
+  )
+    return undefined;
+  const forged = foreignSource(scene, there);
+  if (forged !== undefined) return forged;
+  if (table === overlayTableName && chain === "receiving")
+    return {
+      cause: "unknown-peer",
+      verdict: `${place.name} takes no tunnel from ${step.source}, because it knows no node there that shares a network with it.`,
+      advice: `Run \`weft doctor\` on ${place.name}: it has to hear the other node by gossip, and no router may change the tunnel's addresses or ports.`,
+    };
+  if (table === overlayTableName && chain === "fragments" && linkOf(place, step.in)?.vni !== undefined)
+    return {
+      cause: "tunnel-down",
+      verdict: `On ${place.name}, the tunnel ${step.in} is no port of its bridge.`,
+      advice: repairOn(place),
+    };
+  if (table === closedTableName)
+    return closedNetwork(linkOf(place, linkOf(place, step.in)?.bridge ?? step.in)?.network);
+  const separated = step.hook === "forward" ? notForwarded(scene, there, step) : undefined;
+  return (
+    separated ?? {
+      cause: "isolated",
+      verdict: `On ${place.name}, weft's rule "${rule.text}" of ${rule.table} ${chain} drops ${packetText(step)}.`,
+      advice: "docs/internals/packet-path.md says what each of weft's chains keeps apart.",
+    }
+  );
+}
+
+function noTask({ place, destination }: Step): Failure {
+  const name =
+    (place.container === "" ? place.node.meshService : undefined) ??
+    ownerOf(place, destination)?.name ??
+    destination;
+  const isDrift = place.node.drift.some((one) => one.includes(`${serviceTableName} slots`));
+  if (isDrift)
+    return {
+      cause: "missing-vip",
+      verdict: `${place.name} has lost its list of the tasks of service ${name}.`,
+      advice: repairOn(place),
+    };
+  return {
+    cause: "no-task",
+    verdict: `Service ${name} has no task that takes connections, as far as ${place.node.name} knows.`,
+    advice: `\`weft service ps ${name}\` says why. If tasks run there, \`weft status\` says whether the nodes hear each other.`,
+  };
+}
+
+export function missingIpsec(scene: Scene, { place, source, destination, hook }: Step): Failure {
+  const peer = nameAt(scene, place, hook === "output" || hook === "postrouting" ? destination : source);
+  return {
+    cause: "missing-ipsec",
+    verdict: `The network is encrypted, and ${place.name} lacks the IPsec state or policy for ${peer}.`,
+    advice: repairOn(place),
+  };
+}
+
+/** Says so if the source has sent from an address that weft has not given it. */
+export function foreignSource({ source }: Scene, there: readonly Step[]): Failure | undefined {
+  const sent = there.findLast(({ place }) => place === source);
+  const endpoint = source?.endpoints.find(
+    ({ mac }) => mac !== undefined && mac === linkOf(source, sent?.out)?.mac,
+  );
+  if (sent === undefined || endpoint === undefined || endpoint.addresses.includes(sent.source))
+    return undefined;
+  return {
+    cause: "foreign-source",
+    verdict: `${sent.place.name} sends from ${sent.source}, but its address on network ${endpoint.network} is ${endpoint.addresses.join(" or ")}.`,
+    advice: `Remove the address, the route or the NAT rule in ${sent.place.name} that chooses ${sent.source}.`,
+  };
+}
+
+export function closedNetwork(network = ""): Failure {
+  return {
+    cause: "isolated",
+    verdict: `Network ${network} keeps its containers apart: it has the option enable_icc=false.`,
+    advice: "Connect both containers to a network without this option, or use a published port.",
+  };
+}
+
+function notForwarded(scene: Scene, there: readonly Step[], step: Step): Failure | undefined {
+  const { place, way, destination } = step;
+  const [from, to] = [step.in, step.out].map((name) => linkOf(place, name)?.network);
+  const entry = there.find(
+    (one, at) =>
+      one.place.container === "" &&
+      one.destination !== there[at - 1]?.destination &&
+      one.layer === "inner" &&
+      one.edge === "end",
+  )?.place;
+  if (way === "back" && entry?.node.meshService !== undefined && entry !== place)
+    return {
+      cause: "missing-mesh-rules",
+      verdict: `The probe came by the routing mesh of ${entry.name}, but the task answers by ${place.name}: it has lost its rules for the mesh.`,
+      advice: repairOn(place),
+    };
+  if (way === "back") return undefined;
+  const target = nameAt(scene, place, destination);
+  if (from !== undefined && from === to) return closedNetwork(from);
+  if (from !== undefined && to !== undefined)
+    return {
+      cause: "no-shared-network",
+      verdict: `The probe comes from network ${from}, and ${target} is on network ${to}. weft keeps networks apart.`,
+      advice: `Connect both to one network, as by \`weft network connect ${to} ${scene.container}\`, or publish the port.`,
+    };
+  if (to !== undefined)
+    return {
+      cause: "unpublished-port",
+      verdict: `${target} is on network ${to}, and other machines reach only its published ports.`,
+      advice: `Publish the port, and use the address of ${place.name}.`,
+    };
+  return undefined;
+}

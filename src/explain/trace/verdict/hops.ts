@@ -1,0 +1,126 @@
+import type { TraceHop } from "../../../api/index.ts";
+import { isOwnTable } from "../../../kernel/index.ts";
+import type { RuleMatch } from "../evidence.ts";
+import { hasArrived, isExit } from "./path.ts";
+import {
+  containerAt,
+  destinationText,
+  linkOf,
+  nameAt,
+  ownerOf,
+  type Scene,
+  type SeenPlace,
+  type Step,
+  sourceText,
+} from "./scene.ts";
+
+type Words = readonly [step: TraceHop["Step"], text: string];
+
+/** Returns the hops that a user wants to see of a path. With `isVerbose`, each has the rules that have matched before it. */
+export function hopsOf(scene: Scene, steps: readonly Step[], isVerbose: boolean): readonly TraceHop[] {
+  let rules: readonly string[] = [];
+  return steps.flatMap((step, at) => {
+    const hops = wordsFor(scene, step, steps.slice(0, at), steps.slice(at + 1)).map(([Step, Text], nth) => ({
+      ...placeOf(step),
+      ...{ Step, Text, Rules: nth === 0 ? [...rules] : [] },
+    }));
+    rules = [...(hops.length === 0 ? rules : []), ...(isVerbose ? step.rules.map(ruleLine) : [])];
+    return hops;
+  });
+}
+
+export function placeOf({ place, way }: Step): Pick<TraceHop, "Node" | "Place" | "Way"> {
+  return { Node: place.node.name, Place: place.name, Way: way };
+}
+
+/** Names a rule so that a user finds it: `ip filter INPUT, handle 12: udp dport 4789 drop`. */
+export function ruleLine({ table, chain, handle, text }: RuleMatch): string {
+  return `${table} ${chain}${handle === undefined ? "" : `, handle ${handle}`}: ${text}`;
+}
+
+/** Whether a rule is in one of weft's tables. */
+export function isOwnRule({ table }: RuleMatch): boolean {
+  return isOwnTable(table.slice(table.indexOf(" ") + 1));
+}
+
+function wordsFor(
+  scene: Scene,
+  step: Step,
+  before: readonly Step[],
+  after: readonly Step[],
+): readonly Words[] {
+  const { place, layer, level, hook, edge } = step;
+  const previous = before.at(-1);
+  const translations =
+    previous?.place === place && previous.layer === layer ? translationsOf(scene, previous, step) : [];
+  if (edge === "start" || step.isBridged) return translations;
+  if (layer === "tunnel") {
+    const [to, from] = [step.destination, step.source].map((address) => nameAt(scene, place, address));
+    if (isExit(step)) return [...translations, ["tunnel", `sent to ${to}, ${destinationText(step)}`]];
+    return hook === "input" ? [["tunnel", `received from ${from}`]] : translations;
+  }
+  const visit = before.slice(before.findLastIndex((one) => one.place !== place || one.layer !== layer) + 1);
+  const isForwarded = visit.some((one) => one.level === "ip" && one.hook === "forward" && !one.isBridged);
+  if (hasArrived(step))
+    return [...translations, ["arrived", `${sourceText(step)} -> ${destinationText(step)}`]];
+  if (level === "ip" && hook === "forward")
+    return [["route", `${portText(place, step.in)} -> ${portText(place, step.out)}`]];
+  if (level === "ip" && isExit(step) && !isForwarded)
+    return [
+      ...translations,
+      ["sent", `${sourceText(step)} -> ${destinationText(step)} by ${step.out}, ${step.length} bytes`],
+    ];
+  if (level !== "bridge" || !(isExit(step) || hook === "input")) return translations;
+  // A bridge that does not know a MAC address sends the frame to all its ports.
+  const isFlooded = (others: readonly Step[]) =>
+    others.some((one) => one.level === "bridge" && isExit(one) && one.place === place);
+  const rest = after.slice(
+    0,
+    after.findIndex(
+      (one) => one.place !== place || one.layer !== layer || (one.hook === "prerouting" && !one.isBridged),
+    ) >>> 0,
+  );
+  if (hook !== "input" && isFlooded(rest) && !rest.some((one) => one.hook === "input")) return [];
+  const entry = visit.findLast(
+    (one) => one.level === "bridge" && (one.hook === "prerouting" || one.hook === "output"),
+  );
+  const network = linkOf(place, linkOf(place, step.out ?? step.in)?.bridge)?.network;
+  const to = hook === "input" ? place.name : isFlooded(visit) ? "all its ports" : portText(place, step.out);
+  const from = entry?.hook === "prerouting" ? portText(place, entry.in) : place.name;
+  return [["bridge", `${network === undefined ? "" : `network ${network}: `}${from} -> ${to}`]];
+}
+
+/** Returns the changes of addresses between two steps in one place. An answer takes them back. */
+function translationsOf(scene: Scene, from: Step, to: Step): readonly Words[] {
+  const { place, way } = to;
+  const rule = from.rules.findLast((one) => !isOwnRule(one) && /nat|masq|redir/i.test(one.text));
+  const by = rule === undefined ? "" : `, by ${ruleLine(rule)}`;
+  const isVip = [from.destination, to.source].some((address) => ownerOf(place, address)?.kind === "service");
+  const isMesh = place.container === "" && place.node.meshService !== undefined && rule === undefined;
+  const balancer = isVip ? "VIP" : isMesh ? "mesh" : "NAT";
+  const words: Words[] = [];
+  if (destinationText(from) !== destinationText(to)) {
+    const owner = way === "there" ? ownerText(scene, place, to) : "";
+    words.push([
+      way === "there" ? balancer : "NAT",
+      `${destinationText(from)} -> ${destinationText(to)}${owner}${by}`,
+    ]);
+  }
+  if (sourceText(from) !== sourceText(to))
+    words.push([way === "there" ? "NAT" : balancer, `source ${sourceText(from)} -> ${sourceText(to)}${by}`]);
+  return words;
+}
+
+function ownerText(scene: Scene, place: SeenPlace, { destination }: Step): string {
+  const name = nameAt(scene, place, destination);
+  const node = ownerOf(place, destination)?.node;
+  return name === destination ? "" : `, ${name}${node === undefined || node === name ? "" : ` on ${node}`}`;
+}
+
+function portText(place: SeenPlace, name: string | undefined): string {
+  const link = linkOf(place, name);
+  if (link?.vni !== undefined) return "the tunnel";
+  return (
+    containerAt(place, name)?.name ?? (link?.network === undefined ? (name ?? "") : `network ${link.network}`)
+  );
+}

@@ -1,0 +1,122 @@
+import type { TraceHop } from "../../../api/index.ts";
+import type { Aim } from "../questions.ts";
+import type { Failure } from "./scene.ts";
+
+/** A container or a service that has the name which the source does not find. */
+export interface Namesake {
+  /** `container db on node2`, or `service db`. */
+  readonly text: string;
+  readonly networks: readonly { readonly name: string; readonly isReachable: boolean }[];
+}
+
+/** The source of a trace, as its verdict names it. */
+export interface Asker {
+  readonly name: string;
+  readonly node: string;
+  readonly isHost: boolean;
+  readonly isTask: boolean;
+}
+
+/** Returns the hop in which the source has looked up a name. An address has none. */
+export function nameHops({ name, node }: Asker, to: string, { lookup, service }: Aim): readonly TraceHop[] {
+  const { result, addresses, asked } = lookup;
+  const hop = { Node: node, Place: name, Way: "there", Rules: [] as string[] } as const;
+  if (result === "address") return [];
+  if (addresses.length === 0)
+    return [{ ...hop, Step: "lost", Text: `${to} has no address, by ${asked.join(", ") || "/etc/hosts"}` }];
+  const what = result === "node" ? "a node, " : service?.isVip ? "a service, " : "";
+  const by = result === "node" ? `; ${name} itself does not know this name` : `, by ${asked.join(", ")}`;
+  return [{ ...hop, Step: "name", Text: `${to} is ${what}${addresses.join(", ")}${by}` }];
+}
+
+/** Explains why a name has no address for the source. */
+export function whyUnknown(
+  asker: Asker,
+  to: string,
+  { lookup, networks }: Aim,
+  namesake: Namesake | undefined,
+): Failure {
+  const { result, asked, upstream } = lookup;
+  const { name, node } = asker;
+  if (result === "other family")
+    return {
+      cause: "unknown-name",
+      verdict: `${to} has no IPv6 address for ${name}.`,
+      advice: "Leave out -6, or create the network with --ipv6.",
+    };
+  if (upstream === undefined && result === "silent" && !(asker.isHost && namesake))
+    return asked.length === 0
+      ? {
+          cause: "dead-name-server",
+          verdict: `The /etc/resolv.conf of ${name} has no name server.`,
+          advice: "Add one.",
+        }
+      : {
+          cause: "dead-name-server",
+          verdict: `${name} gets no answer from its name server ${asked.join(" or ")}.`,
+          advice: `\`weft trace ${name} ${asked[0]?.includes(":") ? `[${asked[0]}]` : asked[0]}:53/udp\` says why.`,
+        };
+  if (namesake !== undefined) return notShared(asker, to, networks, namesake, upstream !== undefined);
+  if (result === "none" || upstream?.length === 0)
+    return {
+      cause: "unknown-name",
+      verdict: `No container or service is called ${to}, and the name servers of ${name} do not know it either.`,
+      advice: "Compare it with the names in `weft ps --all-nodes` and `weft service ls`.",
+    };
+  const [server = ""] = upstream ?? asked;
+  return {
+    cause: "dead-name-server",
+    verdict: upstream
+      ? `No container or service is called ${to}, and weft's resolver gets no answer about it from ${upstream.join(" or ")}.`
+      : `The name server ${asked.join(" or ")} fails to look up ${to}.`,
+    advice: `If it is a name of the outside, \`weft trace ${upstream ? node : name} ${server.includes(":") ? `[${server}]` : server}:53/udp\` says whether that server can be reached.`,
+  };
+}
+
+function notShared(
+  { name, node, isHost, isTask }: Asker,
+  to: string,
+  own: readonly string[],
+  { text, networks }: Namesake,
+  hasResolver: boolean,
+): Failure {
+  const cause = "no-shared-network";
+  const theirs = networks.map((network) => network.name);
+  if (isHost)
+    return {
+      cause,
+      verdict: `Only containers know the name of ${text}, and ${name} is a host.`,
+      advice: "Use a published port, or start from a container on its network.",
+    };
+  const shared = networks.find(
+    (network) =>
+      network.isReachable && own.includes(network.name) && !["bridge", "ingress"].includes(network.name),
+  );
+  if (shared !== undefined && !hasResolver)
+    return {
+      cause: "unknown-name",
+      verdict: `${name} shares network ${shared.name} with ${text}, but does not ask weft's resolver.`,
+      advice: "Its /etc/resolv.conf has to name 127.0.0.11. Give it other servers by --dns.",
+    };
+  if (shared !== undefined)
+    return {
+      cause: "unknown-name",
+      verdict: `${name} shares network ${shared.name} with ${text}, but ${node} knows no address of ${to} there.`,
+      advice: "See whether it runs and is healthy. `weft status` says whether the nodes hear each other.",
+    };
+  const list = (names: readonly string[]) =>
+    names.length === 0 ? "no network" : `network ${names.join(", ")}`;
+  const open = networks.find(
+    (network) => network.isReachable && !["bridge", "ingress"].includes(network.name),
+  )?.name;
+  const connect = isTask
+    ? `weft service update --network-add ${open} ${name.split(".")[0]}`
+    : `weft network connect ${open} ${name}`;
+  return {
+    cause,
+    verdict: `${name} is on ${list(own)}, and ${text} is on ${list(theirs)}. They share no network with names.`,
+    advice: open
+      ? `Connect them, as by \`${connect}\`.`
+      : "Create a network with `weft network create -d overlay NAME`, or on one host without -d, and connect both to it.",
+  };
+}

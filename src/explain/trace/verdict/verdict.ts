@@ -1,0 +1,254 @@
+import type { Trace, TraceHop } from "../../../api/index.ts";
+import { listenerFor, whyNotListening } from "../../../containers/index.ts";
+import { formatSocketAddress } from "../../../ports/index.ts";
+import { dropAfter, foreignSource } from "./drops.ts";
+import { hopsOf, placeOf, ruleLine } from "./hops.ts";
+import { missingAddress } from "./lost-frame.ts";
+import { hasArrived, isExit, pathOf } from "./path.ts";
+import {
+  destinationText,
+  type Evidence,
+  type Failure,
+  holderOf,
+  routeOf,
+  type Scene,
+  type Step,
+  sceneOf,
+  sourceText,
+} from "./scene.ts";
+import { noRoute, positionText, whyStopped, wrongChecksum } from "./stops.ts";
+
+/** How many differences from weft's plan a trace names for each node. */
+const mostDrift = 3;
+
+/** Turns what the nodes have seen of a probe into its hops and one verdict. It needs nothing but its arguments. */
+export function judge(evidence: Evidence, isVerbose: boolean): Trace {
+  const scene = sceneOf(evidence);
+  const [there, back] = [pathOf(scene, "there"), pathOf(scene, "back")];
+  const isAnswered = scene.outcome.result === "answered" || scene.outcome.result === "closed";
+  const stop = isAnswered ? undefined : stopOf(scene, there, back);
+  const Hops = [...hopsOf(scene, there, isVerbose), ...listenerHop(there.at(-1))];
+  if (stop === undefined || stop.last?.way === "back") Hops.push(...hopsOf(scene, back, isVerbose));
+  if (stop === undefined)
+    return { Reachable: true, ...success(scene, there.at(-1)), Hops, AlsoFound: [...unseenNodes(scene, "")] };
+  const { cause, verdict, advice } = stop.failure;
+  return {
+    Reachable: false,
+    Cause: cause,
+    Verdict: asSentence(verdict),
+    Advice: advice,
+    Hops: [...Hops, lastHop(scene, stop, isVerbose)],
+    AlsoFound: [
+      ...laterFaults(scene, there),
+      ...driftOf(scene, stop.failure),
+      ...unseenNodes(scene, verdict),
+    ],
+  };
+}
+
+/** Returns the host at which a probe has ended in one of weft's proxies, and where that proxy connects to. */
+export function proxyReached(evidence: Evidence) {
+  const last = pathOf(sceneOf(evidence), "there").at(-1);
+  const target =
+    last && hasArrived(last) && last.place.container === "" ? last.place.node.proxyTarget : undefined;
+  return last && target && listenerOf(last) && { node: last.place.node.name, ...target };
+}
+
+/** Where a probe or its answer has ended, and why. */
+interface Stop {
+  readonly last: Step | undefined;
+  readonly failure: Failure;
+}
+
+/** Returns undefined for a datagram that a server has got and not answered, because many do not. */
+function stopOf(scene: Scene, there: readonly Step[], back: readonly Step[]): Stop | undefined {
+  const [arrival, answer] = [there.at(-1), back.at(-1)];
+  if (arrival === undefined) return { last: undefined, failure: neverSent(scene) };
+  const isAnswerLost = answer !== undefined && !hasArrived(answer);
+  // An answer proves that the probe has got through the places that were not watched.
+  const hasPassed =
+    hasArrived(arrival) || (isAnswerLost && isExit(arrival) && dropAfter(arrival) === undefined);
+  if (!hasPassed) return { last: arrival, failure: whyStopped(scene, there, there, arrival) };
+  const deaf = hasArrived(arrival) ? notListening(arrival) : undefined;
+  if (deaf !== undefined) return { last: arrival, failure: deaf };
+  if (isAnswerLost)
+    return { last: answer, failure: foreignSource(scene, there) ?? whyStopped(scene, there, back, answer) };
+  if (answer !== undefined && scene.outcome.result === "silent")
+    return { last: answer, failure: notTaken(there, answer) };
+  const failure = notAnswered(scene, arrival);
+  return failure && { last: arrival, failure };
+}
+
+function neverSent(scene: Scene): Failure {
+  const { source, address, outcome, nodes, container } = scene;
+  const reason = nodes[0]?.failure ?? source?.failure;
+  if (source === undefined || reason !== undefined)
+    return {
+      cause: "not-seen",
+      verdict: `The probe got no answer, and ${container || nodes[0]?.name} could not be watched: ${reason}.`,
+      advice: "Try again.",
+    };
+  const lost = source.endpoints
+    .flatMap(({ addresses }) => addresses)
+    .find(
+      (own) =>
+        own.includes(":") === address.includes(":") &&
+        !source.links.some(({ addresses }) => addresses.includes(own)),
+    );
+  const failure = noRoute(scene, { place: source }, address);
+  if (lost !== undefined && failure.cause !== "link-down") return missingAddress(source, lost);
+  if (routeOf(source, address) === undefined || outcome.errno === "EADDRNOTAVAIL") return failure;
+  return {
+    cause: "not-seen",
+    verdict: `The probe has reached no hook of ${source.name}${outcome.errno === undefined ? "" : `: the kernel says ${outcome.errno}`}.`,
+    advice: "Look there for IPsec policies and rules of the routing, by `ip xfrm policy` and `ip rule`.",
+  };
+}
+
+function listenerOf({ place, destination, destinationPort = 0 }: Step) {
+  return listenerFor(place.listeners ?? [], destination, destinationPort);
+}
+
+function notListening(arrival: Step): Failure | undefined {
+  const { place, destination, destinationPort } = arrival;
+  const why =
+    place.listeners &&
+    destinationPort !== undefined &&
+    whyNotListening(place.listeners, destination, destinationPort);
+  if (!why) return undefined;
+  const isOtherAddress = why.includes(" only");
+  const onHost = `Publish the port, or start a server on ${place.name}. ${place.name} has no port ${destinationPort} of a container or a service.`;
+  return {
+    cause: "no-listener",
+    verdict: `${place.name} ${why}.`,
+    advice: isOtherAddress
+      ? `Let the server listen on all addresses: ${destination.includes(":") ? "::" : "0.0.0.0"}.`
+      : place.container === ""
+        ? onHost
+        : "Use the port on which its server listens, or see why the server does not run.",
+    detail: `nobody listens on ${destinationText(arrival)}`,
+  };
+}
+
+function notAnswered(scene: Scene, arrival: Step): Failure | undefined {
+  const { place, source } = arrival;
+  const { result, errno } = scene.outcome;
+  if (
+    result === "silent" &&
+    (listenerOf(arrival)?.isFull || (scene.protocol === "udp" && place.counters.includes("receive buffer")))
+  )
+    return {
+      cause: "full-queue",
+      verdict: `The server in ${place.name} does not take what comes to ${destinationText(arrival)}, so its queue is full.`,
+      advice: "It hangs, or it is overloaded. Look at its log.",
+      detail: "the listener's queue is full",
+    };
+  if (routeOf(place, source) === undefined) {
+    const failure = noRoute(scene, arrival, source);
+    return { ...failure, verdict: `The probe arrives, but ${failure.verdict}`, detail: "no route back" };
+  }
+  if (errno === "ECONNREFUSED")
+    return {
+      cause: "refused",
+      verdict: `${place.name} refuses the probe to ${destinationText(arrival)}.`,
+      advice: "See whether its server listens there, and on all interfaces.",
+    };
+  const garbled = wrongChecksum(arrival);
+  if (garbled !== undefined || (scene.protocol === "udp" && result === "silent")) return garbled;
+  return {
+    cause: "not-seen",
+    verdict: `The probe arrives in ${place.name}, which sends no answer.`,
+    advice:
+      scene.protocol === "icmp"
+        ? "It may ignore pings, by a sysctl. Try a port."
+        : "Look there for filters on the socket, IPsec policies, and rules of the routing.",
+  };
+}
+
+function notTaken(there: readonly Step[], answer: Step): Failure {
+  const [sent = answer] = there;
+  if (sourceText(answer) === destinationText(sent))
+    return (
+      wrongChecksum(answer) ?? {
+        cause: "not-seen",
+        verdict: `The answer arrives in ${answer.place.name}, whose kernel does not take it.`,
+        advice: "Try again.",
+      }
+    );
+  return {
+    cause: "foreign-source",
+    verdict: `The answer comes from ${sourceText(answer)}, but the probe went to ${destinationText(sent)}. So ${answer.place.name} ignores it.`,
+    advice:
+      "The server has to answer from the address that was asked, and the answer has to pass the same NAT as the probe.",
+  };
+}
+
+function success(scene: Scene, last: Step | undefined): Pick<Trace, "Verdict" | "Advice"> {
+  const { container, nodes, address, port, protocol, outcome, isLarge } = scene;
+  const target =
+    port === undefined ? `${address}, by ping` : `${formatSocketAddress(address, port)}/${protocol}`;
+  const name = last && hasArrived(last) ? `${last.place.name} at ` : "";
+  const reaches = `${container || nodes[0]?.name} reaches ${name}${target}${isLarge && last ? `, also with ${last.length} bytes` : ""}.`;
+  if (outcome.result === "closed")
+    return {
+      Verdict: `${reaches} The server has closed the connection at once.`,
+      Advice: "A proxy does so if it does not reach its own server.",
+    };
+  if (outcome.result === "answered") return { Verdict: reaches, Advice: "" };
+  return {
+    Verdict: `${reaches} The server has not answered, as many UDP servers do not, so the way back was not seen.`,
+    Advice: "",
+  };
+}
+
+function listenerHop(last: Step | undefined): readonly TraceHop[] {
+  const listener = last && hasArrived(last) ? listenerOf(last) : undefined;
+  if (last === undefined || listener === undefined) return [];
+  return [
+    {
+      ...placeOf(last),
+      Step: "listener",
+      Text: formatSocketAddress(listener.address, listener.port),
+      Rules: [],
+    },
+  ];
+}
+
+function lastHop({ nodes, container }: Scene, { last, failure }: Stop, isVerbose: boolean): TraceHop {
+  const Node = nodes[0]?.name ?? "";
+  const Step = last && dropAfter(last) ? "dropped" : failure.cause === "not-seen" ? "not seen" : "lost";
+  if (last === undefined)
+    return { Node, Place: container || Node, Way: "there", Step, Text: "before it was sent", Rules: [] };
+  const Text = failure.detail ?? (hasArrived(last) ? "after it has arrived" : positionText(last));
+  return { ...placeOf(last), Step, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
+}
+
+/** Returns what would stop the probe next, at its target. */
+function laterFaults(scene: Scene, there: readonly Step[]): readonly string[] {
+  const last = there.findLast(({ layer }) => layer === "inner");
+  const target = last && !hasArrived(last) ? holderOf(scene, last.place, last.destination) : undefined;
+  if (last === undefined || target === undefined || target.container === "") return [];
+  return notListening({ ...last, place: target })?.verdict.split("\n") ?? [];
+}
+
+function driftOf({ places }: Scene, { advice }: Failure): readonly string[] {
+  return [...new Set(places.map(({ node }) => node))]
+    .filter(({ drift, name }) => drift.length > 0 && !advice.includes(`--repair\` on ${name}`))
+    .map(({ name, drift }) => {
+      const more = drift.length > mostDrift ? ", and more" : "";
+      return `${name} differs from weft's plan: ${drift.slice(0, mostDrift).join("; ")}${more}. \`weft drift\` there lists it.`;
+    });
+}
+
+function unseenNodes({ nodes }: Scene, verdict: string): readonly string[] {
+  return nodes.flatMap(({ name, failure }) =>
+    failure === undefined || verdict.includes(failure) ? [] : `${name} was not seen: ${failure}.`,
+  );
+}
+
+/** A verdict may begin with a name, which has to stay as it is. */
+function asSentence(text: string): string {
+  return text
+    .replace(/^(the|on|in) /, (word) => word.charAt(0).toUpperCase() + word.slice(1))
+    .replace(/, but The /, ", but the ");
+}

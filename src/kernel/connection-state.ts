@@ -1,0 +1,37 @@
+import { errnoName } from "./kernel-error.ts";
+import * as sys from "./syscalls.ts";
+
+/** TCP_INFO, and the places in struct tcp_info (include/uapi/linux/tcp.h). */
+const tcpInfo = {
+  option: 11,
+  bytes: 32,
+  state: 0,
+  segmentBytes: 16,
+  unacknowledged: 24,
+  synSent: 2,
+} as const;
+
+/**
+ * Returns how far a TCP socket is that has begun to connect: `pending`, `connected`, `closed` if the server has accepted it and has
+ * reset it since, or the name of an errno. The kernel tells an error only once. Throws KernelError.
+ */
+export function connectionState(fd: number): "pending" | "connected" | "closed" | `E${string}` {
+  if (infoOf(fd)[tcpInfo.state] === tcpInfo.synSent) return "pending";
+  const errno = sys.getsockoptNumber(fd, sys.SOL_SOCKET, sys.SO_ERROR);
+  if (errno === 0) return "connected";
+  const name = errnoName(errno);
+  return name === "ECONNRESET" || name === "EPIPE" ? "closed" : `E${name.slice(1)}`;
+}
+
+/** Returns the most bytes in one segment of a connection, and how many segments wait for their acknowledgement. Throws KernelError. */
+export function segmentsOf(fd: number): { readonly mostBytes: number; readonly unacknowledged: number } {
+  const info = infoOf(fd);
+  return {
+    mostBytes: info.readUInt32LE(tcpInfo.segmentBytes),
+    unacknowledged: info.readUInt32LE(tcpInfo.unacknowledged),
+  };
+}
+
+function infoOf(fd: number): Buffer {
+  return sys.getsockopt(fd, sys.IPPROTO_TCP, tcpInfo.option, tcpInfo.bytes);
+}

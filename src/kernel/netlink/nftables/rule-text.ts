@@ -1,0 +1,206 @@
+// Describes a rule of another program in about the words of nft, so that a user finds it in `nft list ruleset` or `iptables -S`.
+
+import { attribute, attributes } from "../attributes.ts";
+import { bytes, readU16, text } from "../wire.ts";
+import type { Register } from "./codecs.ts";
+import type { SetElement } from "./element.ts";
+import type { Expression, UnknownExpression } from "./expressions/expression.ts";
+import type { PayloadLoad } from "./expressions/payload.ts";
+import { decodeField, type FieldType, fieldDatatype } from "./fields.ts";
+import type { KeyPart } from "./interval.ts";
+import type { Rule } from "./rule.ts";
+import { ctTypes, headerFields, metaTypes } from "./rules/field-types.ts";
+
+/** What a register holds. */
+interface Loaded {
+  readonly name: string;
+  readonly type: FieldType;
+  /** The bits that count. */
+  readonly mask?: Buffer;
+}
+
+/** Returns the elements of a set that has no name of its own. */
+export type ElementsOf = (set: string) => readonly SetElement[];
+
+/** Returns a rule as text. A part that this function does not know appears by its name, in angle brackets. */
+export function ruleText(
+  { expressions, comment }: Pick<Rule, "expressions" | "comment">,
+  elementsOf: ElementsOf,
+): string {
+  const registers = new Map<Register, Loaded>();
+  const words = expressions.flatMap((expression) => {
+    const loaded = load(expression, registers);
+    if (loaded === undefined) return wordsOf(expression, registers, elementsOf);
+    // A load into the next registers adds a field to a key.
+    if (loaded.into === 0) registers.clear();
+    registers.set(loaded.into, loaded);
+    return [];
+  });
+  // A match of a header names its protocol once, as nft does.
+  const all = words
+    .join(" ")
+    .replace(/(?:meta l4proto|ip protocol|ip6 nexthdr) (tcp|udp|sctp) (.*?)th (?=[sd]port)/, "$2$1 ");
+  return comment === undefined ? all : `${all} comment ${JSON.stringify(comment)}`;
+}
+
+function load(
+  expression: Expression,
+  registers: ReadonlyMap<Register, Loaded>,
+): (Loaded & { readonly into: Register }) | undefined {
+  const { kind } = expression;
+  if (kind === "payload") return { ...headerField(expression), into: expression.into };
+  if (kind === "meta") {
+    const { key, into } = expression;
+    return { name: /^[io]if/.test(key) ? key : `meta ${key}`, type: metaTypes[key], into };
+  }
+  if (kind === "ct")
+    return { name: `ct ${expression.key}`, type: ctTypes[expression.key], into: expression.into };
+  if (kind === "immediate") {
+    const value = Buffer.from(expression.value, "hex");
+    const type = ({ 2: "inet_service", 4: "ipv4_addr", 16: "ipv6_addr" } as const)[value.length] ?? {
+      raw: value.length,
+    };
+    return { name: valueText(type, value), type, into: expression.into };
+  }
+  if (kind === "mask" || kind === "byteorder") {
+    const source = registers.get(expression.from) ?? unknownValue;
+    const type = kind === "byteorder" ? { integer: 8 * Math.min(4, expression.length) } : source.type;
+    const mask = kind === "mask" && { mask: Buffer.from(expression.mask, "hex") };
+    return { ...source, type, ...mask, into: expression.into };
+  }
+  if (kind === "lookup" || !("into" in expression)) return undefined;
+  return { ...unknownValue, name: `<${kind}>`, into: expression.into };
+}
+
+const unknownValue: Loaded = { name: "<value>", type: { integer: 32, order: "host" } };
+
+/** A rule loads only the first bytes of an address if it compares a subnet. */
+function headerField({ base, offset, length }: PayloadLoad): Loaded {
+  const fits = Object.entries(headerFields).filter(
+    ([, field]) => field.base === base && field.offset === offset,
+  );
+  const [name, field] =
+    fits.find(([, one]) => one.length === length) ??
+    fits.find(([, one]) => one.length > length && isAddress(one.type)) ??
+    [];
+  if (name !== undefined && field !== undefined) return { name, type: field.type };
+  const header = { link: "ll", network: "nh", transport: "th", inner: "ih", tunnel: "tun" }[base];
+  return { name: `@${header},${offset * 8},${length * 8}`, type: { raw: length } };
+}
+
+function wordsOf(
+  expression: Expression,
+  registers: ReadonlyMap<Register, Loaded>,
+  elementsOf: ElementsOf,
+): readonly string[] {
+  const at = (register: Register) => registers.get(register) ?? unknownValue;
+  switch (expression.kind) {
+    case "cmp":
+      return [comparison(at(expression.from), expression.op, Buffer.from(expression.value, "hex"))];
+    case "range": {
+      const { name, type } = at(expression.from);
+      const ends = [expression.low, expression.high].map((end) => valueText(type, Buffer.from(end, "hex")));
+      return [name, ...(expression.op === "!=" ? ["!="] : []), ends.join("-")];
+    }
+    case "lookup": {
+      const key = Array.from(registers.values(), ({ name }) => name).join(" . ");
+      const how = expression.into === "verdict" ? ["vmap"] : expression.inverted ? ["!="] : [];
+      const isNamed = !expression.set.startsWith("__");
+      return [key, ...how, isNamed ? `@${expression.set}` : setText(elementsOf(expression.set))];
+    }
+    case "verdict":
+      return [Object.values(expression.verdict).join(" ")];
+    case "nat": {
+      const target = [expression.address, expression.port].map((one) =>
+        one === undefined ? "" : at(one).name,
+      );
+      return [`${expression.type} to ${target.join(":").replace(/:$/, "")}`];
+    }
+    case "meta-set":
+    case "ct-set":
+      return [`${expression.kind.replace("-set", "")} ${expression.key} set …`];
+    case "counter":
+      return [];
+    case "unknown":
+      return [iptablesText(expression)];
+    case "reject":
+    case "masquerade":
+    case "limit":
+    case "log":
+      return [expression.kind];
+    default:
+      return [`<${expression.kind}>`];
+  }
+}
+
+function comparison({ name, type, mask }: Loaded, op: string, value: Buffer): string {
+  const shown = op === "==" ? "" : `${op} `;
+  const { size, bits } = fieldDatatype(type);
+  if (isAddress(type)) {
+    const ones = (mask ?? Buffer.alloc(value.length, 0xff)).reduce(
+      (sum, byte) => sum + Math.clz32(~(byte << 24)),
+      0,
+    );
+    const address = valueText(type, Buffer.concat([value], size));
+    return `${name} ${shown}${address}${ones < 8 * size ? `/${ones}` : ""}`;
+  }
+  if (mask === undefined) return `${name} ${shown}${valueText(type, value)}`;
+  if (bits !== undefined && op === "!=" && value.every((byte) => byte === 0))
+    return `${name} ${valueText(type, mask)}`;
+  return `${name} & ${valueText(type, mask)} ${op} ${valueText(type, value)}`;
+}
+
+function valueText(type: FieldType, value: Buffer): string {
+  if (type === "ifname") return JSON.stringify(value.includes(0) ? text.read(value) : `${value}*`);
+  const { size, bits } = fieldDatatype(type);
+  if (value.length !== size || (typeof type === "object" && "raw" in type))
+    return `0x${value.toString("hex")}`;
+  const decoded = decodeField(type, value);
+  if (bits === undefined || typeof decoded === "string") return String(decoded);
+  return (
+    Object.keys(bits)
+      .filter((bit) => (decoded & (bits[bit] ?? 0)) !== 0)
+      .join(",") || "0"
+  );
+}
+
+function isAddress(type: FieldType): boolean {
+  return type === "ipv4_addr" || type === "ipv6_addr";
+}
+
+/** How many elements of a set the text shows. */
+const mostElements = 8;
+
+function setText(elements: readonly SetElement[]): string {
+  const partText = (part: KeyPart) => (typeof part === "object" ? `${part.from}-${part.to}` : String(part));
+  const keys = elements.map(({ key }) => (key === "*" ? key : key.map(partText).join(" . ")));
+  const shown = keys.sort((a, b) => a.localeCompare(b, "en", { numeric: true })).slice(0, mostElements);
+  return `{ ${[...shown, ...(keys.length === 0 || keys.length > mostElements ? ["…"] : [])].join(", ")} }`;
+}
+
+/** NFTA_MATCH_* and NFTA_TARGET_* of include/uapi/linux/netfilter/nf_tables_compat.h. */
+const extensionAttributes = attributes({ name: attribute(1, text), info: attribute(3, bytes) });
+
+/** iptables-nft keeps some parts of a rule in the structs of iptables: xt_tcp and xt_udp, xt_multiport_v1, and xt_comment_info. */
+function iptablesText({ name: kind, bytes: hex = "" }: UnknownExpression): string {
+  if (kind !== "match" && kind !== "target") return `<${kind}>`;
+  const { name = "", info = [] } = extensionAttributes.read(Buffer.from(hex, "hex"));
+  const data = Buffer.from(info);
+  if (kind === "target") return name;
+  if (name === "comment") return `comment ${JSON.stringify(text.read(data))}`;
+  if (name === "multiport") {
+    const ports = Array.from({ length: data[1] ?? 0 }, (_, at) => {
+      const isRange = data[32 + at] === 1;
+      return `${readU16(data, 2 + 2 * at)}${isRange ? "-" : ", "}`;
+    });
+    return `th ${data[0] === 0 ? "sport" : "dport"} ${data[47] === 1 ? "!= " : ""}{ ${ports.join("").slice(0, -2)} }`;
+  }
+  if (name !== "tcp" && name !== "udp") return `<${name}>`;
+  const inverted = data[name === "tcp" ? 11 : 8] ?? 0;
+  const ports = ["sport", "dport"].flatMap((field, at) => {
+    const [low, high] = [readU16(data, 4 * at), readU16(data, 4 * at + 2)];
+    if (low === 0 && high === 65_535) return [];
+    return `th ${field} ${inverted & (1 << at) ? "!= " : ""}${low}${low === high ? "" : `-${high}`}`;
+  });
+  return [...ports, ...(name === "tcp" && data[9] !== 0 ? ["<tcp flags>"] : [])].join(" ");
+}

@@ -1,0 +1,139 @@
+import { type BpfInstruction, bpf, encodeBpf } from "./bpf.ts";
+import { isKernelError } from "./kernel-error.ts";
+import { AF_PACKET, linkLayerAddress, SOL_PACKET } from "./neighbours/packet-socket.ts";
+import { inNetnsAt } from "./netns.ts";
+import * as sys from "./syscalls.ts";
+
+/** The most bytes that are kept of a packet. The kernel joins packets, so they can be larger than any MTU. */
+export const snapLength = 262_144;
+
+/** A packet without its link's header. */
+export interface CapturedPacket {
+  /** µs since 1970. */
+  readonly time: number;
+  /** The struct sockaddr_ll of packet(7): the protocol, the kind of link, the direction, and the sender's MAC address. */
+  readonly from: Buffer;
+  readonly data: Buffer;
+  /** Its length before it was cut, in bytes. */
+  readonly length: number;
+}
+
+const ETH_P_ALL = 3;
+const SO_TIMESTAMP = 29;
+const PACKET_STATISTICS = 6;
+/** The kernel keeps so many bytes for a reader that is behind. */
+const bufferBytes = 16 * 1024 * 1024;
+/** Where struct msghdr and what it points to lie in one piece of memory, for 64-bit Linux. */
+const at = { nameLength: 8, controlLength: 40, iovec: 56, name: 72, control: 96, data: 128 } as const;
+
+/** Receives the packets of all links in a network namespace. It keeps the namespace alive until it is closed. */
+export class PacketCapture {
+  readonly #fd: number;
+  readonly #memory = sys.fixedMemory(at.data + snapLength);
+
+  /** With `ports`, only TCP, UDP and SCTP from or to one of them. Throws KernelError. */
+  constructor(netns: string, ports: readonly number[]) {
+    // Without a protocol, the socket gets nothing until it has its filter.
+    this.#fd = inNetnsAt(netns, () => sys.socket(AF_PACKET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0));
+    try {
+      if (ports.length > 0) sys.attachFilter(this.#fd, encodeBpf(portFilter(ports)));
+      sys.setsockopt(this.#fd, sys.SOL_SOCKET, sys.SO_RCVBUFFORCE, bufferBytes);
+      sys.setsockopt(this.#fd, sys.SOL_SOCKET, SO_TIMESTAMP, 1);
+      sys.bind(this.#fd, linkLayerAddress(0, ETH_P_ALL), "all links");
+    } catch (error) {
+      sys.close(this.#fd);
+      throw error;
+    }
+    const { bytes, address } = this.#memory;
+    for (const [field, value] of [
+      [0, at.name],
+      [16, at.iovec],
+      [32, at.control],
+      [at.iovec, at.data],
+    ] as const)
+      bytes.writeBigUInt64LE(address + BigInt(value), field);
+    bytes.writeBigUInt64LE(1n, 24); // msg_iovlen
+    bytes.writeBigUInt64LE(BigInt(snapLength), at.iovec + 8);
+  }
+
+  /** Returns the next packet, or undefined if none waits. Its buffers are valid until the next call. Throws KernelError. */
+  next(): CapturedPacket | undefined {
+    const { bytes } = this.#memory;
+    bytes.writeUInt32LE(at.control - at.name, at.nameLength);
+    bytes.writeBigUInt64LE(BigInt(at.data - at.control), at.controlLength);
+    let length: number | undefined;
+    try {
+      length = sys.recvmsgNow(this.#fd, bytes, sys.MSG_TRUNC);
+    } catch (error) {
+      if (!isKernelError(error, "ENETDOWN")) throw error; // other links go on
+    }
+    if (length === undefined) return undefined;
+    // The control message has a header of 16 bytes, and then a struct timeval.
+    const time =
+      Number(bytes.readBigInt64LE(at.control + 16)) * 1e6 + Number(bytes.readBigInt64LE(at.control + 24));
+    return {
+      time,
+      from: bytes.subarray(at.name, at.control),
+      data: bytes.subarray(at.data, at.data + Math.min(length, snapLength)),
+      length,
+    };
+  }
+
+  /** Returns how many packets the kernel has dropped since the last call, because the reader was behind. Throws KernelError. */
+  drops(): number {
+    return sys.getsockopt(this.#fd, SOL_PACKET, PACKET_STATISTICS, 8).readUInt32LE(4);
+  }
+
+  close(): Promise<void> {
+    return sys.closeSlowly(this.#fd);
+  }
+}
+
+/** More opcodes of classic BPF. They load 16 bits, load the index register, and test bits. */
+const more = {
+  loadHalf: 0x28,
+  loadHalfAfterIndex: 0x48,
+  setIndex: 0x01,
+  indexFromIpv4: 0xb1,
+  jumpIfSet: 0x45,
+} as const;
+/** SKF_AD_OFF + SKF_AD_PROTOCOL: the packet's EtherType. */
+const etherType = 0xffff_f000;
+
+/** Returns a filter for packets that begin with their IP header. A jump counts the instructions that it skips. */
+function portFilter(ports: readonly number[]): readonly BpfInstruction[] {
+  const [accept, refuse] = [
+    [bpf.return, 0, 0, snapLength],
+    [bpf.return, 0, 0, 0],
+  ] as const;
+  const isOneOf = (values: readonly number[], then: BpfInstruction) =>
+    values.flatMap((value): BpfInstruction[] => [[bpf.jumpIfEqual, 0, 1, value], then]);
+  const hasPort = (protocolAt: number, findHeader: BpfInstruction): BpfInstruction[] => [
+    [bpf.loadByte, 0, 0, protocolAt],
+    [bpf.jumpIfEqual, 3, 0, 6],
+    [bpf.jumpIfEqual, 2, 0, 17],
+    [bpf.jumpIfEqual, 1, 0, 132],
+    refuse,
+    findHeader,
+    ...[0, 2].flatMap((offset): BpfInstruction[] => [
+      [more.loadHalfAfterIndex, 0, 0, offset],
+      ...isOneOf(ports, accept),
+    ]),
+    refuse,
+  ];
+  // Only the first fragment has ports.
+  const ipv4: BpfInstruction[] = [
+    [more.loadHalf, 0, 0, 6],
+    [more.jumpIfSet, 0, 1, 0x1fff],
+    refuse,
+    ...hasPort(9, [more.indexFromIpv4, 0, 0, 0]),
+  ];
+  return [
+    [bpf.loadWord, 0, 0, etherType],
+    [bpf.jumpIfEqual, 0, ipv4.length, 0x0800],
+    ...ipv4,
+    [bpf.jumpIfEqual, 1, 0, 0x86dd],
+    refuse,
+    ...hasPort(6, [more.setIndex, 0, 0, 40]),
+  ];
+}

@@ -1,0 +1,57 @@
+import { setMaxListeners } from "node:events";
+import type { Answerer, NodeRecords } from "../../cluster/index.ts";
+import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
+import { type LogLine, type LogRequest, longestLine } from "../protocol.ts";
+import { type TaskRecord, taskTable } from "../records.ts";
+import { type Executors, executorFor } from "./executor.ts";
+
+/** The parts of a daemon that {@link taskLogs} uses. */
+export interface TaskLogsParts {
+  readonly records: Pick<NodeRecords, "all" | "changes">;
+  readonly executors: Executors;
+  readonly clock: Clock;
+}
+
+/** Answers `weft service logs` with the output of this host's tasks. A reader that follows gets that of later tasks too. */
+export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
+  const { records } = parts;
+  return async (request, signal, send) => {
+    setMaxListeners(0, signal);
+    const sending = new Map<string, Promise<void>>();
+    const sendOutput = async (task: TaskRecord) => {
+      for await (const line of linesOf(parts, request, task, signal)) await send(line);
+    };
+    const beginNewTasks = () => {
+      for (const task of records.all(taskTable).values()) {
+        const isEarly = request.follow && (task.state === "assigned" || task.state === "preparing");
+        if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
+        sending.set(
+          task.id,
+          sendOutput(task).catch(() => {}), // the reader or its manager is gone
+        );
+      }
+    };
+    beginNewTasks();
+    if (request.follow)
+      await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(beginNewTasks));
+    await Promise.all(sending.values());
+    return [];
+  };
+}
+
+async function* linesOf(
+  { executors, clock }: TaskLogsParts,
+  request: LogRequest,
+  task: TaskRecord,
+  signal: AbortSignal,
+): AsyncIterable<LogLine> {
+  try {
+    const container = await executorFor(executors, task).find(task.id);
+    for await (const line of container?.output(request, signal) ?? [])
+      for (let at = 0; at === 0 || at < line.Text.length; at += longestLine)
+        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + longestLine) };
+  } catch (error) {
+    const Time = new Date(clock.now()).toISOString();
+    yield { Task: task.id, Time, Stream: "stderr", Text: `weft: output is missing: ${messageOf(error)}` };
+  }
+}

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { clusterFindings } from "../../src/cli/commands/doctor.ts";
+import { withRates } from "../../src/cli/commands/stats.ts";
+import { linesText } from "../../src/cli/text/colour.ts";
+
+const sample = (Node: string, second: number, count: number) => ({
+  ...{ Node, Name: "web", Read: new Date(1000 * second).toISOString() },
+  ...{ CpuSeconds: count / 100, RxBytes: count },
+});
+
+test("rates come from two samples of the same node, and a restarted container has none", () => {
+  const rates = withRates(
+    [sample("a", 0, 100), sample("b", 0, 100)],
+    [sample("a", 2, 200), sample("b", 2, 50), sample("c", 2, 50)],
+  );
+  const none = [undefined, undefined, undefined];
+  assert.deepEqual(
+    rates.map((one) => [one.CpuPercent, one.RxBytesPerSecond, one.TxBytesPerSecond]),
+    [[50, 50, undefined], none, none],
+  );
+});
+
+test("the findings of all nodes are listed once, and a node that was not checked is a problem", () => {
+  const finding = (Found: string) => ({ Check: "disk", Level: "ok", Found, Advice: "" }) as const;
+  const findings = clusterFindings([
+    { Node: "a", Items: [finding("same"), finding("two")] },
+    { Node: "b", Items: [finding("same"), finding("two")] },
+    { Node: "c", Items: [finding("same")], Failure: "it is down" },
+  ]);
+  assert.deepEqual(
+    findings.map(({ Node, Level, Found }) => `${Node} ${Level} ${Found}`),
+    ["all ok same", "a,b ok two", "c problem c was not checked: it is down"],
+  );
+});
+
+test("only a line's level gives it a colour", () => {
+  const lines = [{ text: "a\u001b[2J", level: "problem" }, { text: "b" }] as const;
+  assert.equal(linesText(lines, true).split("\u001b").length, 3);
+  assert.equal(linesText(lines, false).includes("\u001b"), false);
+});

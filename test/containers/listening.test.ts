@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
+import { test } from "node:test";
+import type { EndpointRecord } from "../../src/cnm/index.ts";
+import { deafness, listenersIn } from "../../src/containers/index.ts";
+import { parseAddress } from "../../src/core/index.ts";
+
+/** Reads `tcp 0.0.0.0 80`. A `!` marks a socket for IPv6 only. */
+function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {
+  const record = () =>
+    ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // only these are read
+  const found = deafness(
+    ports
+      .split(" ")
+      .map((text) => ({ port: Number.parseInt(text, 10), protocol: text.split("/")[1] ?? "tcp" })),
+    [{ record }],
+    (wanted) =>
+      listeners
+        .map((text) => text.split(" "))
+        .filter(([protocol]) => protocol === wanted)
+        .map(([, address = "", port, flag]) => ({
+          address: parseAddress(address),
+          port: Number(port),
+          isIpv6Only: flag === "!",
+          isFull: false,
+        })),
+  );
+  return [found.why, ...(found.isReady ? ["ready"] : []), ...(found.isSilent ? ["silent"] : [])].join("; ");
+}
+
+for (const [ports, listeners, expected] of [
+  ["80", ["tcp 0.0.0.0 80"], "; ready"],
+  ["80", ["tcp :: 80"], "; ready"],
+  ["80", ["tcp 10.0.0.2 80"], "; ready"],
+  ["80", ["tcp 127.0.0.1 80", "tcp ::1 80"], "listens on 127.0.0.1:80 and [::1]:80 only"],
+  ["80", ["tcp 0.0.0.0 3000", "udp 0.0.0.0 80"], "listens on 3000, not on 80"],
+  ["80", ["tcp 127.0.0.11 4444"], "listens on no port, so not on 80; silent"],
+  ["80 443", ["tcp 0.0.0.0 80"], "listens on 80, not on 443"],
+  ["443/udp 443", ["tcp 0.0.0.0 443"], "listens on no port, so not on 443 (UDP); ready"],
+  ["53/udp", ["udp 127.0.0.1 53"], "listens on 127.0.0.1:53 only (UDP)"],
+  ["9/sctp", [], "; ready"],
+] as const)
+  test(`the published ports ${ports} with the listeners ${listeners}`, () =>
+    assert.equal(check(ports, listeners), expected));
+
+test("a socket for IPv6 only is of no use on a network without IPv6", () => {
+  assert.equal(check("80", ["tcp :: 80 !"], ["10.0.0.2/24"]), "listens on [::]:80 only, not for IPv4");
+});
+
+test("a container without an address of its own is not judged", () => {
+  assert.equal(check("80", [], []), "; ready");
+});
+
+test("the kernel lists a real listener, and none for a process that has ended", async () => {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const listeners = listenersIn("/proc/self/ns/net")("tcp");
+  const { port } = server.address() as { port: number }; // it is no Unix socket
+  server.close();
+  assert.equal(listeners?.find((one) => one.port === port)?.address, "127.0.0.1");
+  assert.deepEqual(listenersIn("/proc/4194304/ns/net")("tcp"), []);
+});

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Event, type Filters, ServiceSpec } from "../../../src/api/index.ts";
+import { answerEvents, clusterEvents } from "../../../src/explain/events/cluster-events.ts";
+import { clusterHistory, EventLog, probeFeature } from "../../../src/explain/index.ts";
+import { reportTroubles, troubleTable } from "../../../src/explain/probes/records.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { MemoryCluster } from "../../cluster/node/memory-cluster.ts";
+
+/** Returns a manager and a worker, and a function that runs some work and returns the history of the next seconds. */
+async function twoHosts() {
+  const told: string[] = [];
+  const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
+    void told.push(`${Type} ${Action} ${Actor.Name.replace(/\.\w{12}$/, "")}`);
+  const cluster = new MemoryCluster("events", [
+    serviceFeature,
+    probeFeature,
+    clusterHistory(() => "", { add }, { info: () => {} }),
+  ]);
+  const [one, two] = [await cluster.add(), await cluster.add()];
+  const historyOf = async (work: Promise<unknown>, seconds = 10) => {
+    await cluster.during(work);
+    await cluster.time.run(seconds * 1000);
+    return told.splice(0);
+  };
+  return { cluster, one, two, historyOf };
+}
+
+test("a manager tells of its leader, and of nodes, keys, services and tasks", async () => {
+  const { one, two, historyOf } = await twoHosts();
+  const { manager } = one.node;
+  const first = await historyOf(Promise.resolve());
+  assert.deepEqual([first[0], first[1]], ["cluster leader host1", "node join host2"]);
+  assert.deepEqual(await historyOf(Promise.resolve(), 60), []);
+  const services = Services.of(manager);
+  const spec = ServiceSpec.parse({
+    Name: "web",
+    Sandbox: { Command: { Args: ["serve"] } },
+    Constraints: ["node.role==manager"],
+  });
+  const created = await historyOf(services.create(spec));
+  assert.deepEqual([created[0], created.at(-1)], ["service create web", "task running web.1"]);
+  assert.deepEqual(await historyOf(services.remove("web")), ["service remove web", "task shutdown web.1"]);
+  assert.deepEqual(
+    await historyOf(
+      manager.rotation.turnKeys(() => true, true),
+      60,
+    ),
+    ["cluster keys-rotating keys", "cluster keys-rotated keys"],
+  );
+  const { node } = two.node.records.joined;
+  assert.deepEqual(await historyOf(manager.updateNode(node, { availability: "drain" })), [
+    "node update host2",
+  ]);
+  assert.equal((await historyOf(two.powerOff(), 120)).at(-1), "node down host2");
+  assert.equal((await historyOf(manager.removeNode(node)))[0], "node remove host2");
+});
+
+test("a loss is one event, its report reaches the peer, and it ends with its reporter", async () => {
+  const { one, two, historyOf } = await twoHosts();
+  await historyOf(Promise.resolve());
+  const peer = one.node.records.joined.node;
+  const report = (...directions: readonly ("out" | "unknown")[]) =>
+    historyOf(
+      two.node.managers.call(
+        reportTroubles,
+        directions.map((direction) => ({ peer, channel: "tunnel" as const, direction })),
+      ),
+    );
+  assert.deepEqual(await report("out"), ["node probes-lost host1"]);
+  assert.equal(one.node.records.all(troubleTable).size, 1);
+  assert.deepEqual(await report("unknown"), []);
+  assert.match((await report()).join(), /^node probes-pass/);
+  await report("out");
+  await historyOf(one.node.manager.removeNode(two.node.records.joined.node), 70);
+  assert.deepEqual(troubleTable.list(one.node.manager.store), []);
+});
+
+test("a manager merges the nodes' events by time, follows new ones, and lets no node speak for another", async () => {
+  const { cluster, one, two } = await twoHosts();
+  const { clock } = one.node.manager;
+  const [own, other] = [one, two].map(({ node, name }) => ({
+    node,
+    clock,
+    events: new EventLog(clock, name),
+  }));
+  assert.ok(own && other);
+  answerEvents(other);
+  const happen = async ({ events }: typeof own, Name: string, Type: Event["Type"] = "sandbox") => {
+    events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
+    await cluster.time.run(1000);
+  };
+  await happen(other, "first");
+  await happen(own, "second");
+  await happen(other, "no event of a host", "service");
+  const stop = new AbortController();
+  const read = async (filters: Filters) => {
+    const seen: string[] = [];
+    for await (const { Actor } of clusterEvents(own, { since: "1m", filters, signal: stop.signal }))
+      seen.push(`${Actor.Name} on ${Actor.Attributes.node}`);
+    return seen;
+  };
+  const readers = Promise.all([read({}), read({ node: ["host2"] })]);
+  await cluster.time.run(1000);
+  await happen(other, "third");
+  stop.abort();
+  assert.deepEqual(await cluster.during(readers), [
+    ["first on host2", "second on host1", "third on host2"],
+    ["first on host2", "third on host2"],
+  ]);
+});

@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { clusterTests } from "../cluster/test-cluster.ts";
+import { repositoryFolder } from "../fixture-file.ts";
+import { needsKernel } from "../needs-kernel.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const labTest = clusterTests();
+const pathOf = (name: string) => join(repositoryFolder(), name);
+const promtool = (...args: readonly string[]) => execFileSync("promtool", args, { encoding: "utf8" });
+
+labTest(
+  "promtool accepts the alerts and the dashboard's queries, and a manager has their metrics",
+  async ({ lab, nodes: [one, two] }) => {
+    const [alerts, dashboard] = [
+      pathOf("examples/monitoring/alerts.yaml"),
+      pathOf("examples/monitoring/dashboard.json"),
+    ];
+    promtool("check", "rules", "--lint-fatal", alerts);
+    promtool("test", "rules", pathOf("test/fixtures/alert-tests.yaml"));
+    const queries = Array.from(readFileSync(dashboard, "utf8").matchAll(/"expr": (".*")/g), ([, text = ""]) =>
+      JSON.parse(text),
+    );
+    const rules = queries.map((expr, at) => ({ record: `panel${at}`, expr }));
+    writeFileSync(
+      join(lab.folder, "queries.json"),
+      JSON.stringify({ groups: [{ name: "dashboard", rules }] }),
+    );
+    assert.match(promtool("check", "rules", join(lab.folder, "queries.json")), /SUCCESS: 1\d rules found/);
+
+    await one.ok(
+      "service",
+      "create",
+      "--name",
+      "web",
+      "--mode",
+      "global",
+      "--stop-grace-period",
+      "0s",
+      "-p",
+      "8080:80",
+      "--rootfs",
+      "/var/lib/rootfs",
+      "httpd",
+      "-f",
+    );
+    await two.exec(
+      "nft",
+      "table inet broken { chain in { type filter hook input priority 0; udp dport 4789 drop; }; }",
+    );
+    await one.weft("node", "ping");
+    const metrics = await one.ok("metrics");
+    const used = [alerts, dashboard].flatMap((path) => readFileSync(path, "utf8").match(/weft_\w+/g) ?? []);
+    assert.deepEqual(
+      used.filter((name) => !metrics.includes(`# TYPE ${name} `)),
+      [],
+    );
+    const told = readFileSync(pathOf("docs/guides/daemon.md"), "utf8");
+    const names = Array.from(
+      metrics.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm),
+      ([, name]) => name,
+    );
+    assert.deepEqual(
+      names.filter((name) => !told.includes(`\`${name}\``)),
+      [],
+    );
+  },
+);

@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Id } from "../../../src/core/index.ts";
+import { lossesOf } from "../../../src/explain/probes/losses.ts";
+import { isDaemonUp, lostChannels, type ProbeResults } from "../../../src/explain/probes/probe-results.ts";
+import type { Trouble } from "../../../src/explain/probes/records.ts";
+
+const [a, b] = ["a", "b"] as [Id, Id]; // nothing checks the ids here
+
+test("the reports of two nodes give one loss for each direction that is known", () => {
+  const table: readonly (readonly [
+    Trouble["direction"] | undefined,
+    Trouble["direction"] | undefined,
+    string,
+  ])[] = [
+    [undefined, undefined, ""],
+    ["out", undefined, "a>b"],
+    ["in", undefined, "b>a"],
+    ["out", "in", "a>b"],
+    ["unknown", "out", "b>a"],
+    ["out", "out", "a>b b>a"],
+    ["unknown", "unknown", "a-b"],
+    [undefined, "unknown", "a-b"],
+  ];
+  for (const [ofA, ofB, expected] of table) {
+    const report = (reporter: Id, peer: Id, direction: Trouble["direction"] | undefined) => ({
+      reporter,
+      troubles: direction === undefined ? [] : [{ peer, channel: "tunnel" as const, direction }],
+    });
+    const losses = lossesOf([report(a, b, ofA), report(b, a, ofB)]);
+    assert.equal(
+      losses.map(({ from, to, isDirected }) => `${from}${isDirected ? ">" : "-"}${to}`).join(" "),
+      expected,
+    );
+  }
+});
+
+test("the direction of one channel does not hide the loss of another", () => {
+  const troubles = [
+    { peer: b, channel: "tunnel", direction: "out" },
+    { peer: b, channel: "gossip UDP", direction: "unknown" },
+  ] as const;
+  assert.equal(lossesOf([{ reporter: a, troubles }]).length, 2);
+});
+
+const well: ProbeResults = {
+  ...{ echo: 1, encryptedEcho: undefined, gossipPing: "answered", tunnelTcp: "accepted" },
+  ...{ gossipTcp: "accepted", manager: undefined, isAlive: true },
+};
+const mute = { echo: "silent", gossipPing: "silent" } as const;
+const cut = { ...mute, tunnelTcp: "silent", gossipTcp: "silent" } as const;
+
+for (const [name, changes, isUp, lost] of [
+  ["all is well", {}, true, []],
+  ["a closed tunnel", { echo: "silent", tunnelTcp: "silent" }, true, ["tunnel"]],
+  ["wrong checksums", { tunnelTcp: "silent" }, true, ["tunnel TCP"]],
+  ["no ESP", { encryptedEcho: "silent" }, true, ["ESP"]],
+  ["no UDP for gossip", { gossipPing: "silent" }, true, ["gossip UDP"]],
+  ["a firewall that rejects gossip", { gossipTcp: "refused" }, true, ["gossip TCP"]],
+  ["a closed port of the manager", { manager: "silent" }, true, ["manager"]],
+  ["a manager without a quorum", { manager: "refused" }, true, []],
+  [
+    "only the manager's port is open",
+    { ...cut, manager: "accepted", isAlive: false },
+    true,
+    ["tunnel", "gossip UDP", "gossip TCP"],
+  ],
+  ["only other nodes reach it", cut, true, ["tunnel", "gossip UDP", "gossip TCP"]],
+  ["a host that is off", { ...cut, isAlive: false }, false, []],
+  ["a daemon that was just killed", { ...cut, gossipTcp: "refused" }, false, []],
+  ["a daemon that has just stalled", mute, true, []],
+  ["a manager that hangs", { ...mute, manager: "accepted", isAlive: false }, false, []],
+] as const)
+  test(`what the probes of a peer mean: ${name}`, () => {
+    const results = { ...well, ...changes };
+    assert.deepEqual([isDaemonUp(results), lostChannels(results)], [isUp, lost]);
+  });

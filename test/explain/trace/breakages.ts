@@ -1,0 +1,584 @@
+import type { TraceCause } from "../../../src/api/index.ts";
+
+/**
+ * The places of the lab. `a` on node1 and `b` on node2 share the overlay network `app`. On node1, `c` and `d` share the bridge network
+ * `near`, `e` is on `far`, and `f` and `g` are on `apart`, which has enable_icc=false. `switch` connects the nodes, and is their gateway.
+ */
+export type PlaceName = "a" | "b" | "c" | "d" | "e" | "f" | "g" | "node1" | "node2" | "node3" | "switch";
+
+/** Shell commands by their places. They know the variables of TraceLab, such as $B4 for the IPv4 address of `b`. */
+export type Commands = Readonly<Partial<Record<PlaceName, string>>>;
+
+/** Something that keeps a connection from working, with what a trace has to say. */
+export interface Breakage {
+  readonly name: string;
+  readonly break?: Commands;
+  /** What `weft drift --repair` and the removal of all rules and qdiscs do not undo. */
+  readonly mend?: Commands;
+  /** Programs that run meanwhile. Each prints a line when it is ready. */
+  readonly run?: Commands;
+  /** The words after `weft trace`. */
+  readonly trace: string;
+  readonly cause: TraceCause;
+  /** The last hop's place, then the verdict and the advice. */
+  readonly says: RegExp;
+}
+
+const rule = (hook: string, text: string, family = "inet") =>
+  `nft 'add table ${family} broken; add chain ${family} broken ${hook} { type filter hook ${hook} priority 0; }'; nft "add rule ${family} broken ${hook} ${text}"`;
+const onSwitch = (text: string) => rule("forward", text, "bridge").replace("priority 0", "priority -300");
+const program = (text: string) => `node -e 'const net = require("net"); ${text}'`;
+const listen = (options: string) => program(`net.createServer().listen({ ${options} }, () => console.log())`);
+const dropAll = (link: string) => `tc qdisc add dev ${link} root pfifo limit 0`;
+
+/** The causes that are known from container networks. */
+export const catalogue: readonly Breakage[] = [
+  {
+    name: "no route in the source",
+    break: { c: "ip route del default" },
+    trace: "c 198.18.0.254:7777",
+    cause: "no-route",
+    says: /^c: c has no route to 198.18.0.254/,
+  },
+  {
+    name: "nobody has the address",
+    trace: "a 10.88.0.200:7777",
+    cause: "unused-address",
+    says: /^a: Nobody has the address 10.88.0.200/,
+  },
+  {
+    name: "an old MAC address",
+    break: { c: "ip neigh replace $D4 lladdr 02:00:00:00:00:99 dev eth0" },
+    trace: "c d:7777",
+    cause: "stale-mac",
+    says: /^node1: c sends .* 02:00:00:00:00:99, but d has .*ip neighbour delete/,
+  },
+  {
+    name: "no free port",
+    break: { c: "echo 40000 40001 > /proc/sys/net/ipv4/ip_local_port_range" },
+    mend: { c: "echo 32768 60999 > /proc/sys/net/ipv4/ip_local_port_range" },
+    run: {
+      c: program(
+        `let n = 0; for (const _ of [1, 2]) net.connect({ port: 7777, host: process.env.D4, allowHalfOpen: true }, () => ++n === 2 && console.log()).on("error", () => {}); setInterval(() => {}, 1000)`,
+      ),
+    },
+    trace: "c d:7777",
+    cause: "no-free-port",
+    says: /^c: c has no free port/,
+  },
+  {
+    name: "a service without tasks",
+    trace: "a idle:80",
+    cause: "no-task",
+    says: /^a: Service idle has no task .*weft service ps idle/,
+  },
+  {
+    name: "a lost VIP",
+    break: { a: "nft flush map ip weft-services services" },
+    trace: "a api:80",
+    cause: "missing-vip",
+    says: /^a: a lacks the rule .* service api.*--repair` on node1/,
+  },
+  {
+    name: "a source address of another's",
+    break: { c: "ip addr add 10.99.0.9/32 dev eth0; ip route add 198.18.0.254 via 10.91.0.1 src 10.99.0.9" },
+    mend: { c: "ip addr del 10.99.0.9/32 dev eth0" },
+    trace: "c 198.18.0.254:7777",
+    cause: "foreign-source",
+    says: /^node1: c sends from 10.99.0.9, but its address on network near is/,
+  },
+  {
+    name: "different networks, by address",
+    trace: "c $E4:7777",
+    cause: "no-shared-network",
+    says: /^node1: .* network near, and e is on network far.*weft network connect far c/,
+  },
+  {
+    name: "a user's rule in weft's table",
+    break: { node1: "nft add rule inet weft user tcp dport 7777 drop" },
+    mend: { node1: "nft flush chain inet weft user" },
+    trace: "c 198.18.0.254:7777",
+    cause: "firewall",
+    says: /^node1: On node1, the rule "tcp dport 7777 drop" of inet weft user drops the probe/,
+  },
+  {
+    name: "the policy of another firewall",
+    break: { node1: "iptables -P FORWARD DROP" },
+    trace: "c 198.18.0.254:7777",
+    cause: "firewall",
+    says: /^node1: On node1, the policy of ip filter FORWARD drops the probe/,
+  },
+  {
+    name: "legacy iptables",
+    break: { d: "iptables-legacy -A INPUT -p tcp --dport 7777 -j DROP" },
+    mend: { d: "iptables-legacy -F" },
+    trace: "c d:7777",
+    cause: "legacy-firewall",
+    says: /^d: The probe ends in the hook input of d.*iptables-legacy-save/,
+  },
+  {
+    name: "forwarding is off",
+    break: { node1: "echo 0 > /proc/sys/net/ipv4/ip_forward" },
+    trace: "c 198.18.0.254:7777",
+    cause: "forwarding-off",
+    says: /^node1: .*node1 does not forward/,
+  },
+  {
+    name: "isolated ports",
+    trace: "f $G4:7777",
+    cause: "isolated",
+    says: /: Network apart keeps its containers apart/,
+  },
+  {
+    name: "the host's end is down",
+    break: { node1: "ip link set $DEND down" },
+    trace: "c d:7777",
+    cause: "link-down",
+    says: /: The link \S+ on node1, the host's end of d's interface, is down/,
+  },
+  {
+    name: "a qdisc drops",
+    break: { node1: dropAll("$DEND") },
+    trace: "c d:7777",
+    cause: "qdisc",
+    says: /: The qdisc pfifo of \S+ on node1, the host's end of d's interface, has dropped/,
+  },
+  {
+    name: "MTUs differ on a bridge",
+    break: { node1: "ip link set $DEND mtu 1300" },
+    trace: "c d:7777/udp --size 1450",
+    cause: "mtu",
+    says: /^node1: .*d's interface, has an MTU of 1300, and the probe has 1450 bytes/,
+  },
+  {
+    name: "no masquerading",
+    break: { node1: "nft flush set inet weft masq4" },
+    trace: "c 198.18.0.254:7777",
+    cause: "no-masquerade",
+    says: /^node1: node1 has lost its masquerading/,
+  },
+  {
+    name: "no FDB entry on the tunnel",
+    break: { node1: "bridge fdb del $BMAC dev $TUNNEL self" },
+    trace: "a b:7777",
+    cause: "missing-entry",
+    says: /^node1: On node1, the tunnel has no FDB entry for b/,
+  },
+  {
+    name: "no FDB entry on the bridge",
+    break: { node1: "bridge fdb del $BMAC dev $TUNNEL master" },
+    trace: "a b:7777",
+    cause: "missing-entry",
+    says: /: On node1, the bridge has no FDB entry for b/,
+  },
+  {
+    name: "no route to the node",
+    // The managers' connections keep their route.
+    break: {
+      node1: "ip rule add pref 2 to 198.18.0.2 unreachable; ip rule add pref 1 ipproto tcp lookup main",
+    },
+    mend: { node1: "ip rule del pref 2; ip rule del pref 1" },
+    trace: "a b:7777",
+    cause: "no-route",
+    says: /^node1: node1 has no route to 198.18.0.2, where the tunnel to node2 ends/,
+  },
+  {
+    name: "the sender's firewall drops the tunnel",
+    break: { node1: "iptables -A OUTPUT -p udp --dport 4789 -j DROP" },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^node1: node1 does not let UDP port 4789 out to node2: the rule "udp dport 4789 drop" of ip filter OUTPUT/,
+  },
+  {
+    name: "the receiver's firewall drops the tunnel",
+    break: { node2: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^node2: node2 does not accept UDP port 4789 from node1: the rule "udp dport 4789 drop" of ip filter INPUT/,
+  },
+  {
+    name: "only the way back is closed",
+    break: { node1: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^node1: node1 does not accept UDP port 4789 from node2/,
+  },
+  {
+    name: "the underlay drops the tunnel",
+    break: { switch: onSwitch("udp dport 4789 drop") },
+    trace: "a b:7777",
+    cause: "underlay",
+    says: /^node1: UDP port 4789 from node1 does not reach node2/,
+  },
+  {
+    name: "the underlay's MTU is too small",
+    break: { switch: onSwitch("udp dport 4789 meta length gt 1300 drop") },
+    trace: "a b:7777 --size 1400",
+    cause: "mtu",
+    says: /^node1: The network between node1 and node2 loses packets of 1450 bytes/,
+  },
+  {
+    name: "the sender is no known node",
+    break: { node2: "nft flush set inet weft-overlay peers4" },
+    trace: "a b:7777",
+    cause: "unknown-peer",
+    says: /^node2: node2 takes no tunnel from 198.18.0.1/,
+  },
+  {
+    name: "the receiver's tunnel is down",
+    break: { node2: "ip link set $TUNNEL down" },
+    trace: "a b:7777",
+    cause: "tunnel-down",
+    says: /^node2: The tunnel \S+ of network app on node2 is down/,
+  },
+  {
+    name: "a task has lost its rules for the mesh",
+    break: { node2: "nsenter --net=$TASK nft delete table netdev weft-mesh" },
+    trace: "node1 198.18.0.3:8080",
+    cause: "missing-mesh-rules",
+    says: /^node2: The probe came by the routing mesh of node3, but the task answers by node2/,
+  },
+  {
+    name: "a firewall in the target",
+    break: { b: rule("input", "tcp dport { 22, 7777 } ct state new reject with tcp reset") },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^b: In b, the rule "tcp dport \{ 22, 7777 \} ct state new reject" of inet broken input drops the probe/,
+  },
+  {
+    name: "no listener",
+    trace: "a b:5432",
+    cause: "no-listener",
+    says: /^b: b listens on 7777, not on 5432/,
+  },
+  {
+    name: "a listener on the loopback address",
+    run: { b: listen('port: 5432, host: "127.0.0.1"') },
+    trace: "a b:5432",
+    cause: "no-listener",
+    says: /^b: b listens on 127.0.0.1:5432 only\. Let the server listen on all addresses/,
+  },
+  {
+    name: "a listener for IPv4 only",
+    run: { b: listen('port: 5432, host: "0.0.0.0"') },
+    trace: "a b:5432 -6",
+    cause: "no-listener",
+    says: /^b: b listens on 0.0.0.0:5432 only, not for IPv6/,
+  },
+  {
+    name: "a full accept queue",
+    run: {
+      b: program(
+        `net.createServer().listen({ port: 5432, backlog: 1 }, () => { for (const _ of [1, 2]) net.connect(5432, "127.0.0.1"); process.nextTick(() => { console.log(); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); }); })`,
+      ),
+    },
+    trace: "a b:5432",
+    cause: "full-queue",
+    says: /^b: The server in b does not take what comes/,
+  },
+  {
+    name: "no UDP listener",
+    trace: "a b:5353/udp",
+    cause: "no-listener",
+    says: /^b: b listens on 7777, not on 5353/,
+  },
+  {
+    name: "no route back",
+    break: { b: "ip route add unreachable $A4" },
+    mend: { b: "ip route del unreachable $A4" },
+    trace: "a b:7777",
+    cause: "no-route",
+    says: /^b: The probe arrives, but b has no route to \S+, which is a/,
+  },
+  {
+    name: "rp_filter in the target",
+    break: {
+      b: "echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter; ip link add side type bridge; ip link set side up; ip route add $A4 dev side",
+    },
+    mend: { b: "echo 0 > /proc/sys/net/ipv4/conf/all/rp_filter; ip link del side" },
+    trace: "a b:7777",
+    cause: "reverse-path",
+    says: /^b: b drops the probe by rp_filter: it has come by eth0, and the route to \S+ leads by side/,
+  },
+  {
+    name: "a full conntrack table",
+    // The limit counts for each namespace. The kernel makes no room by dropping assured entries.
+    break: {
+      d: `${rule("input", "ct state new accept")}; seq $(cat /proc/sys/net/netfilter/nf_conntrack_max) | awk '{ print "-I -p udp -s 10.0.0." int($1 / 60000) " -d 10.0.1.1 --sport " 1 + $1 % 60000 " --dport 1 -t 600 -u SEEN_REPLY,ASSURED" }' | conntrack --load-file - || true`,
+    },
+    mend: { d: "conntrack -F" },
+    trace: "c d:7777",
+    cause: "conntrack-full",
+    says: /^d: The conntrack table of d is full/,
+  },
+  {
+    name: "a name on another network",
+    trace: "c b:7777",
+    cause: "no-shared-network",
+    says: /^c: c is on network near, and container b on node2 is on network app.*weft network connect app c/,
+  },
+  {
+    name: "a name that nobody has",
+    trace: "a nosuch:80",
+    cause: "unknown-name",
+    says: /^a: No container or service is called nosuch/,
+  },
+  {
+    name: "a dead name server",
+    trace: "e example.org:80",
+    cause: "dead-name-server",
+    says: /^e: .*gets no answer about it from 198.18.0.77/,
+  },
+];
+
+/** Neighbours of these causes, which a trace has to get right too. */
+export const neighbours: readonly Breakage[] = [
+  {
+    name: "the source's link is down",
+    break: { c: "ip link set eth0 down" },
+    trace: "c $D4:7777",
+    cause: "link-down",
+    says: /^c: The link eth0 in c is down/,
+  },
+  {
+    name: "the target's link is down",
+    break: { b: "ip link set eth0 down" },
+    trace: "a b:7777",
+    cause: "link-down",
+    says: /^node2: The link eth0 in b is down/,
+  },
+  {
+    name: "the target has lost its address",
+    break: { b: "ip -4 addr flush dev eth0" },
+    trace: "a b:7777",
+    cause: "missing-address",
+    says: /^b: b has lost its address/,
+  },
+  {
+    name: "the source has lost its address",
+    break: { a: "ip -4 addr flush dev eth0" },
+    trace: "a b:7777",
+    cause: "missing-address",
+    says: /^a: a has lost its address/,
+  },
+  {
+    name: "a port has left its bridge",
+    break: { node1: "ip link set $DEND nomaster" },
+    trace: "c d:7777",
+    cause: "link-down",
+    says: /d's interface, is no port of a bridge/,
+  },
+  {
+    name: "the bridge is down",
+    break: { node2: "ip link set $BRIDGE down" },
+    trace: "a b:7777",
+    cause: "link-down",
+    says: /^node2: The link \S+ on node2, the bridge of network app, is down/,
+  },
+  {
+    name: "a rule of the routing refuses the tunnel",
+    break: { node1: "ip rule add pref 1 ipproto udp dport 4789 unreachable" },
+    mend: { node1: "ip rule del pref 1" },
+    trace: "a b:7777",
+    cause: "not-seen",
+    says: /^node1: The probe has entered the tunnel .*ip rule/,
+  },
+  {
+    name: "the receiver's tunnel has left its bridge",
+    break: { node2: "ip link set $TUNNEL nomaster" },
+    trace: "a b:7777",
+    cause: "tunnel-down",
+    says: /^node2: The tunnel .* is no port of a bridge/,
+  },
+  {
+    name: "the sender's tunnel is down",
+    break: { node1: "ip link set $TUNNEL down" },
+    trace: "a b:7777",
+    cause: "tunnel-down",
+    says: /on node1, the tunnel of network app, is down/,
+  },
+  {
+    name: "the tunnel leads to another node",
+    break: { node1: "bridge fdb replace $BMAC dev $TUNNEL self dst 198.18.0.3" },
+    trace: "a b:7777",
+    cause: "missing-entry",
+    says: /The tunnel of node1 leads b to node3, but it is on node2/,
+  },
+  {
+    name: "a rule of a bridge",
+    break: { node2: rule("forward", "ip daddr $B4 drop", "bridge") },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^node2: On node2, the rule "meta protocol ip ip daddr \S+ drop" of bridge broken forward/,
+  },
+  {
+    name: "a rule on the hook ingress",
+    break: {
+      node2: `nft 'add table netdev broken; add chain netdev broken in { type filter hook ingress device eth0 priority 0; udp dport 4789 drop; }'`,
+    },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^node2: node2 does not accept UDP port 4789 from node1: .* of netdev broken in/,
+  },
+  {
+    name: "a firewall in the source",
+    break: {
+      a: "iptables -A OUTPUT -d 10.88.0.0/16 -p tcp -m multiport --dports 80,7000:8000 -m comment --comment mine -j REJECT",
+    },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^a: In a, the rule ".*ip daddr 10.88.0.0\/16 .*dport \{ 80, 7000-8000 \}.*REJECT.*" of ip filter OUTPUT/,
+  },
+  {
+    name: "the target drops its answers",
+    break: { b: rule("output", "udp sport 7777 drop") },
+    trace: "a b:7777/udp -6",
+    cause: "firewall",
+    says: /^b: In b, the rule "udp sport 7777 drop" of inet broken output drops the answer/,
+  },
+  {
+    name: "the target drops neighbour discovery",
+    break: { d: "ip6tables -P INPUT DROP" },
+    trace: "c d:7777 -6",
+    cause: "firewall",
+    says: /In d, the policy of ip6 filter INPUT drops ARP or neighbour discovery/,
+  },
+  {
+    name: "NAT of another program",
+    break: { a: "iptables -t nat -A OUTPUT -p tcp --dport 7777 -j DNAT --to :1" },
+    mend: { a: "iptables -t nat -F" },
+    trace: "a b:7777",
+    cause: "no-listener",
+    says: /^b: b listens on 7777, not on 1\./,
+  },
+  {
+    name: "a qdisc on the uplink",
+    break: {
+      node1:
+        "tc qdisc add dev eth0 root handle 1: htb; tc class add dev eth0 parent 1: classid 1:1 htb rate 1gbit quantum 1500; tc qdisc add dev eth0 parent 1:1 pfifo limit 0; tc filter add dev eth0 parent 1: protocol ip u32 match ip dport 4789 0xffff flowid 1:1",
+    },
+    trace: "a b:7777",
+    cause: "qdisc",
+    says: /^node1: The qdisc htb of eth0 on node1/,
+  },
+  {
+    name: "a port that is not published",
+    break: { node3: "ip route add 10.91.0.0/24 via 198.18.0.1" },
+    mend: { node3: "ip route del 10.91.0.0/24" },
+    trace: "node3 $D4:7777",
+    cause: "not-seen",
+    says: /^node3: The probe has left node3 by eth0, and no answer came/,
+  },
+  {
+    name: "a closed port outside",
+    trace: "c 198.18.0.254:1",
+    cause: "refused",
+    says: /^node1: 198.18.0.254:1 refuses the probe/,
+  },
+  {
+    name: "a silent machine outside",
+    break: { switch: rule("input", "tcp dport 7777 drop") },
+    trace: "c 198.18.0.254:7777",
+    cause: "not-seen",
+    says: /^node1: The probe has left node1 by eth0, and no answer came\. What happens beyond was not seen/,
+  },
+  {
+    name: "the answer from outside is dropped",
+    break: { node1: rule("prerouting", "tcp sport 7777 drop") },
+    trace: "c 198.18.0.254:7777",
+    cause: "firewall",
+    says: /^node1: On node1, .* drops the answer/,
+  },
+  {
+    name: "the target ignores pings",
+    break: { b: "echo 1 > /proc/sys/net/ipv4/icmp_echo_ignore_all" },
+    mend: { b: "echo 0 > /proc/sys/net/ipv4/icmp_echo_ignore_all" },
+    trace: "a b",
+    cause: "not-seen",
+    says: /^b: The probe arrives in b, which sends no answer/,
+  },
+  {
+    name: "one task of a service is cut off",
+    break: { node3: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
+    trace: "a api:80",
+    cause: "firewall",
+    says: /^node3: node3 does not accept UDP port 4789 from node1.*6 probes went to the 3 tasks of service api, and [1-5] failed/,
+  },
+  {
+    name: "a VIP from a host",
+    trace: "node1 $VIP:80",
+    cause: "no-shared-network",
+    says: /is a VIP of service api, and only the containers on its network reach it/,
+  },
+  {
+    name: "a container's name from a host",
+    trace: "node1 b:7777",
+    cause: "no-shared-network",
+    says: /Only containers know the name of container b on node2/,
+  },
+  {
+    name: "a network without IPv6",
+    trace: "e [fd18::254]:7777",
+    cause: "no-route",
+    says: /^e: .*None of its networks \(far\) has IPv6/,
+  },
+  {
+    name: "a published port whose server is behind a firewall, by the proxy",
+    break: { d: rule("input", "tcp dport 7777 drop") },
+    trace: "node1 [::1]:9090",
+    cause: "firewall",
+    says: /^d: In d, the rule "tcp dport 7777 drop"/,
+  },
+];
+
+const overTunnel = "node1 bridge, node1 tunnel, node2 tunnel, node2 bridge";
+const backOverTunnel = "node2 bridge, node2 tunnel, node1 tunnel, node1 bridge";
+const betweenNodes = new RegExp(
+  `^a name, a sent, ${overTunnel}, b arrived, (b listener, )?b sent, ${backOverTunnel}, a arrived$`,
+);
+
+/** Connections that work, each with its hops: the place and the step. */
+export const workingWays: readonly { readonly trace: string; readonly steps: RegExp }[] = [
+  ...[
+    "b:7777",
+    "b:7777 -6",
+    "b:7777/udp",
+    "b:7777/udp -6",
+    "b",
+    "b -6",
+    "b:7777/udp --size 1400",
+    "b --size 3000",
+  ].map((to) => ({ trace: `a ${to}`, steps: betweenNodes })),
+  {
+    trace: "c d:7777",
+    steps: /^c name, c sent, node1 bridge, d arrived, d listener, d sent, node1 bridge, c arrived$/,
+  },
+  {
+    trace: "a front:80 --size 1400",
+    steps: new RegExp(
+      `^a name, a VIP, a sent, ${overTunnel}, front arrived, front listener, front sent, ${backOverTunnel}, a VIP, a arrived$`,
+    ),
+  },
+  {
+    trace: "c 198.18.0.254:7777",
+    steps: /^c sent, node1 bridge, node1 route, node1 NAT, node1 NAT, node1 route, node1 bridge, c arrived$/,
+  },
+  {
+    trace: "node3 node1:8080",
+    steps:
+      /^node3 name, node3 sent, node1 mesh, node1 route, node1 bridge, node1 tunnel, node2 tunnel, node2 bridge, front arrived, front listener, front sent, .* node1 mesh, node3 arrived$/,
+  },
+  {
+    trace: "b node1:9090/udp",
+    steps:
+      /^b name, b sent, node2 bridge, node2 route, node2 NAT, node1 NAT, node1 route, node1 bridge, d arrived, d listener, d sent, .* b arrived$/,
+  },
+  {
+    trace: "node1 [::1]:9090",
+    steps: /^node1 sent, node1 arrived, node1 listener, node1 proxy, node1 sent, node1 bridge, d arrived/,
+  },
+  {
+    trace: "front a:7777",
+    steps: /^front name, front sent, node2 bridge, node2 tunnel, node1 tunnel, node1 bridge, a arrived/,
+  },
+];

@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { gzipSync } from "node:zlib";
+import type { Trace } from "../../../src/api/index.ts";
+import { clusterTests } from "../../cluster/test-cluster.ts";
+import { repositoryFolder } from "../../fixture-file.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { catalogue, neighbours, workingWays } from "./breakages.ts";
+import { TraceLab, wordsOf } from "./trace-lab.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const labTest = clusterTests();
+
+labTest("each cause is produced in a lab and named rightly", async (scene) => {
+  const lab = await TraceLab.create(scene);
+  const isWanted = (name: string) => new RegExp(process.env.WEFT_CAUSES ?? "").test(name);
+  const traces = new Map<string, Trace>();
+  const wrong: string[] = [];
+  for (const { trace: words, steps } of workingWays.filter(({ trace }) => isWanted(trace))) {
+    const trace = await lab.trace(words);
+    traces.set(words, trace);
+    const found = trace.Hops.map(({ Place, Step }) => `${Place.replace(/\..*/, "")} ${Step}`).join(", ");
+    if (!trace.Reachable || !steps.test(found)) wrong.push(`${words}: ${found}: ${wordsOf(trace)}`);
+  }
+  for (const breakage of [...catalogue, ...neighbours].filter(({ name }) => isWanted(name))) {
+    const trace = await lab.whileBroken([breakage], () => lab.trace(breakage.trace));
+    traces.set(breakage.name, trace);
+    if (trace.Cause !== breakage.cause || !breakage.says.test(wordsOf(trace)))
+      wrong.push(`${breakage.name}: ${trace.Cause}: ${wordsOf(trace)}`);
+  }
+  if (process.env.WEFT_RECORD_TRACES !== undefined) record(traces);
+  assert.deepEqual(wrong, []);
+});
+
+/** Writes the evidence for verdict.test.ts, without the rules that decide nothing. */
+function record(traces: ReadonlyMap<string, Trace>): void {
+  const isDeciding = ({ verdict, text }: { verdict: string; text: string }) =>
+    verdict === "drop" || /nat/i.test(text);
+  const lines = [...traces]
+    .filter(([, { Evidence }]) => Evidence !== undefined)
+    .map(([name, { Evidence }]) =>
+      JSON.stringify({ name, evidence: Evidence }, (key, value) =>
+        key === "rules" ? value.filter(isDeciding) : value,
+      ),
+    );
+  writeFileSync(
+    join(repositoryFolder(), "test/fixtures/traces.jsonl.gz"),
+    gzipSync(`${lines.join("\n")}\n`, { level: 9 }),
+  );
+}

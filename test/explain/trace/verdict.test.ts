@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { gunzipSync } from "node:zlib";
+import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
+import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
+import { repositoryFolder } from "../../fixture-file.ts";
+import { seededBelow } from "../../seeded-random.ts";
+import { catalogue, neighbours, workingWays } from "./breakages.ts";
+
+/** What real kernels have told. `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes` records it anew. */
+const recorded: readonly { readonly name: string; readonly evidence: Evidence }[] = gunzipSync(
+  readFileSync(join(repositoryFolder(), "test/fixtures/traces.jsonl.gz")),
+)
+  .toString()
+  .trimEnd()
+  .split("\n")
+  .map((line) => JSON.parse(line));
+
+test("most causes have a recording; the others send no probe", () => {
+  assert.ok(recorded.length >= 70, String(recorded.length));
+});
+
+for (const { name, evidence } of recorded)
+  test(`the verdict on a recorded probe: ${name}`, () => {
+    const { Reachable, Cause, Verdict, Advice, AlsoFound, Hops } = judge(evidence, false);
+    const breakage = [...catalogue, ...neighbours].find((one) => one.name === name);
+    assert.equal(Cause, breakage?.cause);
+    assert.equal(Reachable, breakage === undefined);
+    // The count of the probes, the name and the proxy are added around the verdict.
+    const says = new RegExp(breakage?.says.source.replace(/\.\*6 probes.*/, "") ?? "");
+    assert.match(`${Hops.at(-1)?.Place}: ${[Verdict, Advice, ...AlsoFound].join(" ")}`, says);
+    const steps = workingWays
+      .find(({ trace }) => trace === name)
+      ?.steps.source.replace(/^\^(\w+ name|.* proxy), /, "^");
+    assert.match(
+      Hops.map(({ Place, Step }) => `${Place.replace(/\..*/, "")} ${Step}`).join(", "),
+      new RegExp(steps ?? ""),
+    );
+  });
+
+test("without the report of another node, the verdict stays the same or says that it has not seen", () => {
+  for (const { name, evidence } of recorded) {
+    const [own, ...others] = evidence.nodes;
+    const nodes = [
+      own ?? assert.fail(),
+      ...others.map((node) => ({ name: node.name, failure: "it is down" })),
+    ];
+    const [whole, partial] = [judge(evidence, false), judge({ ...evidence, nodes }, false)];
+    assert.ok([whole.Cause, "not-seen"].includes(partial.Cause), `${name}: ${partial.Verdict}`);
+  }
+});
+
+test("lost events never turn a failure into a success, and never blame a firewall that has dropped nothing", () => {
+  const below = seededBelow(1);
+  for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
+    for (let round = 0; round < 5; round++) {
+      const thinned = JSON.parse(JSON.stringify(evidence), (key, value) =>
+        key === "sightings" ? value.filter(() => below(8) > 0) : value,
+      );
+      const [whole, partial] = [judge(evidence, false), judge(thinned, false)];
+      assert.equal(partial.Reachable, whole.Reachable, name);
+      if (partial.Cause === "firewall") assert.equal(whole.Cause, "firewall", name);
+    }
+});

@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ServiceSpecInput } from "../../../src/api/index.ts";
+import { type ServiceWorld, worldOf } from "./service-world.ts";
+
+const why = "it listens on 3000, not on 80";
+const version = (name: string) => ({ Sandbox: { Command: { Args: [name] } } });
+const statusOf = ({ services }: ServiceWorld) => services.status(services.all())[0] ?? assert.fail();
+const programsOf = ({ running }: ServiceWorld) =>
+  running.map(({ sandbox }) => sandbox.Command.Args[0]).sort();
+
+/** Returns a world with two tasks. Programs whose names begin with `deaf` do not listen. */
+async function serving(first: string, Update: ServiceSpecInput["Update"] = {}): Promise<ServiceWorld> {
+  const world = await worldOf(1);
+  world.deafness = ({ sandbox }) => (sandbox.Command.Args[0]?.startsWith("deaf") ? why : "");
+  await world.put({ ...version(first), Replicas: 2, Ports: [{ Published: 8080, Target: 80 }], Update });
+  await world.run(2000);
+  return world;
+}
+
+for (const [Update, state, programs] of [
+  [{ Order: "start-first" }, "paused", ["good", "good"]],
+  [{ Order: "stop-first" }, "paused", ["good"]],
+  [{ FailureAction: "rollback" }, "rolled-back", ["good", "good"]],
+] as const)
+  test(`an update with ${JSON.stringify(Update)} to a server that nobody reaches is ${state}`, async () => {
+    const world = await serving("good", Update);
+    await world.put(version("deaf"));
+    await world.run(60_000);
+    const { update } = statusOf(world);
+    assert.deepEqual([update?.state, programsOf(world)], [state, programs]);
+    assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${why}$`));
+    if (state === "paused") assert.match(statusOf(world).problems.join(), /does not run: it listens on 3000/);
+    await world.put(version("mended"));
+    await world.run(60_000);
+    assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["mended", "mended"]]);
+  });
+
+test("a service that nobody has reached before runs with a warning, and can be updated", async () => {
+  const world = await serving("deaf");
+  assert.match(
+    statusOf(world).closedPorts.join(),
+    new RegExp(`^a published port does not reach 2 tasks of \\w+: ${why}$`),
+  );
+  await world.put(version("deaf2"));
+  await world.run(60_000);
+  assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["deaf2", "deaf2"]]);
+});
+
+test("after its update, a task's successor runs also if it does not listen", async () => {
+  const world = await serving("good");
+  await world.put(version("better"));
+  await world.run(60_000);
+  world.deafness = () => why;
+  await world.fail(world.running[0] ?? assert.fail());
+  await world.run(20_000);
+  assert.equal(world.running.length, 2);
+});
+
+test("remarks do not restart a task's monitor time, are limited, and can always be taken back", async () => {
+  const world = await serving("good");
+  const { id, node = assert.fail(), changed } = world.running[0] ?? assert.fail();
+  const say = async (Message: string) => {
+    await world.services.report(node, { Tasks: [{ Task: id, State: "running", Message }] });
+    return world.running.find((task) => task.id === id) ?? assert.fail();
+  };
+  for (let count = 1; count < 30; count++) await say(`remark ${count}`);
+  const last = await say("one more");
+  assert.deepEqual([last.message, last.changed], ["remark 20", changed]);
+  assert.equal((await say("")).message, "");
+});
