@@ -20,7 +20,7 @@ test("a target is a name or an address, perhaps with a port and a protocol", () 
     "db:http",
     "db/udp",
     "db:53/sctp",
-    "[db]:80",
+    "[web]:80",
     "http://db",
     "a b",
   ])

@@ -27,9 +27,13 @@ export interface PeerState {
   readonly lost: ReadonlyMap<Channel, number>;
 }
 
+type Probes = Pick<PeerProbes, "probe" | "lastHeard" | "close">;
+type OpenProbes = (...init: ConstructorParameters<typeof PeerProbes>) => Probes;
+
 /** Probes the other nodes on each channel that the cluster needs, and tells the managers what is lost. */
 export class NodeProber {
   readonly #parts: ProbeParts;
+  readonly #openProbes: OpenProbes;
   readonly #rounds: Job;
   readonly #reports: Job;
   readonly #lock = new KeyedLock();
@@ -37,16 +41,17 @@ export class NodeProber {
   /** When each peer has last said that it does not reach this node's manager. */
   readonly #lacking = new Map<Id, number>();
   /** The probes, with what they were made from. A host without peers has none. */
-  #probes: { readonly basis: string; readonly probes: PeerProbes } | undefined;
+  #probes: { readonly basis: string; readonly probes: Probes } | undefined;
   /** What the managers know. Undefined until this daemon has told them. */
   #reported: readonly Trouble[] | undefined;
   #turn = 0;
   #nextRound = 0;
 
   /** Probes until `jobs` ends. */
-  constructor(parts: ProbeParts, jobs: Jobs) {
+  constructor(parts: ProbeParts, jobs: Jobs, openProbes: OpenProbes = (...init) => new PeerProbes(...init)) {
     const { records } = parts.node;
     this.#parts = parts;
+    this.#openProbes = openProbes;
     this.#rounds = jobs.add("probes of the other nodes");
     this.#reports = jobs.add("report of lost probes");
     let reports = records.all(troubleTable);
@@ -139,7 +144,7 @@ export class NodeProber {
   }
 
   /** A channel counts as lost when it has failed twice in a row. A peer that answers on none gets a third try, because it may have died. */
-  async #probe(probes: PeerProbes, peer: NodeRecord): Promise<void> {
+  async #probe(probes: Probes, peer: NodeRecord): Promise<void> {
     const began = this.#parts.clock.monotonic();
     const known = this.#peers.get(peer.id)?.lost ?? new Map<Channel, number>();
     let suspects: readonly Channel[] | undefined;
@@ -209,7 +214,7 @@ export class NodeProber {
       : undefined;
   }
 
-  #open(): PeerProbes | undefined {
+  #open(): Probes | undefined {
     const { own, fabric } = this.#parts.node.records;
     const basis = this.#basis();
     if (basis !== this.#probes?.basis) this.#close();
@@ -217,7 +222,7 @@ export class NodeProber {
       return undefined;
     this.#probes ??= {
       basis,
-      probes: new PeerProbes(this.#parts, own, fabric.dataPort, (peer, { lacksManager }) => {
+      probes: this.#openProbes(this.#parts, own, fabric.dataPort, (peer, { lacksManager }) => {
         if (lacksManager) this.#lacking.set(peer, this.#parts.clock.monotonic());
         const hasNews =
           lacksManager || this.#lacking.delete(peer) || (this.#peers.get(peer)?.lost.size ?? 0) > 0;

@@ -29,8 +29,7 @@ export class TraceLab {
     this.#variables = variables;
   }
 
-  /** `options` are for the network `app`. */
-  static async create(scene: ClusterScene, ...options: readonly string[]): Promise<TraceLab> {
+  static async create(scene: ClusterScene): Promise<TraceLab> {
     const [node1, node2, node3] = scene.nodes;
     await Promise.all(scene.nodes.map((node) => stopSelfRepair(scene, node)));
     await until("all nodes are ready", async () =>
@@ -46,7 +45,6 @@ export class TraceLab {
       "10.88.0.0/24",
       "--subnet",
       "fd88::/64",
-      ...options,
       "app",
     );
     await node1.ok(
@@ -177,7 +175,8 @@ function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, stri
   return Object.entries(commands) as [PlaceName, string][]; // the type allows no other keys
 }
 
-async function stopSelfRepair({ lab }: ClusterScene, node: TestNode): Promise<void> {
+/** Restarts a daemon, so that it repairs nothing by itself. */
+export async function stopSelfRepair({ lab }: ClusterScene, node: TestNode): Promise<void> {
   writeFileSync(`/proc/${node.pid}/root/run/no-repair.json`, JSON.stringify({ "weft-self-repair": false }));
   await lab.ok("exec", node.name, "sh", "-c", "weft down && weft up --config /run/no-repair.json");
 }

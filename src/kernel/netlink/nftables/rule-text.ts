@@ -36,10 +36,14 @@ export function ruleText(
     registers.set(loaded.into, loaded);
     return [];
   });
-  // A match of a header names its protocol once, as nft does.
+  // As nft does, two comparisons become a range, and a port names its protocol.
   const all = words
     .join(" ")
-    .replace(/(?:meta l4proto|ip protocol|ip6 nexthdr) (tcp|udp|sctp) (.*?)th (?=[sd]port)/, "$2$1 ");
+    .replace(/(\S+ \S+) >= (\S+) \1 <= (\S+)/g, "$1 $2-$3")
+    .replace(
+      /(?:meta l4proto|ip protocol|ip6 nexthdr) (tcp|udp|sctp) (.*\bth [sd]port)/,
+      (_match, protocol: string, rest: string) => rest.replace(/\bth (?=[sd]port)/g, `${protocol} `),
+    );
   return comment === undefined ? all : `${all} comment ${JSON.stringify(comment)}`;
 }
 
