@@ -3,6 +3,7 @@
 // May import: api, runtime, cnm, drivers, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
 
 export { ClusterTable } from "./cluster-table.ts";
+export { etcdPort } from "./etcd/members.ts";
 export {
   type Claims,
   type ClusterFeature,

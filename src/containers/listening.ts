@@ -44,14 +44,17 @@ export function whyNotListening(
   return `listens on ${ports.slice(0, mostNamed).join(", ")}${ports.length > mostNamed ? " and more" : ""}, not on ${port}`;
 }
 
-/** Returns a container's listeners. Undefined if the kernel cannot list them. */
-export type ListenersOf = (protocol: "tcp" | "udp") => readonly Listener[] | undefined;
+/** Returns a container's listeners, at least those on `ports`. Undefined if they cannot be listed. */
+export type ListenersOf = (
+  protocol: "tcp" | "udp",
+  ports: readonly number[],
+) => readonly Listener[] | undefined;
 
 /** Reads the listeners of a network namespace. One that is gone has none. */
 export function listenersIn(netns: string): ListenersOf {
-  return (protocol) => {
+  return (protocol, ports) => {
     try {
-      return listListeners(netns, protocol);
+      return listListeners(netns, protocol, ports);
     } catch (error) {
       if (!isKernelError(error) && existsSync(netns)) throw error;
       return existsSync(netns) ? undefined : [];
@@ -63,6 +66,8 @@ export function listenersIn(netns: string): ListenersOf {
 export interface Deafness {
   /** Empty if it takes everything. Otherwise as in {@link whyNotListening}, for the first port that lacks a listener. */
   readonly why: string;
+  /** The ports that lack a listener, such as `80/tcp`. */
+  readonly closed: readonly string[];
   /** Whether it has no listener at all, as a server that still starts. */
   readonly isSilent: boolean;
   /** Whether it takes all TCP ports, and at least one port. Many servers leave a UDP port closed, such as that of HTTP/3. */
@@ -81,19 +86,26 @@ export function deafness(
     .sort((a, b) => familyOf(a) - familyOf(b));
   const checks = (["tcp", "udp"] as const).flatMap((protocol) => {
     const wanted = addresses.length === 0 ? [] : ports.filter((port) => port.protocol === protocol);
-    const listeners = wanted.length === 0 ? undefined : listenersOf(protocol);
+    const listeners =
+      wanted.length === 0
+        ? undefined
+        : listenersOf(
+            protocol,
+            wanted.map(({ port }) => port),
+          );
     if (listeners === undefined) return [];
     return wanted.map(({ port }) => {
       const whys = addresses.map((address) => whyNotListening(listeners, address, port));
       const isSilent = listeners.every(({ address }) => address === resolverAddress);
-      return { protocol, isSilent, why: whys.includes(undefined) ? undefined : whys[0] };
+      return { protocol, port, isSilent, why: whys.includes(undefined) ? undefined : whys[0] };
     });
   });
   const failed = checks.filter(({ why }) => why !== undefined);
   const [first] = failed;
-  if (first === undefined) return { why: "", isSilent: false, isReady: true };
+  if (first === undefined) return { why: "", closed: [], isSilent: false, isReady: true };
   return {
     why: `${first.why}${first.protocol === "udp" ? " (UDP)" : ""}`,
+    closed: [...new Set(failed.map(({ port, protocol }) => `${port}/${protocol}`))],
     isSilent: checks.every(({ isSilent }) => isSilent),
     isReady: first.protocol === "udp" && failed.length < checks.length,
   };

@@ -5,12 +5,19 @@ import { Login, TaskOutput, TaskState } from "../api/index.ts";
 import { listOf, Message, question } from "../cluster/index.ts";
 import { IdText } from "../store/index.ts";
 
+/** A report names no more closed ports of a task. */
+export const mostClosed = 32;
+
 /** What a node says about one of its tasks. */
 export const TaskReport = z.object({
   /** The task's id. */
   Task: IdText,
   State: TaskState,
   Message: Message.default(""),
+  /** The digest of the published ports that the node has checked, and those on which the task does not listen, such as `80/tcp`. */
+  Listeners: z
+    .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), mostClosed) })
+    .optional(),
   /** Set if the task has not opened its published ports in time. */
   IsUnreachable: z.literal(true).optional(),
 });

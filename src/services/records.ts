@@ -1,8 +1,9 @@
+import { createHash } from "node:crypto";
 import { z } from "zod";
 import { HealthCheck, Reservations, ServicePort, ServiceSpec, TaskSandbox, TaskState } from "../api/index.ts";
 import { VirtualService } from "../balancer/index.ts";
 import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
-import { type Id, shortId } from "../core/index.ts";
+import { deepEqual, type Id, shortId } from "../core/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { arrayOf, IdText, recordOf } from "../store/index.ts";
 import { ClosedPort, type TaskReport } from "./protocol.ts";
@@ -114,8 +115,10 @@ const TaskRecord = recordOf({
   startAsked: z.number().optional(),
   /** Since when a ready node should have stopped the task, in ms since 1970. */
   stopAsked: z.number().optional(),
-  /** Set on a task of an update that may take connections only when it listens on its published ports. */
-  mustListen: z.literal(true).optional(),
+  /** As in its last report. */
+  listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
+  /** Set on a task of an update. It takes connections only when it listens on its published ports, except those that were closed before. */
+  mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
   /** Set while such a task is late with that. */
   isUnreachable: z.literal(true).optional(),
   /** How many messages its node has reported without a change of the state. */
@@ -211,10 +214,41 @@ export function hasFailed({ state }: Pick<TaskRecord, "state">): boolean {
 const mostRemarks = 20;
 
 /** Whether a report with a task's present state says something new. A remark can always be taken back. */
-export function isNewRemark(task: TaskRecord, { State, Message, IsUnreachable }: TaskReport): boolean {
+export function isNewRemark(
+  task: TaskRecord,
+  { State, Message, IsUnreachable, Listeners }: TaskReport,
+): boolean {
   if (State !== "starting" && State !== "running") return false;
   if (IsUnreachable && !task.isUnreachable) return State === "starting";
-  return Message !== task.message && (Message === "" || (task.remarks ?? 0) < mostRemarks);
+  if (Message === "" && task.message !== "") return true;
+  const isKnown = Message === task.message && deepEqual(Listeners ?? unchecked, task.listeners ?? unchecked);
+  return !isKnown && (task.remarks ?? 0) < mostRemarks;
+}
+
+const unchecked = { checked: "", closed: [] };
+
+/** Returns the ports in a task to which its published ports lead. `virtuals` may include those of other services. */
+export function publishedPorts(virtuals: Iterable<VirtualService>, { service, ports }: TaskRecord) {
+  const mesh = [...virtuals]
+    .filter(({ id, network }) => id === virtualIdOf(service, network))
+    .flatMap((one) => one.ports);
+  return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
+}
+
+/** Returns a short text that changes with the ports. It is empty without ports. */
+export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
+  const text = [...new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`))].sort().join();
+  return text && createHash("sha256").update(text).digest("hex").slice(0, 12);
+}
+
+/** Whether a task's ports have changed, and its node will still say whether it listens there. */
+export function awaitsCheck(virtuals: readonly VirtualService[], task: TaskRecord): boolean {
+  const { listeners, remarks = 0 } = task;
+  return (
+    listeners !== undefined &&
+    remarks < mostRemarks &&
+    listeners.checked !== digestOf(publishedPorts(virtuals, task))
+  );
 }
 
 /** Whether a task should take connections, but does not listen on its published ports. */

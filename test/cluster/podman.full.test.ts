@@ -57,10 +57,10 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         );
       }
 
-      assert.match(await manager.ok("trace", "client", "web:80"), /\nclient reaches web at /);
+      assert.match((await manager.weft("trace", "web", "client:80")).stdout, /\nweb reaches client at /);
       assert.match(
-        (await manager.weft("trace", "client", "web:81")).stdout,
-        /\nweb listens on 80, not on 81\./,
+        (await manager.weft("trace", "web", "client:81")).stdout,
+        /\nclient listens on 80, not on 81\./,
       );
 
       assert.match(await node.refusal("engine", "rm", "podman"), /stop web, client first/);

@@ -55,9 +55,23 @@ test("a container without an address of its own is not judged", () => {
 test("the kernel lists a real listener, and none for a process that has ended", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
-  const listeners = listenersIn("/proc/self/ns/net")("tcp");
+  const listeners = listenersIn("/proc/self/ns/net")("tcp", []);
   const { port } = server.address() as { port: number }; // it is no Unix socket
   server.close();
   assert.equal(listeners?.find((one) => one.port === port)?.address, "127.0.0.1");
-  assert.deepEqual(listenersIn("/proc/4194304/ns/net")("tcp"), []);
+  assert.deepEqual(listenersIn("/proc/4194304/ns/net")("tcp", []), []);
+});
+
+test("of very many listeners, only some are read, and surely those on the published ports", async () => {
+  const servers = Array.from({ length: 900 }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => (server.address() as { port: number }).port); // no Unix sockets
+  const list = (count: number) => listenersIn("/proc/self/ns/net")("tcp", ports.slice(0, count));
+  const [some = [], tooMany] = [list(8), list(9)];
+  for (const server of servers) server.close();
+  assert.ok(some.length < 800, String(some.length));
+  assert.deepEqual(
+    [ports.slice(0, 8).filter((port) => !some.some((one) => one.port === port)), tooMany],
+    [[], undefined],
+  );
 });

@@ -60,9 +60,9 @@ export class Inbox<Item> {
     return this.#add({ node, items, isLast: Last, failure: Failure });
   }
 
-  /** Ends a node's answer with a failure. */
+  /** Ends a node's answer with a failure, unless it has ended. */
   end(node: Id, failure: string): AnswerReceipt {
-    return this.#add({ node, items: [], isLast: true, failure });
+    return this.#ended.has(node) ? { Taken: true } : this.#add({ node, items: [], isLast: true, failure });
   }
 
   /** Yields the parts until all nodes have ended, or until `signal` fires. A node that says nothing for `silenceMs` has failed. */

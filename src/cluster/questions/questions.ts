@@ -1,7 +1,7 @@
 import { type Clock, type Id, isWeftError, messageOf, newId, type Random } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { Manager } from "../manager/manager.ts";
-import { answers } from "../manager/node-status.ts";
+import { answers, statusTables } from "../manager/node-status.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { Managers } from "../node/managers.ts";
 import type { NodeRecords } from "../node/node-records.ts";
@@ -137,13 +137,18 @@ export class Questions {
     try {
       const manager = this.#init.manager();
       const { store, inboxes } = manager;
-      for (const node of isEndless ? [] : others) {
-        const status = manager.statusOf(node);
-        if (!answers(status)) inbox.end(node, `it is ${status.state}: ${status.reason}`);
-      }
+      const giveUp = () => {
+        for (const node of isEndless ? [] : others) {
+          const status = manager.statusOf(node);
+          if (!answers(status)) inbox.end(node, `it is ${status.state}: ${status.reason}`);
+        }
+      };
+      giveUp();
+      const watches = statusTables.map((statuses) => statuses.watch(store, giveUp));
       inboxes.set(record.id, inbox);
       withdraw = () => {
         inboxes.delete(record.id);
+        for (const unwatch of watches) unwatch();
         store.transact((transaction) => keys.map((key) => table.delete(transaction, key))).catch(() => {}); // forgetQuestions() tries again
       };
       await store.transact((transaction) => keys.map((key) => table.put(transaction, key, record)));

@@ -34,13 +34,17 @@ const listenAdvice =
 /** Reports the containers whose servers do not listen where their published ports lead. The manager reports those of services. */
 function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
   return sandboxes.flatMap((sandbox) => {
-    const { why, isSilent } = deafness(sandbox.ports(), sandbox.endpoints(), listenersIn(sandbox.key));
+    const { why, isSilent, isReady } = deafness(
+      sandbox.ports(),
+      sandbox.endpoints(),
+      listenersIn(sandbox.key),
+    );
     // A container that listens nowhere may still be starting.
     return why === ""
       ? []
       : {
           Check: `container ${sandbox.containerId}`,
-          Level: isSilent ? "warning" : "problem",
+          Level: isSilent || isReady ? "warning" : "problem",
           Found: `it ${why}`,
           Advice: listenAdvice,
         };
@@ -53,7 +57,7 @@ function serviceFindings(services: readonly ServiceStatus[]): readonly Finding[]
     const problem = (all: readonly string[], Advice: string): Finding[] =>
       all.slice(0, 1).map((first) => ({
         Check: `service ${Name}`,
-        Level: "problem",
+        Level: first.endsWith("(UDP)") ? "warning" : "problem", // many servers leave a UDP port closed
         Found: all.length > 1 ? `${first} (and ${all.length - 1} more)` : first,
         Advice,
       }));

@@ -64,11 +64,10 @@ async function* merged(
 ): AsyncIterable<Event> {
   const { questions, records, manager } = node;
   const waiting: Event[] = [];
-  const awaited = new Set(
-    records.nodes
-      .filter(({ id }) => id !== questions.own && answers(manager.statusOf(id)))
-      .map(({ id }) => id),
-  );
+  const others = records.nodes.map(({ id }) => id).filter((id) => id !== questions.own);
+  const awaited = new Set(others.filter((id) => answers(manager.statusOf(id))));
+  for (const id of others.filter((other) => !awaited.has(other)))
+    waiting.push(missing(questions.hostnameOf(id), `it is ${manager.statusOf(id).state}`, clock));
   let wake = () => {};
   const add = (event: Event) => {
     if (waiting.push(event) > mostWaiting) throw eventsLost();

@@ -1,5 +1,5 @@
 import type { Finding } from "../../api/index.ts";
-import type { NodeRecords } from "../../cluster/index.ts";
+import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { Channel, TroubleReport } from "./records.ts";
 
@@ -46,6 +46,7 @@ export function portText({ fabric, member }: Names, channel: Channel): string {
     ESP: `ESP, or ${dataPort + 1}/udp inside it,`,
     "gossip UDP": `${gossipPort}/udp`,
     "gossip TCP": `${gossipPort}/tcp`,
+    etcd: `${etcdPort(member?.manager.port ?? 0)}/tcp`,
     manager: `${member?.manager.port}/tcp`,
   }[channel];
 }
@@ -60,12 +61,13 @@ const open = "open it in the firewalls on both nodes and between them";
 
 /** What a loss does, and what to do about it. */
 const lossAdvice: Readonly<Record<Channel, string>> = {
-  tunnel: `containers on these nodes do not reach each other: ${open}; weft trace names the rule`,
+  tunnel: `containers on these nodes do not reach each other: ${open}; a trace between two of their containers names the rule`,
   "tunnel TCP":
     "some virtual network cards, such as VMware's, write wrong checksums there: try ethtool -K LINK tx-checksum-ip-generic off on both nodes",
-  ESP: `encrypted networks do not work between these nodes: ${open}; weft trace names the rule`,
+  ESP: `encrypted networks do not work between these nodes: ${open}; a trace between two of their containers names the rule`,
   "gossip UDP": `the nodes hear late of each other's containers: ${open}`,
   "gossip TCP": `the nodes may not hear of each other's containers: ${open}`,
+  etcd: `the managers cannot agree on changes: ${open}`,
   manager: `the node gets no tasks and no networks from this manager: ${open}`,
 };
 

@@ -170,7 +170,7 @@ export class NodeProber {
     const ofPeer = (peer: NodeRecord): Trouble[] => [
       ...Array.from(this.#peers.get(peer.id)?.lost ?? [], ([channel, since]): Trouble => {
         const heard = this.#probes?.probes.lastHeard(peer, channel) ?? Number.NEGATIVE_INFINITY;
-        const isConnection = channel === "gossip TCP" || channel === "manager";
+        const isConnection = channel === "gossip TCP" || channel === "manager" || channel === "etcd";
         return {
           peer: peer.id,
           channel,

@@ -1,4 +1,4 @@
-import { type ClusterNode, type NodeRecord, votersAmong } from "../../cluster/index.ts";
+import { type ClusterNode, etcdPort, type NodeRecord, votersAmong } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type Clock, type Id, type IpAddress, within } from "../../core/index.ts";
 import { tunnelPorts } from "../../drivers/index.ts";
@@ -46,12 +46,13 @@ export class PeerProbes {
       controller.remotes(id).some((remote) => remote.node === peer.id),
     );
     const ping = async () => ((await node.gossip?.ping(peer)) ? ("answered" as const) : undefined);
-    const [echo, encryptedEcho, gossipPing, gossipTcp, manager, tunnelTcp] = await Promise.all([
+    const [echo, encryptedEcho, gossipPing, gossipTcp, manager, etcd, tunnelTcp] = await Promise.all([
       this.#echo(peer, "clear", lacksManager),
       sharesEncryption ? this.#echo(peer, "encrypted", lacksManager) : undefined,
       this.#untilAnswered(ping),
       this.#connect(hostNetns, peer.address, fabric?.gossipPort ?? 0),
       this.#connectToManager(peer),
+      this.#connectToEtcd(peer),
       this.#connect(this.#tunnel.netns, this.#tunnel.addressOf(peer, "clear"), echoPort),
     ]);
     // The first echo had to wait while both daemons were busy with the other probes.
@@ -62,6 +63,7 @@ export class PeerProbes {
       gossipPing,
       gossipTcp,
       manager,
+      etcd,
       tunnelTcp,
       isAlive: node.isAlive(peer.id),
     };
@@ -116,6 +118,13 @@ export class PeerProbes {
       node.isFollowing
       ? undefined
       : result;
+  }
+
+  /** etcd logs each such connection, so only a manager without a quorum tries it. */
+  async #connectToEtcd({ address, membership }: NodeRecord): Promise<Connection | undefined> {
+    const { node, hostNetns } = this.#parts;
+    if (membership?.state !== "voter" || !node.isOneOfManagers || node.hasQuorum) return undefined;
+    return this.#connect(hostNetns, address, etcdPort(node.records.joined.manager.port));
   }
 
   #connect(netns: string, address: IpAddress, port: number): Promise<Connection> {

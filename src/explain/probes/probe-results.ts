@@ -10,6 +10,7 @@ export interface ProbeResults {
   readonly tunnelTcp: Connection;
   readonly gossipTcp: Connection;
   readonly manager: Connection | undefined;
+  readonly etcd?: Connection | undefined;
   /** Whether gossip hears the peer, perhaps through other nodes. */
   readonly isAlive: boolean;
 }
@@ -37,6 +38,7 @@ export function lostChannels(results: ProbeResults): readonly Channel[] {
     ["gossip TCP", gossipTcp !== "accepted"],
     // A manager refuses connections until it has a quorum.
     ["manager", manager === "silent"],
+    ["etcd", results.etcd === "silent"],
   ];
   return lost.flatMap(([channel, isLost]) => (isLost ? channel : []));
 }

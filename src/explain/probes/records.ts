@@ -7,7 +7,7 @@ import { arrayOf, IdText, recordOf } from "../../store/index.ts";
  * A kind of traffic between two nodes. `tunnel TCP` is lost only if TCP fails inside a tunnel that carries other packets, and `manager`
  * is a node's connection to a manager.
  */
-export const Channel = z.enum(["tunnel", "tunnel TCP", "ESP", "gossip UDP", "gossip TCP", "manager"]);
+export const Channel = z.enum(["tunnel", "tunnel TCP", "ESP", "gossip UDP", "gossip TCP", "manager", "etcd"]);
 export type Channel = z.infer<typeof Channel>;
 
 /** Something that a node's probes of a peer show. `out`: what the node sends is lost. `in`: what the peer sends. `unknown`: either. */

@@ -69,13 +69,21 @@ const Link = z.object({
   isEncrypted: z.boolean().optional(),
   /** For a container's veth: the name of its other end, on the host. */
   hostEnd: Message.optional(),
+  /** Set if tc has a place for filters on it. They can take packets away without counting them. */
+  hasFilters: z.boolean().optional(),
   /** A qdisc that somebody has added, with the packets that it has dropped or held back during the trace. */
   qdisc: z.object({ kind: Message, packets: Count }).optional(),
 });
 export type Link = z.infer<typeof Link>;
 
 /** The kernel's counters that have risen during the trace. They only support a finding, because other packets raise them too. */
-export const Counter = z.enum(["reverse path", "checksum", "receive buffer", "no IPsec state"]);
+export const Counter = z.enum([
+  "reverse path",
+  "checksum",
+  "receive buffer",
+  "no IPsec state",
+  "IPsec policy",
+]);
 export type Counter = z.infer<typeof Counter>;
 
 /** One network namespace during a trace: a host's own, or a container's. */
@@ -90,6 +98,8 @@ const Place = z.object({
     z.object({
       network: Message,
       isOverlay: z.boolean(),
+      /** Set for macvlan and ipvlan. */
+      isOnParent: z.boolean().optional(),
       mac: MacText.optional(),
       addresses: listOf(AddressText, most.items),
     }),
@@ -148,9 +158,9 @@ export const NodeReport = z.object({
 });
 export type NodeReport = z.infer<typeof NodeReport>;
 
-/** What became of a probe, as its socket tells. `closed`: the server accepted it and closed it at once. */
+/** What became of a probe, as its socket tells. `closed`: the server accepted it and closed it at once. `stalled`: only the handshake has passed. */
 export const Outcome = z.object({
-  result: z.enum(["answered", "closed", "silent", "error"]),
+  result: z.enum(["answered", "closed", "stalled", "silent", "error"]),
   errno: Message.optional(),
 });
 export type Outcome = z.infer<typeof Outcome>;

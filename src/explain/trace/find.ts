@@ -47,13 +47,20 @@ export async function findSource({ node, controller }: TraceParts, reference: st
   );
   if (host !== undefined) return { node: host };
 
-  const found = (await locate(questions, name)).filter((one) => !one.isAlias && isWanted(one.node));
+  const { containers, unasked } = await locate(questions, name);
+  const found = containers.filter((one) => !one.isAlias && isWanted(one.node));
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
   if (first !== undefined)
     throw new WeftError(
       "AMBIGUOUS_ID",
       `several nodes have a container ${name}: name one, as in ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
+    );
+  const [silent] = node.isManager ? unasked.filter((one) => isWanted(one.node)) : [];
+  if (silent !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
+    throw new WeftError(
+      "NODE_SILENT",
+      `no node that answers has a container ${name}, and ${silent.hostname} was not asked: ${silent.failure}`,
     );
   return {
     node: questions.own,
@@ -90,7 +97,7 @@ export async function findNamesake(
       text: `service ${services[0].name}`,
       networks: services.map(({ network }) => ({ name: overlays.get(network) ?? "", isReachable: true })),
     };
-  const found = await locate(node.questions, name);
+  const { containers: found } = await locate(node.questions, name);
   const container = found.find((one) => one.node === source.node) ?? found[0];
   const isShared = (network: string) =>
     container?.node === source.node || [...overlays.values()].includes(network);
@@ -104,5 +111,10 @@ export async function findNamesake(
 
 async function locate(questions: Questions, name: string) {
   const answers = await questions.collect(locateQuestion, { name }, { nodes: "all", silenceMs });
-  return answers.flatMap(({ node, hostname, items }) => items.map((item) => ({ ...item, node, hostname })));
+  return {
+    containers: answers.flatMap(({ node, hostname, items }) =>
+      items.map((item) => ({ ...item, node, hostname })),
+    ),
+    unasked: answers.filter(({ failure }) => failure !== undefined),
+  };
 }

@@ -17,6 +17,8 @@ export const locateQuestion = question({
 const Lookup = z.object({
   result: z.enum(["address", "found", "node", "none", "other family", "failed", "silent"]),
   addresses: listOf(AddressText, most.probes),
+  /** Set if the addresses are of IPv4, and the name has one of IPv6 too. */
+  alsoIpv6: z.boolean().optional(),
   /** The file or the name servers that were asked. */
   asked: listOf(Message, most.items),
   /** Set if weft's resolver answers for itself: the servers that it asks for other names. */

@@ -14,12 +14,14 @@ import {
 } from "./questions.ts";
 import { nameHops, whyUnknown } from "./verdict/names.ts";
 import type { Evidence, Failure } from "./verdict/scene.ts";
-import { judge, proxyReached } from "./verdict/verdict.ts";
+import { judge, packetSent, proxyReached } from "./verdict/verdict.ts";
 
 /** A trace with what it was made from. */
 export interface Traced {
   readonly trace: Trace;
   readonly evidence?: Evidence | undefined;
+  /** Whether the probes went by IPv4 to a name that has an IPv6 address too. */
+  readonly alsoIpv6?: boolean | undefined;
 }
 
 /**
@@ -28,10 +30,14 @@ export interface Traced {
  */
 export async function traceConnection(parts: TraceParts, request: TraceRequest): Promise<Traced> {
   const source = await findSource(parts, request.From);
-  const small = await traceFrom(parts, source, request, undefined);
-  const isAnswered = small.trace.Reachable && small.evidence?.outcome.result !== "closed";
-  const traced =
-    isAnswered && request.Size !== undefined ? await traceFrom(parts, source, request, request.Size) : small;
+  const traced = await traceAllPackets(parts, source, request);
+  if (traced.trace.Reachable && traced.alsoIpv6) {
+    // Many programs try IPv6 first. They go on with IPv4 after a refusal, but silence holds them up.
+    const { trace, evidence } = await traceAllPackets(parts, source, { ...request, IPv6: true });
+    const hint = `IPv4 works, but ${request.To} has an IPv6 address too, which many programs try first.`;
+    if (!trace.Reachable && evidence?.outcome.result !== "error")
+      return { evidence, trace: { ...trace, AlsoFound: [hint, ...trace.AlsoFound] } };
+  }
 
   // A proxy accepts a connection before it knows whether it reaches its server. So the trace goes on from there.
   const proxy = traced.trace.Reachable && traced.evidence ? proxyReached(traced.evidence) : undefined;
@@ -51,7 +57,33 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
   const hop: TraceHop = { Node: proxy.node, Place: proxy.node, Way: "there", Step: "proxy", Text, Rules: [] };
   const Hops = [...traced.trace.Hops.filter(({ Way }) => Way === "there"), hop, ...onward.trace.Hops];
   if (onward.evidence && proxyReached(onward.evidence)) return { trace: failed(lostRules(proxy.node), Hops) };
-  return { ...onward, trace: { ...(onward.trace.Reachable ? traced.trace : onward.trace), Hops } };
+  const before = onward.trace.Reachable ? `The probe reaches weft's proxy, and ` : "";
+  return { ...onward, trace: { ...onward.trace, Verdict: before + onward.trace.Verdict, Hops } };
+}
+
+/** The size of a packet with a few bytes of data. Users can only choose larger sizes. */
+const littleData = 99;
+
+/** Traces a connection's first packet, and then what may still fail: the packet after the handshake, and large packets both ways. */
+async function traceAllPackets(parts: TraceParts, source: Source, request: TraceRequest): Promise<Traced> {
+  const small = await traceFrom(parts, source, request, undefined);
+  const result = small.evidence?.outcome.result;
+  if (result === "stalled") {
+    const later = await traceFrom(parts, source, request, littleData);
+    return later.trace.Reachable ? small : later;
+  }
+  if (!small.trace.Reachable || result === "closed" || request.Size === undefined) return small;
+  const large = await traceFrom(parts, source, request, request.Size);
+  const sent =
+    large.trace.Reachable && request.Port !== undefined && large.evidence && packetSent(large.evidence);
+  if (!sent) return large;
+  // The server decides how large its answer is. An echo comes back as large as it went.
+  const { Port: _, ...ping } = { ...request, To: sent.destination };
+  const echo = await traceFrom(parts, source, ping, sent.length);
+  if (echo.trace.Reachable) return large;
+  if ((await traceFrom(parts, source, ping, undefined)).trace.Reachable) return echo;
+  const hint = `Large answers were not tried, because ${sent.destination} answers no ping.`;
+  return { ...large, trace: { ...large.trace, AlsoFound: [...large.trace.AlsoFound, hint] } };
 }
 
 /** Looks up the target, sends one round of probes, and judges the one that has fared worst. */
@@ -88,6 +120,7 @@ async function traceFrom(
     failures.find((one) => one.trace.Cause !== "not-seen") ?? failures[0] ?? (judged[0] as Traced); // a round has a probe
   return {
     evidence,
+    alsoIpv6: aim.lookup.alsoIpv6,
     trace: {
       ...trace,
       Hops: [...names, ...trace.Hops],
@@ -128,7 +161,7 @@ async function runRound(
     const { protocol, port, container = "", size } = round;
     const outcome = outcomes[probe];
     return outcome && probes.includes(probe)
-      ? { protocol, address, port, probe, outcome, isLarge: size !== undefined, container, nodes: seen }
+      ? { protocol, address, port, probe, outcome, isLarge: (size ?? 0) > littleData, container, nodes: seen }
       : [];
   });
 }

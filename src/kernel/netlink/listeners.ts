@@ -14,7 +14,14 @@ const SOCK_DIAG_BY_FAMILY = 20;
 const waitingState = { tcp: 10, udp: 7 } as const;
 
 /** struct inet_diag_req_v2 and struct inet_diag_msg of include/uapi/linux/inet_diag.h. */
-const query = struct({ family: u8, protocol: u8, extensions: padding(2), states: u32, id: padding(48) });
+const query = struct({
+  family: u8,
+  protocol: u8,
+  extensions: padding(2),
+  states: u32,
+  port: u16be,
+  id: padding(46),
+});
 const answer = struct({
   family: u8,
   state: padding(3),
@@ -39,9 +46,26 @@ export interface Listener {
   readonly isFull: boolean;
 }
 
-/** Returns the listeners in the namespace at `netnsPath`. Throws KernelError. */
-export function listListeners(netnsPath: string, protocol: "tcp" | "udp"): readonly Listener[] {
-  const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
+/** A container can open any number of sockets. So many are read of each family, and so many ports are asked for one by one. */
+const most = { listeners: 200, ports: 8 } as const;
+
+/**
+ * Returns the listeners in the namespace at `netnsPath`. If there are very many, it returns those on `ports` and some others, or
+ * undefined if these are too many ports. Throws KernelError.
+ */
+export function listListeners(
+  netnsPath: string,
+  protocol: "tcp" | "udp",
+  ports: readonly number[],
+): readonly Listener[] | undefined {
+  const some = listenersOn(netnsPath, protocol, 0);
+  if (some.length <= most.listeners) return some;
+  if (new Set(ports).size > most.ports) return undefined;
+  return [...[...new Set(ports)].flatMap((port) => listenersOn(netnsPath, protocol, port)), ...some];
+}
+
+/** The port 0 means all. */
+function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly Listener[] {
   const request = (family: number): NetlinkRequest => ({
     type: SOCK_DIAG_BY_FAMILY,
     flags: 0,
@@ -52,6 +76,7 @@ export function listListeners(netnsPath: string, protocol: "tcp" | "udp"): reado
         family,
         protocol: protocolNumbers[protocol],
         states: 1 << waitingState[protocol],
+        port: wanted,
       }),
   });
   const decode = ({ payload }: NetlinkMessage): Listener => {
@@ -67,9 +92,12 @@ export function listListeners(netnsPath: string, protocol: "tcp" | "udp"): reado
       isFull: protocol === "tcp" && waiting > backlog,
     };
   };
-  try {
-    return [sys.AF_INET, sys.AF_INET6].flatMap((family) => socket.dump(request(family), decode));
-  } finally {
-    socket.close();
-  }
+  return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
+    const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
+    try {
+      return socket.beginDump(request(family), decode, most.listeners);
+    } finally {
+      socket.close();
+    }
+  });
 }

@@ -174,6 +174,21 @@ export class NetlinkSocket {
   }
 
   /**
+   * Like {@link dump}, but stops reading when it has more than `most` results. Use it if somebody else decides how long the dump is.
+   * The socket is of no further use.
+   */
+  beginDump<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T, most: number): T[] {
+    const sequence = this.#writeDump(request);
+    sys.send(this.#fd, this.#writer.finish(), request.call, request.object);
+    const results: T[] = [];
+    const dump = new Dump(request, (message) => results.push(decode(message)));
+    while (!dump.ended && results.length <= most)
+      for (const message of this.#receive(request)) if (message.sequence === sequence) dump.take(message);
+    dump.outcome(); // throws the kernel's refusal
+    return results;
+  }
+
+  /**
    * Like {@link dump}, but the kernel begins the dump on another thread. Use it to find a few objects in a large table:
    * the kernel then searches the whole table on that thread.
    */

@@ -14,10 +14,12 @@ import {
 import { ttlSeconds } from "../../dns/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
-import type { TaskReport } from "../protocol.ts";
+import { mostClosed, type TaskReport } from "../protocol.ts";
 import {
+  digestOf,
   hasEnded,
   mayReturn,
+  publishedPorts,
   type TaskRecord,
   taskKey,
   taskTable,
@@ -170,7 +172,7 @@ async function whileHealthy(
     const times = { withinMs: readyWithinMs, everyMs: checkStartEveryMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
       return "its engine has not connected it to weft's networks";
-    if (health !== undefined || publishedPorts(context, task).length > 0) await joinPeers(task, container);
+    if (health !== undefined || portsOf(context, task).length > 0) await joinPeers(task, container);
     const failure = await health?.untilHealthy(signal);
     if (failure !== undefined) return failure;
     await untilListening(context, task, container, signal);
@@ -194,20 +196,27 @@ async function untilListening(
   const { clock, report } = context;
   const began = clock.monotonic();
   for (;;) {
-    const { Message, isReady, isSilent } = checkListeners(context, task, container);
+    const { Message, Listeners, isReady, isSilent } = checkListeners(context, task, container);
+    const isExcused = Listeners.closed.every((port) => task.mustListen?.except.includes(port) ?? true);
     const waitedMs = clock.monotonic() - began;
     const isLate = waitedMs >= readyWithinMs;
-    if (isReady || (isLate && !task.mustListen)) return;
+    if (isReady || (isLate && isExcused)) return;
     if (isLate) report({ State: "starting", Message, IsUnreachable: true });
     else if (!isSilent && waitedMs >= checkListenersEveryMs.missing) report({ State: "starting", Message });
-    await clock.sleep(isLate ? checkListenersEveryMs.missing : checkStartEveryMs, signal);
+    // A server that takes long is looked at less often.
+    await clock.sleep(
+      isLate ? checkListenersEveryMs.missing : checkStartEveryMs * (waitedMs < 10_000 ? 1 : 5),
+      signal,
+    );
   }
 }
 
 function checkListeners(context: TaskContext, task: TaskRecord, container: TaskContainer) {
   const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
-  const found = deafness(publishedPorts(context, task), container.endpoints(), listeners);
-  return { ...found, Message: found.why === "" ? "" : `it ${found.why}` };
+  const ports = portsOf(context, task);
+  const { why, closed, ...found } = deafness(ports, container.endpoints(), listeners);
+  const Listeners = { checked: digestOf(ports), closed: closed.slice(0, mostClosed) };
+  return { ...found, Listeners, Message: why === "" ? "" : `it ${why}` };
 }
 
 /** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */
@@ -253,14 +262,14 @@ async function reportRunning(
   signal: AbortSignal,
 ): Promise<void> {
   do {
-    const ports = publishedPorts(context, task);
-    const { Message } = checkListeners(context, task, container);
-    context.report({ State: "running", Message });
+    const ports = portsOf(context, task);
+    const { Message, Listeners } = checkListeners(context, task, container);
+    context.report({ State: "running", Message, Listeners });
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
     const pauseMs = checkListenersEveryMs[Message === "" ? "present" : "missing"];
     await Promise.race([
-      until(context, () => isOver() || !deepEqual(ports, publishedPorts(context, task)), waiting),
+      until(context, () => isOver() || !deepEqual(ports, portsOf(context, task)), waiting),
       ...(ports.length === 0 ? [] : [context.clock.sleep(pauseMs, waiting)]),
     ]).finally(() => done.abort());
   } while (!isOver());
@@ -280,12 +289,8 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
   if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
 }
 
-/** Returns the ports in a task to which its published ports lead. */
-function publishedPorts({ node }: TaskContext, { service, ports }: TaskRecord) {
-  const mesh = [...node.records.all(virtualTable).values()]
-    .filter(({ id, network }) => id === virtualIdOf(service, network))
-    .flatMap((one) => one.ports);
-  return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
+function portsOf({ node }: TaskContext, task: TaskRecord) {
+  return publishedPorts(node.records.all(virtualTable).values(), task);
 }
 
 /** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */

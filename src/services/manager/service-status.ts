@@ -3,6 +3,7 @@ import { nodeTable, statusOf } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import {
+  awaitsCheck,
   closedPortTable,
   hasEnded,
   hasFailed,
@@ -103,7 +104,10 @@ export function statusOfServices(
     const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
     // Nobody waits for a node that cannot stop its tasks now.
     const isAwaited = (task: TaskRecord) => task.node === undefined || isReady(task.node);
-    const isMoving = tasks.some((task) => !hasEnded(task) && !running.includes(task) && isAwaited(task));
+    const isMoving = tasks.some(
+      (task) =>
+        !hasEnded(task) && (!running.includes(task) || awaitsCheck(virtuals, task)) && isAwaited(task),
+    );
     const ports = closed
       .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
       .map(({ text }) => text);

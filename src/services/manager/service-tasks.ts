@@ -58,7 +58,7 @@ export class ServiceTasks {
       ...(Constraints.length > 0 && { constraints: Constraints }),
       serviceVersion: service.version,
       ...taskTemplate(service.spec),
-      ...(mustListen(service, place) && { mustListen: true }),
+      ...mustListen(service, place),
       desiredState: "running",
       state: "pending",
       message: "",
@@ -82,11 +82,16 @@ export class ServiceTasks {
   }
 }
 
-/** An update must not make a server unreachable. If the former task was so already, or if the service goes back, nothing gets worse. */
-function mustListen({ spec, update, taskVersion }: ServiceRecord, former: Partial<TaskRecord>): boolean {
-  if (spec.Ports.length === 0 || (update?.state !== "updating" && update?.state !== "paused")) return false;
-  if (former.version === undefined || (former.state === "running" && former.message !== "")) return false;
-  return former.version !== taskVersion || former.mustListen === true;
+/** An update must not close a port that the former task had open. A service that goes back has no such duty. */
+function mustListen(
+  { spec, update, taskVersion }: ServiceRecord,
+  former: Partial<TaskRecord>,
+): Pick<TaskRecord, "mustListen"> {
+  const isUpdating = update?.state === "updating" || update?.state === "paused";
+  if (spec.Ports.length === 0 || !isUpdating || former.version === undefined) return {};
+  if (former.version === taskVersion) return former.mustListen ? { mustListen: former.mustListen } : {};
+  const except = former.state === "running" ? former.listeners?.closed : former.mustListen?.except;
+  return { mustListen: { except: except ?? [] } };
 }
 
 /** Returns what a task has in common with its successors, besides the service. */

@@ -230,7 +230,7 @@ export class Services {
 
 /** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */
 function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRecord | undefined {
-  const { State, Message, IsUnreachable } = report;
+  const { State, Message, IsUnreachable, Listeners } = report;
   if (State === "orphaned") return undefined;
   const { isUnreachable, ...rest } = task;
   const isLate = State === "starting" && (IsUnreachable ?? isUnreachable);
@@ -239,6 +239,7 @@ function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRec
     state: State,
     message: Message,
     changed: now,
+    ...(Listeners && { listeners: Listeners }),
     ...(isLate && { isUnreachable: isLate }),
   };
   if (State === task.state && isNewRemark(task, report))

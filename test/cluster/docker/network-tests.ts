@@ -97,7 +97,7 @@ export const networkTests: DockerTests = {
     assert.equal(/only6: .*needs Docker 28/.test(stderr), major < 28, stderr);
     assert.match(
       (await one.weft("doctor")).stdout,
-      /with which weft is tested[\s\S]*Docker refuses the network alike/,
+      /Docker refuses the network alike[\s\S]*with which weft is tested/,
     );
     assert.match(await one.ok("engine", "ls"), new RegExp(`^docker +${major}\\.\\S+ +yes `, "m"));
     if (major >= 28)

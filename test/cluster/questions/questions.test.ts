@@ -75,3 +75,10 @@ test("a node that answers drop by drop gets no more time, and stops when nobody 
   await scene.pass(2);
   assert.equal(ended?.aborted, true);
 });
+
+test("nobody waits for a node that goes down during the question", async () => {
+  const scene = await counting();
+  await scene.host(3).powerOff();
+  const answers = scene.host(1).node.questions.collect(count, 1, { ...toAll, silenceMs: 600_000 });
+  assert.match(summary(await scene.cluster.during(answers))[2] ?? "", /^host3: it is (down|disconnected): /);
+});

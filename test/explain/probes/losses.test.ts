@@ -58,6 +58,7 @@ for (const [name, changes, isUp, lost] of [
   ["no UDP for gossip", { gossipPing: "silent" }, true, ["gossip UDP"]],
   ["a firewall that rejects gossip", { gossipTcp: "refused" }, true, ["gossip TCP"]],
   ["a closed port of the manager", { manager: "silent" }, true, ["manager"]],
+  ["a closed port of etcd", { etcd: "silent" }, true, ["etcd"]],
   ["a manager without a quorum", { manager: "refused" }, true, []],
   [
     "only the manager's port is open",

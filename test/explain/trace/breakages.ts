@@ -334,6 +334,60 @@ export const catalogue: readonly Breakage[] = [
 /** Neighbours of these causes, which a trace has to get right too. */
 export const neighbours: readonly Breakage[] = [
   {
+    name: "only IPv6 is dropped",
+    break: { b: rule("input", "meta nfproto ipv6 tcp dport 7777 drop") },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^b: In b, the rule ".*ipv6.* drops the probe/,
+  },
+  {
+    name: "only large answers are dropped",
+    break: { node1: rule("input", "udp dport 4789 meta length gt 1000 drop") },
+    trace: "a front:80 --size 1450",
+    cause: "firewall",
+    says: /^node1: node1 does not accept UDP port 4789 from node2: the rule ".*1000/,
+  },
+  {
+    name: "only the handshake passes",
+    break: { b: rule("input", "tcp dport 7777 tcp flags != syn drop") },
+    trace: "a b:7777",
+    cause: "firewall",
+    says: /^b: In b, the rule "tcp dport 7777 .* drops the probe/,
+  },
+  {
+    name: "a filter of tc takes the tunnel's packets away",
+    break: {
+      node2:
+        "ip link add hole up type bridge; tc qdisc add dev eth0 clsact; tc filter add dev eth0 ingress protocol ip u32 match ip dport 4789 0xffff action mirred egress redirect dev hole",
+    },
+    mend: { node2: "tc qdisc del dev eth0 clsact; ip link del hole" },
+    trace: "a b:7777",
+    cause: "not-seen",
+    says: /eth0 on node2 has filters of tc/,
+  },
+  {
+    name: "a VPN's rule takes the packets for a network",
+    break: {
+      node1:
+        "ip link add vpn up type veth peer vpn2; ip link set vpn2 up; ip route add default dev vpn table 77; ip rule add pref 5 to 10.91.0.0/24 lookup 77",
+    },
+    mend: { node1: "ip rule del pref 5; ip link del vpn" },
+    trace: "node2 node1:9090",
+    cause: "no-route",
+    says: /^node1: node1 routes the packets for d to vpn/,
+  },
+  {
+    name: "a VPN's rule takes the tunnel's packets",
+    break: {
+      node1:
+        "ip link add vpn up arp off type veth peer vpn2; ip link set vpn2 up; ip route add default dev vpn table 77; ip rule add pref 5 ipproto udp dport 4789 lookup 77",
+    },
+    mend: { node1: "ip rule del pref 5; ip link del vpn" },
+    trace: "a b:7777",
+    cause: "not-seen",
+    says: /has left node1 by vpn, although the usual route/,
+  },
+  {
     name: "the source's link is down",
     break: { c: "ip link set eth0 down" },
     trace: "c $D4:7777",

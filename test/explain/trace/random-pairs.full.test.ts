@@ -20,7 +20,11 @@ labTest(
     const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
     const pick = <T>(items: readonly T[]) => items[below(items.length)] ?? assert.fail();
     const breakages = [...catalogue, ...neighbours].filter(
-      (one) => one.break !== undefined && one.run === undefined && one.cause !== "conntrack-full",
+      (one) =>
+        one.break !== undefined &&
+        one.run === undefined &&
+        one.cause !== "conntrack-full" &&
+        !one.name.includes("VPN"),
     );
     const wrong: string[] = [];
     const causes = new Map<string, number>();

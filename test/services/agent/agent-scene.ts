@@ -277,7 +277,7 @@ export class AgentScene {
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
       return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };
-    for (const { Task, State, Message, IsUnreachable } of TaskReports.parse(body).Tasks) {
+    for (const { Task, State, Message, IsUnreachable, Listeners } of TaskReports.parse(body).Tasks) {
       this.#note(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
       const task = ownTask(this.records, Task);
       if (task !== undefined)
@@ -285,7 +285,7 @@ export class AgentScene {
           task,
           mayReturn(task)
             ? { stillRuns: true }
-            : { state: State, message: Message, isUnreachable: IsUnreachable },
+            : { state: State, message: Message, isUnreachable: IsUnreachable, listeners: Listeners },
         );
     }
     return undefined;

@@ -40,7 +40,7 @@ test("a task that listens elsewhere says so, runs in the end, and takes its rema
 });
 
 test("a task that must listen takes no connections until it does", async () => {
-  const scene = await starting({ mustListen: true });
+  const scene = await starting({ mustListen: { except: ["80/udp"] } });
   scene.listeners = listening("127.0.0.1");
   assert.deepEqual(await scene.after(100_000), [
     `2000 starting: ${onLoopback}`,
@@ -48,4 +48,12 @@ test("a task that must listen takes no connections until it does", async () => {
   ]);
   scene.listeners = listening("0.0.0.0");
   assert.deepEqual(await scene.after(10_000), ["102000 weight 1", "102000 running"]);
+});
+
+test("a port that was closed before the update holds a task up only for the usual time", async () => {
+  const scene = await starting({ mustListen: { except: ["80/tcp"] } });
+  assert.deepEqual(await scene.after(40_000), [
+    "30000 weight 1",
+    "30000 running: it listens on no port, so not on 80",
+  ]);
 });

@@ -9,7 +9,7 @@ import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
 import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
 import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { hasEnded, mayReturn, type TaskRecord } from "../../../src/services/records.ts";
+import { digestOf, hasEnded, mayReturn, type TaskRecord } from "../../../src/services/records.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 
@@ -145,12 +145,16 @@ export class ServiceWorld {
     if (state !== "assigned") return;
     const fault = this.fault(task);
     const Message = this.deafness(task);
-    if (Message !== "" && task.mustListen)
+    if (Message !== "" && task.mustListen?.except.includes("80/tcp") === false)
       return this.services.report(node, {
         Tasks: [{ Task: id, State: "starting", Message, IsUnreachable: true }],
       });
+    if (Message !== "") {
+      const Listeners = { checked: digestOf([{ protocol: "tcp", port: 80 }]), closed: ["80/tcp"] };
+      return this.services.report(node, { Tasks: [{ Task: id, State: "running", Message, Listeners }] });
+    }
     await (fault === undefined
-      ? this.#report(node, id, "running", Message)
+      ? this.#report(node, id, "running")
       : this.#report(node, id, this.faultState, fault));
   }
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServiceSpecInput } from "../../../src/api/index.ts";
+import { digestOf } from "../../../src/services/records.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
 const why = "it listens on 3000, not on 80";
@@ -68,4 +69,31 @@ test("remarks do not restart a task's monitor time, are limited, and can always 
   const last = await say("one more");
   assert.deepEqual([last.message, last.changed], ["remark 20", changed]);
   assert.equal((await say("")).message, "");
+});
+
+/** Lets the nodes say that they have checked this TCP port of their tasks. */
+async function checked(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
+  const Listeners = { checked: digestOf([{ protocol: "tcp", port }]), closed };
+  for (const { id, node = assert.fail() } of world.running)
+    await world.services.report(node, {
+      Tasks: [{ Task: id, State: "running", Message: closed.join(), Listeners }],
+    });
+}
+
+test("one closed port does not excuse another", async () => {
+  const world = await serving("good");
+  await checked(world, 80, ["443/udp"]);
+  await world.put(version("deaf"));
+  await world.run(60_000);
+  assert.equal(statusOf(world).update?.state, "paused");
+});
+
+test("a change of the ports has settled when the nodes have checked them", async () => {
+  const world = await serving("good");
+  await checked(world, 80);
+  assert.equal(statusOf(world).isSettled, true);
+  await world.put({ Ports: [{ Published: 8080, Target: 3000 }] });
+  assert.equal(statusOf(world).isSettled, false);
+  await checked(world, 3000);
+  assert.equal(statusOf(world).isSettled, true);
 });

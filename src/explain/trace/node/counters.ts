@@ -13,6 +13,7 @@ const kernelNames: Readonly<Record<Counter, readonly string[]>> = {
     "Icmp6InCsumErrors",
   ],
   "receive buffer": ["UdpRcvbufErrors", "Udp6RcvbufErrors"],
+  "IPsec policy": ["XfrmInPolBlock", "XfrmInNoPols", "XfrmInTmplMismatch"],
   "no IPsec state": ["XfrmInNoStates", "XfrmOutNoStates", "XfrmInStateProtoError"],
 };
 

@@ -28,7 +28,8 @@ export async function lookUp(
   const listed = addressesIn(read("/etc/hosts"), name);
   for (const family of families) {
     const addresses = listed.filter((address) => familyOf(address) === family).slice(0, most.probes);
-    if (addresses.length > 0) return { result: "found", addresses, asked: ["/etc/hosts"] };
+    const alsoIpv6 = family === 4 && listed.some((address) => familyOf(address) === 6);
+    if (addresses.length > 0) return { result: "found", addresses, alsoIpv6, asked: ["/etc/hosts"] };
   }
 
   const conf = parseResolvConf(read("/etc/resolv.conf"));
@@ -49,8 +50,9 @@ export async function lookUp(
   const replies = { 4: search(4), 6: search(6) };
   for (const family of families) {
     const reply = await replies[family];
-    if (reply.kind === "addresses")
-      return { result: "found", addresses: reply.addresses.slice(0, most.probes), asked };
+    if (reply.kind !== "addresses") continue;
+    const alsoIpv6 = family === 4 && (await replies[6]).kind === "addresses";
+    return { result: "found", addresses: reply.addresses.slice(0, most.probes), alsoIpv6, asked };
   }
   if (node !== undefined && families.includes(familyOf(node.address)))
     return { result: "node", addresses: [node.address], asked };

@@ -150,6 +150,7 @@ function placeOf({ controller }: TraceParts, sandbox: Sandbox): PlaceToWatch {
     return compact({
       network: name,
       isOverlay: driver === "overlay",
+      isOnParent: driver === "macvlan" || driver === "ipvlan" || undefined,
       mac,
       addresses: addresses.map(({ address }) => addressPart(address)),
     });

@@ -115,8 +115,13 @@ async function connection(
       }) !== undefined || length === 0
     );
   };
-  if (size === undefined)
-    return state === "closed" || (await until(hasEnded, closeMs)) ? "closed" : "answered";
+  if (state === "closed" || (size === undefined && (await until(hasEnded, closeMs)))) return "closed";
+  const isAcknowledged = () => segmentsOf(fd).unacknowledged === 0;
+  if (size === undefined) {
+    // A firewall may pass only the handshake. The end of the stream is a later packet that no server can misread.
+    if (errnoOf(() => sys.shutdown(fd, sys.SHUT_WR)) !== undefined) return "closed";
+    return (await until(isAcknowledged)) ? "answered" : "stalled";
+  }
   // More than one segment would travel as one large packet, which veths and bridges pass whatever their MTU is.
   const bytes = Math.min(
     size - families[familyOf(address)].ipBytes - headerBytes.tcp,
@@ -124,7 +129,7 @@ async function connection(
   );
   // Most servers ignore empty lines.
   if (errnoOf(() => sys.sendNow(fd, Buffer.alloc(bytes, "\n"), bytes)) !== undefined) return "closed";
-  return (await until(() => segmentsOf(fd).unacknowledged === 0)) ? "answered" : "silent";
+  return (await until(isAcknowledged)) ? "answered" : "silent";
 }
 
 async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): Promise<Outcome["result"]> {

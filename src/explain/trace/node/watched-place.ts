@@ -167,6 +167,7 @@ export class WatchedPlace {
           vni: vniOf(link),
           isEncrypted: link.kind?.kind === "vxlan" ? link.kind.port === this.#tunnels?.encrypted : undefined,
           hostEnd: container === "" ? undefined : hostEndOf(link, hostLinks),
+          hasFilters: qdiscs.some((one) => one.link === link.index && one.isIngress) || undefined,
           qdisc: this.#busyQdisc(qdiscs, link),
         });
       });
@@ -202,10 +203,15 @@ export class WatchedPlace {
   #listeners(sightings: readonly Sighting[]): Place["listeners"] {
     const { protocol, port } = this.#round;
     if (protocol === "icmp") return undefined;
-    const ports = new Set([port, ...sightings.map(({ destinationPort }) => destinationPort)]);
+    const ports = new Set([
+      port ?? 0,
+      ...sightings.flatMap(({ way, layer, destinationPort }) =>
+        way === "there" && layer === "inner" ? (destinationPort ?? []) : [],
+      ),
+    ]);
     try {
-      return listListeners(this.#place.netns, protocol)
-        .toSorted((a, b) => Number(ports.has(b.port)) - Number(ports.has(a.port)))
+      return listListeners(this.#place.netns, protocol, [...ports])
+        ?.toSorted((a, b) => Number(ports.has(b.port)) - Number(ports.has(a.port)))
         .slice(0, most.items);
     } catch (error) {
       if (isKernelError(error, "ENOENT", "EPROTONOSUPPORT")) return undefined; // the kernel has no sock_diag

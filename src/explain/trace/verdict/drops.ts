@@ -9,6 +9,7 @@ import type { RuleMatch, Sighting } from "../evidence.ts";
 import { isOwnRule, ruleLine } from "./hops.ts";
 import {
   type Failure,
+  holderOf,
   linkOf,
   nameAt,
   ownerOf,
@@ -181,6 +182,13 @@ function notForwarded(scene: Scene, there: readonly Step[], step: Step): Failure
     };
   if (way === "back") return undefined;
   const target = nameAt(scene, place, destination);
+  const receiver = holderOf(scene, place, destination);
+  if (to === undefined && receiver?.node === place.node && receiver.container !== "")
+    return {
+      cause: "no-route",
+      verdict: `${place.name} routes the packets for ${target} to ${step.out}, and not to the bridge of its network.`,
+      advice: `A rule or a route of another program takes them, such as a VPN's. \`weft doctor\` on ${place.name} says how to mend that.`,
+    };
   if (from !== undefined && from === to) return closedNetwork(from);
   if (from !== undefined && to !== undefined)
     return {

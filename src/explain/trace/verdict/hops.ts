@@ -121,6 +121,7 @@ function portText(place: SeenPlace, name: string | undefined): string {
   const link = linkOf(place, name);
   if (link?.vni !== undefined) return "the tunnel";
   return (
-    containerAt(place, name)?.name ?? (link?.network === undefined ? (name ?? "") : `network ${link.network}`)
+    containerAt(place, name)?.name ??
+    (link?.network === undefined ? (name ?? "a link that is gone now") : `network ${link.network}`)
   );
 }

@@ -47,6 +47,7 @@ export function whyLost(scene: Scene, steps: readonly Step[]): Failure | undefin
   return (
     untranslatedVip(frame) ??
     brokenLink(frame, links) ??
+    divertedTunnel(frame) ??
     (isRedirected ? undefined : staleMac(frame, neighbour?.mac)) ??
     missingEntry(frame) ??
     isolatedPorts(links, frame) ??
@@ -178,6 +179,18 @@ export function missingAddress(place: SeenPlace, address: IpAddress): Failure {
   };
 }
 
+/** The rest of the evidence is about the usual route, so it says nothing about a packet that has taken another. */
+function divertedTunnel({ sender }: Frame): Failure | undefined {
+  const { place, layer, out, destination } = sender;
+  const usual = routeOf(place, destination)?.link;
+  if (layer !== "tunnel" || !isExit(sender) || usual === undefined || usual === out) return undefined;
+  return {
+    cause: "not-seen",
+    verdict: `${packetText(sender)} has left ${place.name} by ${out}, although the usual route to ${destination} leads by ${usual}. It was not seen again.`,
+    advice: `A rule of the routing has chosen that link: see \`ip rule\` on ${place.name}.`,
+  };
+}
+
 function staleMac(
   { sender, nextHop, receiver, remote }: Frame,
   known: string | undefined,
@@ -265,10 +278,19 @@ function tooLarge({ isLarge }: Scene, { last }: Frame, links: readonly Passage[]
   };
 }
 
+/** The probes and their copies are fewer. A higher count may not include any of them. */
+const mostOwnPackets = 20;
+
 function busyQdisc({ last, isUnresolved }: Frame, links: readonly Passage[]): Failure | undefined {
   const busy = links.find(({ link }) => link.qdisc !== undefined);
   if (busy?.link.qdisc === undefined) return undefined;
   const { kind, packets } = busy.link.qdisc;
+  if (packets > mostOwnPackets)
+    return {
+      cause: "not-seen",
+      verdict: `${packetText(last)} was not seen beyond ${linkText(busy)} whose qdisc ${kind} has dropped or held back ${packets} packets of all its traffic meanwhile.`,
+      advice: `Try again when the link is less busy. \`tc -s qdisc show dev ${busy.link.name}\` shows the qdisc.`,
+    };
   return {
     cause: "qdisc",
     verdict: `The qdisc ${kind} of ${linkText(busy)} has dropped or held back ${packets} packets while ${isUnresolved ? "the question for the MAC address" : packetText(last)} got lost there.`,
@@ -293,6 +315,18 @@ function unanswered(scene: Scene, { sender, nextHop, receiver }: Frame): Failure
       cause: "unused-address",
       verdict: `Nobody has the address ${nextHop}: ${place.name} gets no answer to ${question} on ${sender.out}.`,
       advice: "Use a name instead: a container's address changes when it is started anew.",
+    };
+  const container = [place, receiver].find((one) =>
+    one?.endpoints.some(
+      ({ isOnParent, addresses }) =>
+        isOnParent && addresses.includes(one === place ? sender.source : nextHop),
+    ),
+  );
+  if (container && receiver?.node === place.node && [place, receiver].some((one) => one.container === ""))
+    return {
+      cause: "isolated",
+      verdict: `${container.name} is on a macvlan or ipvlan network, and Linux passes nothing between such a container and its own host.`,
+      advice: `Connect ${container.name} to a bridge network too.`,
     };
   const isHost =
     receiver === undefined

@@ -61,7 +61,8 @@ export function whyUnknown(
     return {
       cause: "unknown-name",
       verdict: `No container or service is called ${to}, and the name servers of ${name} do not know it either.`,
-      advice: "Compare it with the names in `weft ps --all-nodes` and `weft service ls`.",
+      advice:
+        "A container has its name only while it runs. See `weft ps -a --all-nodes` and `weft service ls`.",
     };
   const [server = ""] = upstream ?? asked;
   return {

@@ -201,7 +201,8 @@ function unexplained({ isLarge, places }: Scene, last: Step): Failure {
 
 /** Says where in a place a step is. */
 export function positionText({ level, hook, edge, out, ...step }: Step): string {
-  if (hook === "postrouting" && edge === "end" && !step.isBridged) return `after it has left by ${out}`;
+  if (hook === "postrouting" && edge === "end" && !step.isBridged)
+    return `after it has left by ${out ?? "a link that is gone now"}`;
   if (level === "bridge" || step.isBridged) return "in the bridge";
   return `${edge === "start" ? "in" : "after"} the hook ${hook}`;
 }

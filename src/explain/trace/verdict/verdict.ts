@@ -54,6 +54,19 @@ export function proxyReached(evidence: Evidence) {
   return last && target && listenerOf(last) && { node: last.place.node.name, ...target };
 }
 
+/** Returns the probe as it has left its source. A VIP is translated by then. */
+export function packetSent(evidence: Evidence): Step | undefined {
+  const scene = sceneOf(evidence);
+  return pathOf(scene, "there").find((step) => step.place === scene.source && isExit(step));
+}
+
+const stalled: Failure = {
+  cause: "not-seen",
+  verdict: "The server answers the handshake, but not the packet after it.",
+  advice: "Look for a firewall on the way that does not accept established connections.",
+  detail: "the packet after the handshake",
+};
+
 /** Where a probe or its answer has ended, and why. */
 interface Stop {
   readonly last: Step | undefined;
@@ -63,6 +76,7 @@ interface Stop {
 /** Returns undefined for a datagram that a server has got and not answered, because many do not. */
 function stopOf(scene: Scene, there: readonly Step[], back: readonly Step[]): Stop | undefined {
   const [arrival, answer] = [there.at(-1), back.at(-1)];
+  if (scene.outcome.result === "stalled") return { last: answer ?? arrival, failure: stalled };
   if (arrival === undefined) return { last: undefined, failure: neverSent(scene) };
   const isAnswerLost = answer !== undefined && !hasArrived(answer);
   // An answer proves that the probe has got through the places that were not watched.
@@ -122,7 +136,7 @@ function notListening(arrival: Step): Failure | undefined {
     cause: "no-listener",
     verdict: `${place.name} ${why}.`,
     advice: isOtherAddress
-      ? `Let the server listen on all addresses: ${destination.includes(":") ? "::" : "0.0.0.0"}.`
+      ? `Let the server listen on all addresses: ${destination.includes(":") ? "::" : "0.0.0.0"}.${place.container === "" ? " If it is a published port, leave the address out of -p." : ""}`
       : place.container === ""
         ? onHost
         : "Use the port on which its server listens, or see why the server does not run.",
@@ -154,7 +168,8 @@ function notAnswered(scene: Scene, arrival: Step): Failure | undefined {
       advice: "See whether its server listens there, and on all interfaces.",
     };
   const garbled = wrongChecksum(arrival);
-  if (garbled !== undefined || (scene.protocol === "udp" && result === "silent")) return garbled;
+  const isUsual = scene.protocol === "udp" && result === "silent" && !place.counters.includes("IPsec policy");
+  if (garbled !== undefined || isUsual) return garbled;
   return {
     cause: "not-seen",
     verdict: `The probe arrives in ${place.name}, which sends no answer.`,

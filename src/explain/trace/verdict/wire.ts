@@ -80,6 +80,17 @@ function betweenHosts(scene: Scene, last: Step, receiver: SeenPlace): Failure {
       advice: "Try again.",
     };
 
+  const entrance = receiver.links.find(({ addresses }) => addresses.includes(destination));
+  const [host, filtered] = linkOf(place, last.out)?.hasFilters
+    ? [place, linkOf(place, last.out)]
+    : [receiver, entrance];
+  if (filtered?.hasFilters)
+    return {
+      cause: "not-seen",
+      verdict: `${packetText(last)} has passed all rules of ${place.name}, and no rule of ${receiver.name} has seen it. ${filtered.name} on ${host.name} has filters of tc, which weft cannot follow.`,
+      advice: `See \`tc filter show dev ${filtered.name} ${host === place ? "egress" : "ingress"}\` there. If they pass it, look between the two nodes.`,
+    };
+
   const between = `between ${place.name} and ${receiver.name}`;
   if (scene.isLarge)
     return {
@@ -92,17 +103,17 @@ function betweenHosts(scene: Scene, last: Step, receiver: SeenPlace): Failure {
   return {
     cause: "underlay",
     verdict: `${traffic} from ${place.name} does not reach ${receiver.name}: ${packetText(last)} has passed all rules of the one, and no rule of the other has seen it.`,
-    advice: `Open it in what lies ${between}, such as a provider's firewall or a security group.`,
+    advice: `Open it in what lies ${between}, such as a provider's firewall, a security group, or an XDP program on ${receiver.name}.`,
     detail: between,
   };
 }
 
 /** Says that a packet went to a node that has not told what it has seen. */
-function unseenNode({ nodes }: Scene, last: Step, name: string): Failure {
+function unseenNode({ nodes, outcome }: Scene, last: Step, name: string): Failure {
   const reason = nodes.find((node) => node.name === name)?.failure ?? "it was not asked";
   return {
     cause: "not-seen",
-    verdict: `${last.place.name} has sent ${packetText(last)} to ${name}, and what became of it there was not seen: ${reason}.`,
+    verdict: `${last.place.name} has sent ${packetText(last)} to ${name}, and what became of it there was not seen: ${reason}.${outcome.errno === "ECONNREFUSED" ? " A refusal came back, so probably nobody listens on that port." : ""}`,
     advice: reason.includes("only a manager")
       ? "Run the same trace on a manager: it follows the probe over all nodes."
       : `\`weft status\` says how ${name} is.`,
