@@ -14,6 +14,7 @@ export {
   hasEnded,
   nodesWithTasks,
   type ServiceRecord,
+  serviceNameOf,
   serviceTable,
   type TaskRecord,
   taskLabel,

@@ -4,12 +4,19 @@ import {
   type ClusterTable,
   fabricTable,
   leaderTable,
+  type NodeRecord,
   nodeTable,
   statusOf,
   statusTables,
 } from "../../cluster/index.ts";
 import { type DaemonLog, deepEqual, type Id, isId, type Unsubscribe } from "../../core/index.ts";
-import { serviceTable, taskTable } from "../../services/index.ts";
+import {
+  type ServiceRecord,
+  serviceNameOf,
+  serviceTable,
+  type TaskRecord,
+  taskTable,
+} from "../../services/index.ts";
 import type { Store } from "../../store/index.ts";
 import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
 import { troubleTable } from "../probes/records.ts";
@@ -70,65 +77,20 @@ function followClusterChanges(
     return { look, stop: table.watch(store, look) };
   };
 
-  const nodes = follow(
-    "node",
-    nodeTable,
-    { begins: "join", ends: "remove" },
-    ({ id, hostname, role, availability, address, labels }) => {
-      const { state, reason } = statusOf(store, id);
-      return {
-        id,
-        name: hostname,
-        action: state,
-        details: { reason },
-        settings: { hostname, role, availability, address, labels: JSON.stringify(labels) },
-      };
-    },
+  const nodes = follow("node", nodeTable, { begins: "join", ends: "remove" }, (node) =>
+    nodeView(store, node),
   );
   const followed = [
     nodes,
-    follow(
-      "service",
-      serviceTable,
-      { begins: "create", ends: "remove" },
-      ({ id, spec, version, update }) => ({
-        ...{
-          id,
-          name: spec.Name,
-          action: update && `update-${update.state}`,
-          details: { message: update?.message ?? "" },
-        },
-        settings: {
-          version: String(version),
-          replicas: String(spec.Replicas),
-          image: spec.Sandbox.Command.Image ?? "",
-        },
-      }),
-    ),
-    follow("task", taskTable, {}, ({ id, name, state, message, node }) => ({
-      ...{
-        id,
-        name,
-        action: state === "preparing" || (state === "pending" && message === "") ? undefined : state,
-      },
-      details: { service: name.slice(0, name.indexOf(".")), node: hostnameOf(node), message },
-    })),
+    follow("service", serviceTable, { begins: "create", ends: "remove" }, serviceView),
+    follow("task", taskTable, {}, (task) => taskView(task, hostnameOf(task.node))),
     follow("cluster", leaderTable, {}, ({ node }) => ({
       id: node,
       name: hostnameOf(node),
       action: "leader",
     })),
-    ...(["keyring", "cas"] as const).map((ring) =>
-      follow("cluster", fabricTable, {}, (fabric) => {
-        const { keys, revision } = fabric[ring];
-        const name = ring === "cas" ? "ca" : "keys";
-        return {
-          id: "",
-          name,
-          action: revision === 0 ? undefined : `${name}-${keys.length > 1 ? "rotating" : "rotated"}`,
-        };
-      }),
-    ),
+    follow("cluster", fabricTable, {}, ({ keyring }) => keyringView("keys", keyring)),
+    follow("cluster", fabricTable, {}, ({ cas }) => keyringView("ca", cas)),
   ];
   const stops = [
     ...followed.map(({ stop }) => stop),
@@ -144,6 +106,46 @@ function followClusterChanges(
   return () => {
     for (const stop of stops) stop();
   };
+}
+
+function nodeView(store: Store, { id, hostname, role, availability, address, labels }: NodeRecord): View {
+  const { state, reason } = statusOf(store, id);
+  const settings = { hostname, role, availability, address, labels: JSON.stringify(labels) };
+  return { id, name: hostname, action: state, details: { reason }, settings };
+}
+
+function serviceView({ id, spec, version, update }: ServiceRecord): View {
+  return {
+    id,
+    name: spec.Name,
+    action: update && `update-${update.state}`,
+    details: { message: update?.message ?? "" },
+    settings: {
+      version: String(version),
+      replicas: String(spec.Replicas),
+      image: spec.Sandbox.Command.Image ?? "",
+    },
+  };
+}
+
+/** The states that every task passes in a moment are no events. */
+function taskView(task: TaskRecord, node: string): View {
+  const { id, name, state, message } = task;
+  const isPassing = state === "preparing" || (state === "pending" && message === "");
+  return {
+    id,
+    name,
+    action: isPassing ? undefined : state,
+    details: { service: serviceNameOf(task), node, message },
+  };
+}
+
+function keyringView(
+  name: string,
+  { keys, revision }: { readonly keys: readonly string[]; readonly revision: number },
+): View {
+  const action = `${name}-${keys.length > 1 ? "rotating" : "rotated"}`;
+  return { id: "", name, action: revision === 0 ? undefined : action };
 }
 
 function eventsOf(

@@ -18,35 +18,54 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
   await until("node2 has the network", async () =>
     (await two.client.networks()).some(({ Name }) => Name === "app"),
   );
-  await one.run("a", "--network", "app");
-  await (await two.run("b", "--network", "app")).agent;
-  const trace = (more = {}) => one.client.trace({ From: "a", To: "b", Port: 7777, ...more });
-  const untilReachable = () => until("a reaches b", async () => (await trace()).Reachable);
+  const a = await one.run("a", "--network", "app");
+  const b = await two.run("b", "--network", "app");
+  await b.agent;
+  const trace = (more = {}) => one.client.trace({ From: "a", To: b.address("ipv4"), Port: 7777, ...more });
+  const ping = ["busybox", "ping", "-c", "1", "-W", "2", b.address("ipv4")] as const;
+  const untilReachable = () =>
+    until("a reaches b", () =>
+      a.exec(...ping).then(
+        () => true,
+        () => false,
+      ),
+    );
+  const wrong: string[] = [];
+  // In an emulator, a node may answer too late. The trace says so, and then it is tried again.
+  const expect = async (pattern: RegExp, more = {}) => {
+    let words = "";
+    await until("both nodes answer in time", async () => {
+      const found = await trace(more);
+      words = `${wordsOf(found)} ${found.Hops.map(({ Place, Step }) => `${Place} ${Step}`).join(", ")}`;
+      return !words.includes("has not answered within");
+    });
+    if (!pattern.test(words)) wrong.push(words);
+  };
   const lostPorts = async () =>
     (await one.client.pingNodes()).flatMap(({ Problems }) => Problems).filter((text) => text.includes("ESP"));
 
   await untilReachable();
-  const { Hops } = await trace({ Protocol: "udp", IPv6: true });
-  assert.deepEqual(
-    Hops.filter(({ Step }) => Step === "tunnel").map(({ Place }) => Place),
-    ["node1", "node2", "node2", "node1"],
-  );
-  assert.deepEqual(await lostPorts(), []);
+  await expect(/node1 tunnel, node2 tunnel, .* node2 tunnel, node1 tunnel/, {
+    To: b.address("ipv6"),
+    Protocol: "udp",
+  });
+  wrong.push(...(await lostPorts()));
 
   await dropping(two, "meta l4proto esp");
-  assert.match(wordsOf(await trace()), /node2 does not accept ESP from node1: the rule/);
+  await expect(/node2 does not accept ESP from node1: the rule/);
   await until("the probes name ESP", async () =>
     (await lostPorts()).includes("ESP, or 4790/udp inside it, from node1 to node2 is lost"),
   );
   await two.exec("nft", "delete table inet broken");
   await dropping(two, "udp dport 4790");
-  assert.match(wordsOf(await trace()), /^node2: node2 does not accept UDP port 4790 from node1/);
+  await expect(/^node2: node2 does not accept UDP port 4790 from node1/);
   await two.exec("nft", "delete table inet broken");
 
   for (const node of [two, one]) {
-    await untilReachable();
     await node.exec("ip", "xfrm", "state", "flush");
-    assert.match(wordsOf(await trace()), new RegExp(`${node.name} lacks the IPsec state`));
-    await node.client.repair();
+    await expect(new RegExp(`${node.name} lacks the IPsec state`));
   }
+  assert.deepEqual(wrong, []);
+  for (const { client } of [one, two]) await client.repair(); // as the trace advises
+  await untilReachable();
 });
