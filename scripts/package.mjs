@@ -215,6 +215,7 @@ function addTexts(root) {
     "docs",
     "examples/shop",
     "examples/front-door",
+    "examples/monitoring",
     "systemd",
     "README.md",
     "CHANGELOG.md",
