@@ -187,7 +187,7 @@ export class Questions {
   }
 }
 
-/** Deletes the questions that nobody waits for: those of this manager's former runs, and those of nodes that are no managers any more. */
+/** Deletes the questions that nobody waits for. This manager asked them before its restart, or their asker is no manager any more. */
 export async function forgetQuestions(
   { store, inboxes }: { readonly store: Store } & Pick<Manager, "inboxes">,
   { own, nodes }: Pick<NodeRecords, "own" | "nodes">,

@@ -29,6 +29,7 @@ export interface EventParts {
 export function answerEvents({ node, events }: EventParts): void {
   node.questions.answer(eventsQuestion, async ({ since, filters }, signal, send) => {
     const hostname = node.questions.hostnameOf(node.questions.own);
+    // If a batch cannot be posted, `signal` ends this loop. So the error of `send(null)` is not needed.
     for await (const event of events.follow(
       { since, filters, signal },
       { hostname, onWait: () => void send(null).catch(() => {}) },

@@ -58,7 +58,7 @@ const Link = z.object({
   mtu: Count,
   mac: MacText.optional(),
   addresses: listOf(AddressText, most.items),
-  /** The bridge whose port it is, and whether it is isolated there. */
+  /** The link's bridge, and whether the link is an isolated port of that bridge. */
   bridge: Message.optional(),
   isIsolated: z.boolean(),
   /** Whether the kernel forwards the packets that arrive here. */

@@ -46,7 +46,7 @@ export interface Listener {
   readonly isFull: boolean;
 }
 
-/** A container can open any number of sockets. So many are read of each family, and so many ports are asked for one by one. */
+/** A container can open any number of sockets. These are the most listeners read for each family, and the most ports asked for singly. */
 const most = { listeners: 200, ports: 8 } as const;
 
 /**
