@@ -12,7 +12,7 @@ import {
 import type { Driver, DriverOptions, HostPart } from "../drivers/index.ts";
 import type { ForeignChain, HostFacts } from "../facts/index.ts";
 import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
-import type { HeldAddress, Identity } from "../kernel/index.ts";
+import type { HeldAddress } from "../kernel/index.ts";
 import type { HostPorts, TakenPort } from "../ports/index.ts";
 import type { Changes, OwnerId, Reconciler } from "../reconciler/index.ts";
 import type { StaleFlows } from "./balancing/stale-flows.ts";
@@ -255,15 +255,6 @@ export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): b
     if (join?.answer !== undefined && join.leaving !== true) return true;
   }
   return false;
-}
-
-/** Reports the event "states-lost" if `unrepaired` has an IPsec state. */
-export function reportLostStates(
-  { reconciler, events }: Pick<CnmContext, "reconciler" | "events">,
-  unrepaired: readonly Identity[],
-): void {
-  if (unrepaired.some((one) => reconciler.desired.get(one)?.object.kind === "ipsec-state"))
-    events.emit({ event: "states-lost" });
 }
 
 /** Returns the attachments of a sandbox in the order in which its endpoints joined. */

@@ -47,6 +47,9 @@ export async function resume(
   );
   const interrupted = removals.map(({ wanted }) => wanted);
   const synced = await context.reconciler.sync({ ...options, interrupted });
+  // A lost IPsec state must not come back with its key, so the cluster has to make a new one.
+  if (synced.unrepaired.some((one) => context.reconciler.desired.get(one)?.object.kind === "ipsec-state"))
+    context.events.emit({ event: "states-lost" });
   for (const [i, { end }] of removals.entries()) {
     const applied = synced.takenDown[i];
     if (applied !== undefined) end(applied.removed);

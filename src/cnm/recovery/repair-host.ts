@@ -1,4 +1,4 @@
-import { type CnmContext, nameOfOwner, reportLostStates } from "../context.ts";
+import { type CnmContext, nameOfOwner } from "../context.ts";
 import { takeLostPorts } from "../published-ports/port-recovery.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { listUnrepaired, type Unrepaired } from "./drift.ts";
@@ -14,8 +14,7 @@ export async function repairHost(context: CnmContext): Promise<readonly Unrepair
     await applyFirewallChange(context);
     return locks.run(hostLock, async () => [await takeLostPorts(context), await resume(context)] as const);
   }, "repair");
-  const { removed, ending, unrepaired } = synced;
-  reportLostStates(context, unrepaired);
+  const { removed, ending } = synced;
   const leftovers = await removed.then(
     () => [],
     (error: unknown) => [{ what: "leftovers", error }],

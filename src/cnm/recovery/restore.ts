@@ -10,7 +10,6 @@ import {
   endpointOwner,
   networkOwner,
   remoteOwner,
-  reportLostStates,
   sandboxOwner,
 } from "../context.ts";
 import { restoreGateways } from "../endpoints/gateway.ts";
@@ -44,8 +43,7 @@ export async function restore(context: CnmContext, allocator: BuiltinAllocator):
     reportFailure(context, "facts about the host", error),
   );
   const creating = stageAll(context);
-  const { failures, unrepaired } = await resume(context, { repeatEffectsOf: creating });
-  reportLostStates(context, unrepaired);
+  const { failures } = await resume(context, { repeatEffectsOf: creating });
   const failed = new Set<string>();
   for (const { step, error } of failures) {
     for (const owner of context.reconciler.desired.get(step.identity)?.owners.keys() ?? []) failed.add(owner);

@@ -2,7 +2,7 @@ import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
 import type { Drift, Synced } from "../../reconciler/index.ts";
-import { type CnmContext, type ControllerEvent, reportLostStates } from "../context.ts";
+import type { CnmContext, ControllerEvent } from "../context.ts";
 import { takeLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
@@ -168,7 +168,6 @@ export class SelfRepair {
     const drifts = await reconciler.drift();
     if (drifts.length === 0) return false;
     const { failures, unrepaired } = await locks.run(hostLock, () => resume(this.#context));
-    reportLostStates(this.#context, unrepaired);
     const notRepaired = new Set([...failures.map(({ step }) => step.identity), ...unrepaired]);
     const repaired = drifts.filter(({ identity }) => !notRepaired.has(identity));
     return this.#report(repaired, failures);

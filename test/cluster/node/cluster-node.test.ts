@@ -305,3 +305,24 @@ async function settled(cluster: MemoryCluster, isDone: () => boolean): Promise<v
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
 }
+
+test("a repair that a user asks for replaces lost IPsec states by new ones", () =>
+  withCluster(async (cluster, [one, two]) => {
+    await cluster.during(one.node.createNetwork({ ...front, name: "back", options: { encrypted: "" } }));
+    await cluster.time.run(1000);
+    for (const { controller, name } of [one, two])
+      await cluster.during(
+        controller.createSandbox(name, { endpoints: [{ network: controller.network("back") }] }),
+      );
+    await cluster.time.run(5000);
+    const spis = () =>
+      two.kernel
+        .all()
+        .flatMap(({ object }) => (object.kind === "ipsec-state" && object.sends ? object.spi : []));
+    const before = spis();
+    two.kernel.begin(two.kernel.all().flatMap(({ object }) => (object.kind === "ipsec-state" ? [] : object)));
+    await cluster.during(two.controller.repair());
+    await cluster.time.run(5000);
+    assert.ok(before.length > 0 && spis().length > 0);
+    assert.ok(!spis().some((spi) => before.includes(spi)));
+  }));
