@@ -6,7 +6,7 @@ import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import { recordOf, type StoreReader, type Transaction } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 import type { Peer } from "../identity/index.ts";
-import { sourceOfKey } from "./node-keys.ts";
+import { loopback, sourceOfKey } from "./node-keys.ts";
 import { goodbyeTable } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 
@@ -26,9 +26,6 @@ export const speakerTable = new ClusterTable({
   audience: "managers",
   endsWithNode: true,
 });
-
-/** A manager reaches its own server at these addresses. */
-const loopback = ["127.0.0.1", "::1"];
 
 /** Whether a heartbeat of this daemon changes the records. */
 export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): boolean {

@@ -35,6 +35,8 @@ const overlapMs = 10_000;
 const mostKeys = 100;
 /** The most addresses at which a node has got them. */
 const mostHomes = 4;
+/** A manager reaches its own server at these addresses. */
+export const loopback = ["127.0.0.1", "::1"];
 
 /** Each node's keys, the oldest first. */
 export const nodeKeysTable = new ClusterTable({
@@ -117,6 +119,7 @@ export function isUsedElsewhere(reader: StoreReader, { id, key }: Peer, source: 
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
   if (latest === undefined || latest !== findKey(keys, key) || latest.alsoAt !== undefined) return false;
+  if (loopback.includes(source) && nodeTable.get(reader, id)?.role === "manager") return false;
   return latest.source !== "" && latest.source !== source;
 }
 

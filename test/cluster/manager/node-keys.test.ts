@@ -198,3 +198,19 @@ test("the use of a worker's latest key at another address is remembered, also af
     assert.equal(twoAddressesOf(store, id)?.other, other);
   }
 });
+
+test("only a manager is at home on the loopback address", async () => {
+  for (const [role, source, other] of [
+    ["manager", "127.0.0.1", undefined],
+    ["manager", "::1", undefined],
+    ["manager", "away", "away"],
+    ["worker", "127.0.0.1", "127.0.0.1"],
+  ] as const) {
+    const { store } = await joined();
+    await store.transact((transaction) => {
+      nodeTable.put(transaction, id, nodeRecord(id, { role }));
+      recordUse(transaction, { id, key: "first" }, source);
+    });
+    assert.equal(twoAddressesOf(store, id)?.other, other);
+  }
+});
