@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import type { Controller, ControllerEvent, Network, RemoteRecord } from "../../cnm/index.ts";
+import type { Controller, ControllerEvent, RemoteRecord } from "../../cnm/index.ts";
 import {
   type Clock,
   type Id,
@@ -25,6 +25,7 @@ import { Questions } from "../questions/questions.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
+import { deleteOverlays, refuseToLeave } from "./leaving.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
@@ -34,7 +35,14 @@ import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
-import { changeRole, type Quorum, type QuorumParts, quorumOf, untilRoleTaken } from "./quorum.ts";
+import {
+  changeRole,
+  type Quorum,
+  type QuorumParts,
+  quorumOf,
+  untilRoleTaken,
+  whyNoManager,
+} from "./quorum.ts";
 import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
@@ -209,7 +217,7 @@ export class ClusterNode {
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) this.#refuseToLeave();
+    if (!force) refuseToLeave(this.#controller, this.#isLastManager);
     if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
     try {
       if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
@@ -226,8 +234,7 @@ export class ClusterNode {
    */
   async leaveForGood(): Promise<void> {
     await this.#etcd.erase();
-    if (this.member === undefined || (this.member.management !== undefined && !this.#hasOtherManagers))
-      return;
+    if (this.member === undefined || this.#isLastManager) return;
     const managers = new Managers({
       ...this.#init,
       network: this.#network,
@@ -278,16 +285,7 @@ export class ClusterNode {
     const { role, removal } = this.#joined;
     if (role.manager !== undefined) return role.manager;
     if (isWeftError(removal, "NODE_CLONED")) throw removal;
-    if (this.#records.own?.role === "manager")
-      throw new WeftError(
-        "NO_QUORUM",
-        `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${this.#etcd.lastWords})`,
-      );
-    const managers = this.#records.nodes
-      .filter(({ role }) => role === "manager")
-      .map(({ hostname, address }) => `${hostname} (${address})`);
-    const which = managers.length === 0 ? "" : `: ${managers.join(" or ")}`;
-    throw new WeftError("NOT_A_MANAGER", `this node is a worker: run this command on a manager${which}`);
+    throw whyNoManager(this.#records, this.#etcd.lastWords);
   }
 
   /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster, or is a clone. */
@@ -402,6 +400,10 @@ export class ClusterNode {
     return votersAmong(this.#records.nodes).some(({ id }) => id !== this.member?.node);
   }
 
+  get #isLastManager(): boolean {
+    return this.member?.management !== undefined && !this.#hasOtherManagers;
+  }
+
   async #become(member: MemberRecord): Promise<MemberRecord> {
     await this.#records.putMember(member);
     if (this.#controller !== undefined) this.start(this.#controller);
@@ -423,36 +425,12 @@ export class ClusterNode {
     await session.close({ leaves: true });
     for (const feature of this.#init.features)
       if (this.#controller !== undefined) await feature.leave?.(this.#controller);
-    for (const network of this.#overlays()) {
-      for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
-      await network.delete();
-    }
+    await deleteOverlays(this.#controller);
     this.overlay.peers.end();
     await this.#forgetCluster();
     for (const part of hostParts) await this.#controller?.planHost(part);
     await this.#controller?.idle(); // a new cluster needs the ports
     this.#session = undefined;
-  }
-
-  #overlays(): readonly Network[] {
-    return this.#controller?.networks().filter(({ driver }) => driver === "overlay") ?? [];
-  }
-
-  #refuseToLeave(): void {
-    const used = this.#overlays()
-      .filter(({ joined }) => joined)
-      .map(({ name }) => name);
-    const reason =
-      used.length > 0
-        ? `sandboxes on this host use its networks: ${used.join(", ")}`
-        : this.member?.management === undefined || this.#hasOtherManagers
-          ? undefined
-          : "this is its last manager, and the cluster ends with it";
-    if (reason !== undefined)
-      throw new WeftError(
-        "CLUSTER_IN_USE",
-        `cannot leave the cluster: ${reason}: use --force to leave it anyway`,
-      );
   }
 
   /** Erases everything that this host's store has about the cluster. */

@@ -104,3 +104,17 @@ export async function untilRoleTaken(
     `the node has not become a ${role} within a minute${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
   );
 }
+
+/** Returns the error of a node that has no manager of its own now: NO_QUORUM or NOT_A_MANAGER. `etcdWords` is the end of etcd's log. */
+export function whyNoManager({ own, nodes }: NodeRecords, etcdWords: string): WeftError {
+  if (own?.role === "manager")
+    return new WeftError(
+      "NO_QUORUM",
+      `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${etcdWords})`,
+    );
+  const managers = nodes
+    .filter(({ role }) => role === "manager")
+    .map(({ hostname, address }) => `${hostname} (${address})`);
+  const which = managers.length === 0 ? "" : `: ${managers.join(" or ")}`;
+  return new WeftError("NOT_A_MANAGER", `this node is a worker: run this command on a manager${which}`);
+}
