@@ -178,7 +178,10 @@ function runHere(files, nodeOptions = [], variables = {}) {
 
 /** On emulated processors, the daemons of a cluster keep their time limits only while nothing else runs. */
 async function runInGuests(files) {
-  const clusters = files.filter(({ source }) => source.startsWith("test/cluster/"));
+  const clusters = files.filter(
+    ({ source }) =>
+      source.startsWith("test/cluster/") || readFileSync(source, "utf8").includes("clusterTests("),
+  );
   const others = files.filter((file) => !clusters.includes(file));
   const ofOthers = others.length === 0 ? 0 : await runThere(others, together.long);
   const ofClusters = clusters.length === 0 ? 0 : await runThere(clusters, together.alone);
