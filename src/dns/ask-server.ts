@@ -44,9 +44,8 @@ export async function askServer(
       await clock.sleep(readEveryMs);
       isOver = clock.monotonic() >= began + withinMs;
       const length = sys.recvNow(fd, received, "name server");
-      const reply = readUpstreamReply(received.subarray(0, length ?? 0), question, id);
-      if (reply.kind === "answer") return addressesIn(reply, question.type);
-      if (reply.kind !== "stray") return { kind: "failed" };
+      const reply = replyIn(received.subarray(0, length ?? 0), question, id);
+      if (reply !== undefined) return reply;
     }
   } catch (error) {
     if (!isKernelError(error)) throw error;
@@ -77,6 +76,17 @@ function questionFor(name: string, type: number): UpstreamQuestion | undefined {
       dnssecOk: false,
     }
   );
+}
+
+/** Returns undefined for a message that does not belong to the query. A truncated answer has enough addresses for a trace. */
+function replyIn(message: Buffer, question: UpstreamQuestion, id: number): ServerReply | undefined {
+  const reply = readUpstreamReply(message, question, id);
+  if (reply.kind === "stray") return undefined;
+  if (reply.kind === "answer") return addressesIn(reply, question.type);
+  if (reply.kind !== "truncated") return { kind: "failed" };
+  message.writeUInt16BE(readUint16(message, 2) & ~flag.TC, 2);
+  const part = replyIn(message, question, id);
+  return part?.kind === "addresses" ? part : { kind: "failed" };
 }
 
 /** A record's type and class come before its TTL, and the length of its data after it (RFC 1035 §4.1.3). */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { clusterTests, type TestNode } from "../cluster/test-cluster.ts";
+import { byLeadership } from "../cluster/test-managers.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 
@@ -223,6 +224,11 @@ labTest(
       "the warning has gone",
       async () => (await one.client.service("other")).ClosedPorts.length === 0,
     );
+    // An update of the ports alone starts no task, and a warning still follows.
+    await one.ok("service", "update", "-q", "--publish-add", "8082:81", "other");
+    await until("the new port is named", async () =>
+      /listens on 3000, not on 81/.test(await one.ok("service", "ps", "other")),
+    );
   },
 );
 
@@ -254,3 +260,22 @@ labTest(
     });
   },
 );
+
+labTest("a manager without a quorum names etcd's port, and the events go on", async ({ nodes }) => {
+  const [one, two, three] = nodes;
+  await until("node2 is back", async () => (await one.client.node("node2")).Status === "ready");
+  await one.ok("node", "promote", "node2", "node3");
+  const [leader, other = two] = await byLeadership(nodes);
+  const since = new Date().toISOString();
+  await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
+    await until("the former leader names the port", async () =>
+      (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is lost`),
+    );
+    await until("another manager tells of its new leader", async () => {
+      const { stdout } = await other.weft("events", "--since", since, "--until", "0s");
+      return /cluster leader /.test(stdout);
+    });
+  });
+  await byLeadership(nodes);
+  await until("the loss has ended", async () => (await problemsOn(three)).length === 0);
+});

@@ -79,13 +79,14 @@ function valueAt(object: unknown, path: readonly string[]): unknown {
     const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
     const named = (wanted: string) => fields.find(([key, at]) => key === wanted && at !== undefined);
     const field = named(name) ?? (name === "ID" ? named("Id") : undefined); // Docker's templates spell it so
-    if (field === undefined) {
+    // Each kind of event has attributes of its own, and one template serves all kinds.
+    if (field === undefined && path[depth - 1] !== "Attributes") {
       throw unknownField(
         path.slice(0, depth + 1),
         fields.map(([key]) => key),
       );
     }
-    value = field[1];
+    value = field === undefined ? "" : field[1];
   });
   return value;
 }

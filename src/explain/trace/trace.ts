@@ -25,10 +25,15 @@ export interface Traced {
 }
 
 /**
- * Sends real probes from a container or a node, and says how far they get and why. Throws the errors of {@link findSource}, and
- * NODE_SILENT if the source's node does not take part.
+ * Sends real probes from a container or a node, and says how far they get and why. Throws the errors of {@link findSource},
+ * INVALID_REQUEST, and NODE_SILENT if the source's node does not take part.
  */
 export async function traceConnection(parts: TraceParts, request: TraceRequest): Promise<Traced> {
+  if (/^(0\.0\.0\.0|[0:]*::[0:]*)$/.test(request.To))
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `${request.To} means that a server listens on all addresses: trace to one of them, or to the name of its container or node`,
+    );
   const source = await findSource(parts, request.From);
   const traced = await traceAllPackets(parts, source, request);
   if (traced.trace.Reachable && traced.alsoIpv6) {

@@ -19,3 +19,8 @@ test("a template prints fields, and fields of fields", () => {
     assert.throws(() => render(format), /^UsageError: --format: no field /);
   }
 });
+
+test("an attribute that an event lacks is empty", () => {
+  const parts = parseTemplate("<{{.Actor.Attributes.node}}>");
+  assert.equal(renderTemplate(parts, { Actor: { Attributes: {} } }), "<>");
+});

@@ -3,6 +3,7 @@ import type { TraceCause } from "../../../src/api/index.ts";
 /**
  * The places of the lab. `a` on node1 and `b` on node2 share the overlay network `app`. On node1, `c` and `d` share the bridge network
  * `near`, `e` is on `far`, and `f` and `g` are on `apart`, which has enable_icc=false. `switch` connects the nodes, and is their gateway.
+ * A container `h` on node1 is on the switch's own network, by macvlan.
  */
 export type PlaceName = "a" | "b" | "c" | "d" | "e" | "f" | "g" | "node1" | "node2" | "node3" | "switch";
 
@@ -514,6 +515,32 @@ export const neighbours: readonly Breakage[] = [
     trace: "a b:7777",
     cause: "qdisc",
     says: /^node1: The qdisc htb of eth0 on node1/,
+  },
+  {
+    name: "a qdisc that drops much other traffic too",
+    break: { c: dropAll("eth0") },
+    run: {
+      c: program(
+        `const socket = require("dgram").createSocket("udp4"); setInterval(() => socket.send("", 9, process.env.D4), 5); console.log()`,
+      ),
+    },
+    trace: "c $D4:7777",
+    cause: "not-seen",
+    says: /^c: .*qdisc pfifo has dropped or held back \d+ packets of all its traffic/,
+  },
+  {
+    name: "an IPsec policy takes a datagram away",
+    break: { d: "ip xfrm policy add dst $D4 proto udp dir in action block" },
+    mend: { d: "ip xfrm policy flush" },
+    trace: "c d:7777/udp",
+    cause: "not-seen",
+    says: /^d: The probe arrives in d, which sends no answer.*IPsec policies/,
+  },
+  {
+    name: "a macvlan container's own host",
+    trace: "h node1:7777",
+    cause: "isolated",
+    says: /^h: h is on a macvlan or ipvlan network, and Linux passes nothing/,
   },
   {
     name: "a port that is not published",

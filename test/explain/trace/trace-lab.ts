@@ -59,6 +59,8 @@ export class TraceLab {
     );
     await node1.ok("network", "create", "far");
     await node1.ok("network", "create", "-o", "com.docker.network.bridge.enable_icc=false", "apart");
+    const lan = ["--subnet", "198.18.0.0/24", "--ip-range", "198.18.0.128/28", "--gateway", "198.18.0.254"];
+    await node1.ok("network", "create", "-d", "macvlan", "-o", "parent=eth0", ...lan, "lan");
     const service = (name: string, ...more: readonly string[]) =>
       node1.ok(
         "service",
@@ -95,6 +97,7 @@ export class TraceLab {
       run(node1, "e", "far", "--dns", "198.18.0.77"),
       run(node1, "f", "apart"),
       run(node1, "g", "apart"),
+      run(node1, "h", "lan"),
     ]);
     const places = { a, b, c, d, e, f, g, node1, node2, node3, switch: scene.outside };
     await Promise.all([a, b, c, d, e, f, g, scene.outside].map(({ agent }) => agent));

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Finding } from "../../src/api/index.ts";
+import { WeftError } from "../../src/core/index.ts";
+import { weft } from "./cli-fixture.ts";
+
+const finding = (Level: Finding["Level"], Check: string, Advice = ""): Finding => ({
+  ...{ Check, Level, Advice },
+  Found: "found",
+});
+const statusWith = (Items: Finding[]) =>
+  weft(["status"], { service: { clusterDoctor: async () => [{ Node: "east", Items }] } });
+
+test("the status begins with the problems, gives the same advice once, and exits with 1", async () => {
+  const { status, stdout } = await statusWith([
+    finding("note", "swap"),
+    finding("warning", "disk", "free it"),
+    finding("problem", "cluster: probes", "open it"),
+    finding("problem", "firewall", "open it"),
+  ]);
+  assert.equal(status, 1);
+  assert.deepEqual(stdout.split("\n\n")[0]?.split("\n"), [
+    "PROBLEM  cluster: probes: found",
+    "PROBLEM  east: firewall: found",
+    "         open it",
+    "WARNING  east: disk: found",
+    "         free it",
+  ]);
+});
+
+test("warnings are no failure, and many of them do not fill the screen", async () => {
+  const { status, stdout } = await statusWith(
+    Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "mend it")),
+  );
+  assert.equal(status, 0);
+  assert.match(stdout, /east: w11: found\n +mend it\nand 3 more: see weft doctor\n/);
+});
+
+for (const [code, Scope] of [
+  ["NOT_IN_CLUSTER", "host"],
+  ["NOT_A_MANAGER", "node"],
+  ["NO_QUORUM", "node"],
+  ["NODE_CLONED", "node"],
+] as const)
+  test(`after ${code}, the status is that of one ${Scope}`, async () => {
+    const service = {
+      nodes: () => Promise.reject(new WeftError(code, "no")),
+      doctor: async () => [finding("problem", "vxlan")],
+    };
+    const { status, stdout } = await weft(["status"], { service });
+    assert.match(stdout, /^PROBLEM {2}vxlan: found\n\nENGINE +VERSION\ndocker +28/);
+    assert.deepEqual([status, stdout.includes("one node's view")], [1, Scope === "node"]);
+  });

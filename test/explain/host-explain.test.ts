@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { TraceRequest } from "../../src/api/index.ts";
+import { HostExplain, type HostExplainInit } from "../../src/explain/host-explain.ts";
+import { EventLog } from "../../src/explain/index.ts";
+import { everythingOf } from "../api/fake-service.ts";
+import { MemoryCluster, type MemoryHost } from "../cluster/node/memory-cluster.ts";
+
+/** Returns a manager and two workers. Each has one finding, which names the host. */
+async function threeHosts() {
+  const cluster = new MemoryCluster("explain");
+  const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
+  const { clock } = hosts[0].node.manager;
+  const explainOn = ({ node, controller, name }: MemoryHost) => {
+    const host = { doctor: async () => [{ Check: name, Level: "ok", Found: "", Advice: "" }] };
+    const init: unknown = { node, controller, clock, host, events: new EventLog(clock, name) };
+    return new HostExplain(init as HostExplainInit, new AbortController().signal); // these tests reach no other part
+  };
+  const [manager, worker] = [explainOn(hosts[0]), explainOn(hosts[1]), explainOn(hosts[2])];
+  return { cluster, hosts, manager, worker };
+}
+
+test("a list of all nodes names the node that does not answer, and a worker has no such list", async () => {
+  const { cluster, hosts, manager, worker } = await threeHosts();
+  await hosts[2].powerOff();
+  const lists = await cluster.during(manager.clusterDoctor());
+  assert.deepEqual(
+    lists.map(({ Node, Items, Failure }) => [Node, Items.map(({ Check }) => Check), typeof Failure]),
+    [
+      ["host1", ["host1"], "undefined"],
+      ["host2", ["host2"], "undefined"],
+      ["host3", [], "string"],
+    ],
+  );
+  await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
+});
+
+test("the events of a cluster say whose are missing, before and after the node counts as down", async () => {
+  const { cluster, hosts, manager } = await threeHosts();
+  await hosts[2].powerOff();
+  for (const reason of [/has not answered yet/, /^it is down$/]) {
+    const query = { since: "1h", until: "0s", filters: {}, signal: new AbortController().signal };
+    const [event, ...others] = await cluster.during(everythingOf(manager.events(query)));
+    assert.deepEqual([event?.Action, event?.Actor.Name, others], ["events-missing", "host3", []]);
+    assert.match(event?.Actor.Attributes.reason ?? "", reason);
+    await cluster.time.run(120_000);
+  }
+});
+
+test("a trace that cannot start says why", async () => {
+  const { cluster, hosts, manager, worker } = await threeHosts();
+  const refusal = (explain: HostExplain, From: string, To = "db") =>
+    cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));
+  for (const { controller } of hosts.slice(1)) await cluster.during(controller.createSandbox("twin", {}));
+  assert.match(await refusal(manager, "twin"), /name one, as in twin@host2 or twin@host3$/);
+  assert.match(await refusal(manager, "nobody"), /no container, service or node is called nobody/);
+  assert.match(await refusal(worker, "nobody"), /only a manager can start a trace on another node$/);
+  assert.match(await refusal(worker, "host3"), /cannot send a probe on host3: only a manager can ask it$/);
+  for (const all of ["0.0.0.0", "::"])
+    assert.match(await refusal(manager, "host1", all), /listens on all addresses: trace to one of them/);
+  await hosts[2].powerOff();
+  assert.match(await refusal(manager, "nobody"), /has a container nobody, and host3 was not asked: it /);
+  assert.match(await refusal(manager, "host3"), /cannot send a probe on host3: it /);
+});

@@ -1,0 +1,99 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeRecord } from "../../../src/cluster/index.ts";
+import { parseAddress, systemClock } from "../../../src/core/index.ts";
+import { PeerProbes, type ProbeParts } from "../../../src/explain/probes/peer-probes.ts";
+import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
+import { idOf } from "../../dns/samples.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { type TestNetns, withNetns } from "../../netns-fixture.ts";
+
+needsKernel("vxlan");
+
+const voter: unknown = { state: "voter" };
+const managerAt = (last: number): NodeRecord => {
+  const address = parseAddress(`192.0.2.${last}`);
+  const membership = voter as NodeRecord["membership"]; // the probes read no other field
+  return nodeRecord(idOf(last), {
+    number: 256 * last + 1,
+    address,
+    vtep: address,
+    role: "manager",
+    membership,
+  });
+};
+const [one, two] = [managerAt(1), managerAt(2)];
+
+/** Two managers that share an encrypted network. Nobody listens on their ports. */
+async function withProbes(work: (hosts: readonly [Host, Host]) => Promise<void>): Promise<void> {
+  await withNetns(2, async ([first, second]) => {
+    first.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "eth0", "netns", second.path);
+    const hosts = [hostIn(first, one, two), hostIn(second, two, one)] as const;
+    try {
+      await work(hosts);
+    } finally {
+      for (const { probes } of hosts) probes.close();
+    }
+  });
+}
+
+type Host = ReturnType<typeof hostIn>;
+
+function hostIn(netns: TestNetns, own: NodeRecord, peer: NodeRecord) {
+  netns.exec("sh", "-c", `ip address add ${own.address}/24 dev eth0; ip link set eth0 up`);
+  const joined = { manager: { host: one.address, port: 2377 } };
+  const node = {
+    records: { nodes: [one, two], fabric: { gossipPort: 7946 }, encrypted: new Set([idOf(9)]), joined },
+    gossip: { ping: async () => true },
+    isAlive: () => true,
+    isOneOfManagers: true,
+    hasQuorum: true,
+  };
+  const controller = { remotes: () => [{ node: peer.id }] };
+  const parts: unknown = { node, controller, hostNetns: netns.path, clock: systemClock };
+  const heard = new Set<string>();
+  const onHeard = (id: string, { lacksManager }: { readonly lacksManager: boolean }) =>
+    void heard.add(`${id} ${lacksManager}`);
+  const probes = netns.run(() => new PeerProbes(parts as ProbeParts, own, 4789, onHeard)); // they read no other field
+  const drop = (match: string) =>
+    netns.exec(
+      "nft",
+      `table inet broken { chain in { type filter hook input priority 0; ${match} drop; }; }`,
+    );
+  return { netns, node, probes, heard, drop };
+}
+
+test("a probe passes both tunnels and reaches the peer's ports, and the peer hears of it", () =>
+  withProbes(async ([first, second]) => {
+    const { echo, encryptedEcho, ...others } = await first.probes.probe(two, true);
+    assert.deepEqual([typeof echo, typeof encryptedEcho], ["number", "number"]);
+    assert.deepEqual(others, {
+      ...{ gossipPing: "answered", gossipTcp: "refused", manager: "refused" },
+      ...{ etcd: undefined, tunnelTcp: "accepted", isAlive: true },
+    });
+    assert.deepEqual([[...first.heard], [...second.heard]], [[], [`${one.id} true`]]);
+    assert.doesNotMatch(first.netns.exec("ip", "link"), /probe/);
+  }));
+
+test("each closed port silences its own probe, and etcd is tried only without a quorum", () =>
+  withProbes(async ([first, second]) => {
+    first.node.hasQuorum = false;
+    second.drop("meta l4proto . th dport { tcp . 2378, udp . 4790 }");
+    const results = await first.probes.probe(two, false);
+    assert.deepEqual(
+      Object.entries(results).flatMap(([name, result]) => (result === "silent" ? name : [])),
+      ["encryptedEcho", "etcd"],
+    );
+    assert.deepEqual(
+      (["tunnel", "ESP"] as const).map((channel) => typeof second.probes.lastHeard(one, channel)),
+      ["number", "undefined"],
+    );
+  }));
+
+test("the probes of a host that is no node get no answer", () =>
+  withProbes(async ([first, second]) => {
+    second.node.records.nodes.shift();
+    first.node.records.encrypted.clear();
+    const { echo, encryptedEcho } = await first.probes.probe(two, false);
+    assert.deepEqual([echo, encryptedEcho, second.heard.size], ["silent", undefined, 0]);
+  }));
