@@ -521,7 +521,7 @@ export const neighbours: readonly Breakage[] = [
     break: { c: dropAll("eth0") },
     run: {
       c: program(
-        `const socket = require("dgram").createSocket("udp4"); setInterval(() => socket.send("", 9, process.env.D4), 5); console.log()`,
+        `const socket = require("dgram").createSocket("udp4"); setInterval(() => socket.send("", 9, "224.0.0.1"), 5); console.log()`,
       ),
     },
     trace: "c $D4:7777",
