@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Finding } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
+import { inTurn, sampleEvent, sampleNode, sampleSummary } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const finding = (Level: Finding["Level"], Check: string, Advice = ""): Finding => ({
@@ -51,3 +52,31 @@ for (const [code, Scope] of [
     assert.match(stdout, /^PROBLEM {2}vxlan: found\n\nENGINE +VERSION\ndocker +28/);
     assert.deepEqual([status, stdout.includes("one node's view")], [1, Scope === "node"]);
   });
+
+test("what only a worker says about the cluster has the worker's name", async () => {
+  const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
+  const says = (Node: string, Check: string) => ({ Node, Items: [finding("problem", Check)] });
+  const clusterDoctor = async () => [
+    ...[says("east", "cluster: a"), says("west", "cluster: a")],
+    ...[says("west", "cluster: b"), says("west.1f1f1f1f1f1f", "service c")],
+  ];
+  const { stdout } = await weft(["status"], { service: { nodes, clusterDoctor } });
+  assert.deepEqual(stdout.match(/(?<=^PROBLEM +)\S.*/gm), [
+    "cluster: a: found",
+    "west: cluster: b: found",
+    "west.1f1f1f1f1f1f: service c: found",
+  ]);
+});
+
+test("a node's text makes no line of its own, and widens no other row", async () => {
+  const Items = [{ ...sampleSummary, Id: "a\nb", Status: "x".repeat(5000) }, sampleSummary];
+  const event = { ...sampleEvent(1), Action: "a\nb" };
+  const service = { clusterSandboxes: async () => [{ Node: "west", Items }], events: () => inTurn([event]) };
+  const linesOf = async (...argv: string[]) => (await weft(argv, { service })).stdout.trimEnd().split("\n");
+  assert.equal((await linesOf("ps", "--all-nodes", "-q")).length, 2);
+  assert.deepEqual(await linesOf("events", "--format", "{{.Action}}"), ["a\\x0ab"]);
+  assert.deepEqual(
+    (await linesOf("ps", "--all-nodes")).map(({ length }) => length > 5000),
+    [false, true, false],
+  );
+});

@@ -13,7 +13,14 @@ async function threeHosts() {
   const { clock } = hosts[0].node.manager;
   const explainOn = ({ node, controller, name }: MemoryHost) => {
     const host = { doctor: async () => [{ Check: name, Level: "ok", Found: "", Advice: "" }] };
-    const init: unknown = { node, controller, clock, host, events: new EventLog(clock, name) };
+    const init: unknown = {
+      node,
+      controller,
+      clock,
+      random: cluster.random,
+      host,
+      events: new EventLog(clock, name),
+    };
     return new HostExplain(init as HostExplainInit, new AbortController().signal); // these tests reach no other part
   };
   const [manager, worker] = [explainOn(hosts[0]), explainOn(hosts[1]), explainOn(hosts[2])];

@@ -53,6 +53,7 @@ labTest(
     );
     await one.weft("node", "ping");
     const metrics = await one.ok("metrics");
+    execFileSync("promtool", ["check", "metrics"], { input: `${metrics}\n` });
     const used = [alerts, dashboard].flatMap((path) => readFileSync(path, "utf8").match(/weft_\w+/g) ?? []);
     assert.deepEqual(
       used.filter((name) => !metrics.includes(`# TYPE ${name} `)),

@@ -31,7 +31,7 @@ export function captureCommand(command: Command, context: CliContext): void {
           try {
             for await (const chunk of context.client.capture(sandbox, { port })) {
               // Only now, so that a wrong name leaves an existing file as it is. Packets can hold passwords.
-              if (write !== "-") file ??= await open(resolve(cwd(), write), "w", 0o600);
+              if (write !== "-") file ??= await openPrivate(resolve(cwd(), write));
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
               if (drops.isFirst(chunk))
                 await context.printWarnings([
@@ -44,6 +44,14 @@ export function captureCommand(command: Command, context: CliContext): void {
         });
       },
     );
+}
+
+/** A file that exists becomes private too. A pipe or a device keeps its mode. */
+async function openPrivate(path: string): Promise<FileHandle> {
+  const file = await open(path, "w", 0o600);
+  const stats = await file.stat();
+  if (stats.isFile() && stats.uid === process.getuid?.()) await file.chmod(0o600);
+  return file;
 }
 
 function parsePort(text: string): number {

@@ -24,7 +24,7 @@ export function eventsCommand(command: Command, context: CliContext): void {
     )
     .addHelpText("after", `\nA manager prints the events of the whole cluster.${timeFormats}`)
     .action(async ({ since, until, filter = {}, format }: EventsOptions) => {
-      const render = objectRenderer(format, eventLine);
+      const render = objectRenderer(format, eventLine, printable);
       for await (const event of context.client.events({ since, until, filters: filter }))
         await context.print(render(event));
     });

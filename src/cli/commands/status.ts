@@ -81,7 +81,7 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
   const nodes = Nodes.toSorted((a, b) => Number(b.Message !== "") - Number(a.Message !== ""));
   const services = Services.toSorted((a, b) => Number(a.Settled) - Number(b.Settled));
   return [
-    ...problemLines(Problems),
+    ...problemLines(Problems, Nodes),
     ...table(
       ["NODE", "STATUS", "ROLE", "AVAILABILITY", "ADDRESS", "ENGINES"],
       nodes.map(({ Hostname, Status, Role, Availability, Address }) => [
@@ -129,10 +129,14 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
   ];
 }
 
-function problemLines(problems: Status["Problems"]): readonly Line[] {
+function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly Line[] {
   if (problems.length === 0) return [{ text: "No problems found.", level: "ok" }];
+  // A worker may lie, so what only workers say about the cluster is shown with their names.
+  const isWorker = (name: string) =>
+    nodes.some(({ Role, Hostname }) => Role === "worker" && `${name}.`.startsWith(`${Hostname}.`));
   const lines = problems.slice(0, mostRows).flatMap(({ Node, Check, Level, Found, Advice }, at): Line[] => {
-    const isOfHost = Node !== "" && !/^(cluster|service|checks)\b/.test(Check);
+    const isOfHost =
+      Node !== "" && (!/^(cluster|service|checks)\b/.test(Check) || Node.split(",").every(isWorker));
     const text = `${Level.toUpperCase()}  ${isOfHost ? `${Node}: ` : ""}${Check}: ${Found}`;
     const isSaidLater = at + 1 < mostRows && problems[at + 1]?.Advice === Advice;
     return [

@@ -99,7 +99,7 @@ export function listingRenderer<Item>(
   const { id, columns, shown } = listing;
   const whole = trunc === false;
   if (quiet === true && id !== undefined) {
-    return (items, now) => items.map((item) => `${id(item, { whole, now })}\n`).join("");
+    return (items, now) => items.map((item) => `${printable(id(item, { whole, now }))}\n`).join("");
   }
   if (format === "json") return (items) => `${JSON.stringify(items)}\n`;
   const [, tableWord, template = ""] = /^(table(?:\s+|$))?(.*)$/s.exec(format) ?? [];
@@ -133,17 +133,22 @@ function checkFields(columns: readonly { readonly name: string }[], parts: reado
 /** The least width of a column, and the space after its longest cell. Docker's tables have the same. */
 const leastWidth = 10;
 const gap = 3;
+/** A longer cell moves only the rest of its own row. */
+const longestAligned = 300;
 
 /** Returns a table with aligned columns and without spaces at the ends of its lines. */
 export function alignColumns(rows: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const row of rows) {
     row.forEach((cell, column) => {
-      widths[column] = Math.max(widths[column] ?? leastWidth, lengthOf(cell) + gap);
+      const length = lengthOf(cell);
+      widths[column] = Math.max(widths[column] ?? leastWidth, length > longestAligned ? 0 : length + gap);
     });
   }
   const lineOf = (row: readonly string[]) =>
-    row.map((cell, column) => cell + " ".repeat((widths[column] ?? 0) - lengthOf(cell))).join("");
+    row
+      .map((cell, column) => cell + " ".repeat(Math.max(gap, (widths[column] ?? 0) - lengthOf(cell))))
+      .join("");
   return rows.map((row) => `${lineOf(row).trimEnd()}\n`).join("");
 }
 

@@ -14,16 +14,17 @@ export function addFormatOption(command: Command, flags = "-f, --format <format>
 
 /**
  * Returns a function that prints an object as `--format` asks: as JSON or with a template. `usual` prints it if there is
- * no format. Throws UsageError for an invalid template.
+ * no format, and `show` is as for {@link renderTemplate}. Throws UsageError for an invalid template.
  */
 export function objectRenderer<T>(
   format: string | undefined,
   usual: (object: T) => string,
+  show?: (text: string) => string,
 ): (object: T) => string {
   if (format === undefined || format === "") return usual;
   if (format === "json") return (object) => `${JSON.stringify(object)}\n`;
   const parts = parseTemplate(format);
-  return (object) => `${renderTemplate(parts, object)}\n`;
+  return (object) => `${renderTemplate(parts, object, show)}\n`;
 }
 
 /**

@@ -19,7 +19,13 @@ interface InboxRules {
   /** Whether nodes that join later may answer too. */
   readonly isOpen: boolean;
   /** Limits each node's answer. Then a batch also gives its node no more time. */
-  readonly mostItems: number | undefined;
+  readonly limits: AnswerSize | undefined;
+}
+
+/** The size of an answer. The bytes are those of its items as JSON. */
+export interface AnswerSize {
+  readonly items: number;
+  readonly bytes: number;
 }
 
 /** Collects what the nodes answer to one question. */
@@ -27,7 +33,8 @@ export class Inbox<Item> {
   readonly #item: z.ZodType<Item>;
   readonly #clock: Clock;
   readonly #rules: InboxRules;
-  readonly #counts = new Map<Id, number>();
+  readonly #sizes = new Map<Id, AnswerSize>();
+  readonly #lastBatches = new Map<Id, Id | undefined>();
   /** The nodes that have not ended their answer, each with the time of its last word, in ms of the monotonic clock. */
   readonly #awaited: Map<Id, number>;
   readonly #ended = new Set<Id>();
@@ -42,14 +49,15 @@ export class Inbox<Item> {
   }
 
   /** Takes a batch. It drops the batch of a node that was not asked, and ends the answer of a node that breaks the schema. */
-  take(node: Id, { Items, Last, Failure }: Omit<AnswerBatch, "Question">): AnswerReceipt {
-    const { isOpen, mostItems } = this.#rules;
+  take(node: Id, { Id: batch, Items, Last, Failure }: Omit<AnswerBatch, "Question">): AnswerReceipt {
+    const { isOpen, limits } = this.#rules;
     if (this.#ended.has(node) || !(isOpen || this.#awaited.has(node))) return { Taken: true };
-    if (mostItems === undefined) this.#awaited.set(node, this.#clock.monotonic());
+    if (batch !== undefined && batch === this.#lastBatches.get(node)) return { Taken: true };
+    if (limits === undefined) this.#awaited.set(node, this.#clock.monotonic());
     if (this.#parts.filter((part) => part.node === node).length >= mostWaiting) return { Taken: false };
-    const count = (this.#counts.get(node) ?? 0) + Items.length;
-    this.#counts.set(node, count);
-    if (count > (mostItems ?? count)) return this.end(node, `its answer has more than ${mostItems} items`);
+    this.#lastBatches.set(node, batch);
+    const excess = limits && this.#excessOf(node, Items, limits);
+    if (excess !== undefined) return this.end(node, `its answer has more than ${excess}`);
     const items: Item[] = [];
     for (const input of Items) {
       const parsed = this.#item.safeParse(input);
@@ -73,6 +81,15 @@ export class Inbox<Item> {
       else if (this.#awaited.size === 0) return;
       else await this.#wait(silenceMs, signal);
     }
+  }
+
+  /** Counts a node's items, and returns the limit that its answer has passed. */
+  #excessOf(node: Id, more: readonly unknown[], limits: AnswerSize): string | undefined {
+    const { items, bytes } = this.#sizes.get(node) ?? { items: 0, bytes: 0 };
+    const size = { items: items + more.length, bytes: bytes + JSON.stringify(more).length };
+    this.#sizes.set(node, size);
+    const unit = (["items", "bytes"] as const).find((one) => size[one] > limits[one]);
+    return unit && `${limits[unit]} ${unit}`;
   }
 
   #add(part: AnswerPart<Item>): AnswerReceipt {

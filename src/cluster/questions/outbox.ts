@@ -21,8 +21,8 @@ const batchBytes = 32_768;
 const pauseMs = 200;
 
 /**
- * Runs an answerer and posts its items. Items that come while a batch is under way share the next batch. The answerer's error ends the
- * answer as its failure. Rejects with the errors of `post`, and when `signal` fires.
+ * Runs an answerer and posts its items. Items that come while a batch is under way share the next batch. An error ends the answer as
+ * its failure. Rejects if `post` refuses that too, and when `signal` fires.
  */
 export async function postAnswer<Item>(
   answer: (signal: AbortSignal, send: (item: Item) => Promise<void>) => ReturnType<Answerer<never, Item>>,
@@ -49,19 +49,19 @@ export async function postAnswer<Item>(
     }
     if (queue.length >= batchLimits.items) await posted;
   };
-  let end = {};
   try {
     const items = await answer(AbortSignal.any([signal, done.signal]), send);
     await posted;
     for (const item of items) queue.push(item);
+    do await postNext({});
+    while (queue.length > 0);
   } catch (error) {
-    await posted;
-    end = { Failure: messageOf(error).slice(0, longestMessage) };
+    await posted.catch(() => queue.splice(0)); // a batch was refused, and the reader has to hear of that too
+    do await postNext({ Failure: messageOf(error).slice(0, longestMessage) });
+    while (queue.length > 0);
   } finally {
     done.abort();
   }
-  do await postNext(end);
-  while (queue.length > 0);
 }
 
 function batchLength(queue: readonly unknown[]): number {

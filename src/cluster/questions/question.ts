@@ -52,6 +52,8 @@ export const batchLimits = { items: 1000, bytes: 512 * 1024 } as const;
 /** A part of a node's answer. `Last` says that no more follows, and `Failure` why the answer is not complete. */
 export const AnswerBatch = z.object({
   Question: IdText,
+  /** The same for each copy of a batch whose receipt got lost. */
+  Id: IdText.optional(),
   Items: listOf(z.unknown(), batchLimits.items),
   Last: z.boolean(),
   Failure: Message.optional(),

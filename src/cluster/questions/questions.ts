@@ -1,11 +1,19 @@
-import { type Clock, type Id, isWeftError, messageOf, newId, type Random } from "../../core/index.ts";
+import {
+  type Clock,
+  type Id,
+  isWeftError,
+  messageOf,
+  newId,
+  type Random,
+  shortId,
+} from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { Manager } from "../manager/manager.ts";
 import { answers, statusTables } from "../manager/node-status.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import type { Managers } from "../node/managers.ts";
+import { isManagerAway, type Managers } from "../node/managers.ts";
 import type { NodeRecords } from "../node/node-records.ts";
-import { type AnswerPart, Inbox } from "./inbox.ts";
+import { type AnswerPart, type AnswerSize, Inbox } from "./inbox.ts";
 import { type Answerer, type Post, postAnswer } from "./outbox.ts";
 import { broadcastTable, type Question, type QuestionRecord, questionTable } from "./question.ts";
 
@@ -25,8 +33,8 @@ export interface Asking {
   readonly nodes: readonly Id[] | "all" | "others";
   /** A node that says nothing for so many ms has failed. With Infinity, nodes that join or return later answer too. */
   readonly silenceMs: number;
-  /** If set, a node has also failed when it sends more items, or when its whole answer takes longer than `silenceMs`. */
-  readonly mostItems?: number;
+  /** If set, a node has also failed when it sends more, or when its whole answer takes longer than `silenceMs`. */
+  readonly limits?: AnswerSize;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -39,7 +47,10 @@ export interface NodeAnswer<Item> {
 }
 
 /** A hostile node could answer without an end. */
-const mostItems = 5000;
+const largestAnswer: AnswerSize = { items: 5000, bytes: 8_000_000 };
+
+/** How long a node waits before it sends a batch again that has not reached the manager, in ms. */
+const againMs = 1000;
 
 /** The id of a host that is in no cluster. */
 const loneHost = "0".repeat(64) as Id; // 64 hexadecimal digits
@@ -61,8 +72,11 @@ export class Questions {
     return this.#init.records.member?.node ?? loneHost;
   }
 
+  /** A node that has taken another's name gets its id behind it, so that nobody mistakes its answers for the other's. */
   hostnameOf(node: Id): string {
-    return this.#init.records.node(node)?.hostname ?? (node === this.own ? this.#init.hostname() : node);
+    const record = this.#init.records.node(node);
+    if (record === undefined) return node === this.own ? this.#init.hostname() : node;
+    return record.isNamesake ? `${record.hostname}.${shortId(node)}` : record.hostname;
   }
 
   /** Says how this host answers a question. */
@@ -75,7 +89,7 @@ export class Questions {
   async *ask<Body, Item>(
     { name, item }: Question<Body, Item>,
     body: Body,
-    { nodes, silenceMs, mostItems, signal }: Asking,
+    { nodes, silenceMs, limits, signal }: Asking,
   ): AsyncIterable<AnswerPart<Item>> {
     const { records, clock, random } = this.#init;
     const record = { id: newId(random), name, body: JSON.parse(JSON.stringify(body)), manager: this.own };
@@ -85,7 +99,7 @@ export class Questions {
     );
     const asked = (isToAll ? nodes === "all" : nodes.includes(this.own)) ? [this.own, ...others] : others;
     const isEndless = silenceMs === Number.POSITIVE_INFINITY;
-    const inbox = new Inbox(item, clock, asked, { isOpen: isEndless && isToAll, mostItems });
+    const inbox = new Inbox(item, clock, asked, { isOpen: isEndless && isToAll, limits });
     const done = new AbortController();
     const ended = signal === undefined ? done.signal : AbortSignal.any([signal, done.signal]);
     if (asked.includes(this.own)) this.#answer(record, (batch) => inbox.take(this.own, batch), ended);
@@ -108,7 +122,7 @@ export class Questions {
     const whole: NodeAnswer<Item>[] = [];
     for await (const { node, isLast, failure, ...part } of this.ask(question, body, {
       ...asking,
-      mostItems,
+      limits: largestAnswer,
     })) {
       const all = items.get(node) ?? [];
       items.set(node, all);
@@ -161,7 +175,7 @@ export class Questions {
 
   /** Begins to answer new questions, and stops answering those that were withdrawn. */
   #serve(): void {
-    const { records, managers } = this.#init;
+    const { records } = this.#init;
     const open = [...records.all(broadcastTable).values(), ...records.all(questionTable).values()];
     for (const [id, answer] of this.#served) {
       if (open.some((record) => record.id === id)) continue;
@@ -173,17 +187,28 @@ export class Questions {
       if (this.#served.has(id) || manager === this.own || !this.#answerers.has(name)) continue;
       const answer = new AbortController();
       this.#served.set(id, answer);
-      const post: Post = (batch) =>
-        managers()
-          .at(manager)
-          .call(managerRoutes.answer, { Question: id, ...batch });
-      this.#answer(record, post, answer.signal);
+      this.#answer(record, this.#postFor(record, answer.signal), answer.signal);
     }
+  }
+
+  /** Returns the way to the manager that has asked. A batch waits while the network is cut, so a stream goes on where it has stopped. */
+  #postFor({ id, manager }: QuestionRecord, signal: AbortSignal): Post {
+    const { managers, clock, random } = this.#init;
+    return async (items) => {
+      const batch = { Question: id, Id: newId(random), ...items };
+      for (; ; await clock.sleep(againMs, signal)) {
+        try {
+          return await managers().at(manager).call(managerRoutes.answer, batch);
+        } catch (error) {
+          if (!isManagerAway(error) && !isWeftError(error, "QUOTA_EXCEEDED")) throw error;
+        }
+      }
+    };
   }
 
   #answer({ name, body }: QuestionRecord, post: Post, signal: AbortSignal): void {
     const answerer = this.#answerers.get(name) ?? (() => Promise.reject(new Error("its daemon is ending")));
-    postAnswer((ended, send) => answerer(body, ended, send), post, this.#init.clock, signal).catch(() => {}); // the reader is gone
+    postAnswer((ended, send) => answerer(body, ended, send), post, this.#init.clock, signal).catch(() => {}); // the reader is gone, or refuses this node
   }
 }
 

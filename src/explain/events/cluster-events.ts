@@ -1,13 +1,13 @@
 import { z } from "zod";
 import { Event, type EventQuery, Filters } from "../../api/index.ts";
 import { answers, type ClusterNode, question } from "../../cluster/index.ts";
-import { type Clock, parseTime, timeText, waitUntil } from "../../core/index.ts";
-import { type EventLog, eventsLost, isOfCluster, withNode } from "./event-log.ts";
+import { type Clock, newId, parseTime, type Random, timeText, waitUntil } from "../../core/index.ts";
+import { type EventLog, eventFilter, isOfCluster, withNode } from "./event-log.ts";
 
 /** Asks a node for the events of its own host. The item `null` says that it has sent all earlier ones. */
 const eventsQuestion = question({
   name: "events",
-  body: z.object({ since: z.string(), filters: Filters }),
+  body: z.object({ reader: z.string(), since: z.string(), filters: Filters }),
   item: Event.extend({ Time: z.iso.datetime() })
     .refine((event) => !isOfCluster(event))
     .nullable(),
@@ -15,26 +15,36 @@ const eventsQuestion = question({
 
 /** How long a reader waits for the earlier events of the other nodes, in ms. */
 const earlierMs = 3000;
-/** A reader that is so many events behind has lost some. */
-const mostWaiting = 50_000;
+/** While so many bytes of events wait for a reader, the nodes have to wait too. They look again after some ms. */
+const mostWaiting = { bytes: 16_000_000, everyMs: 50 } as const;
+/** A host remembers for so many readers how far they have got. */
+const mostReaders = 64;
 
 /** The parts of a daemon that the events of a cluster need. */
 export interface EventParts {
   readonly node: Pick<ClusterNode, "questions" | "records" | "manager">;
   readonly events: EventLog;
   readonly clock: Clock;
+  readonly random: Random;
 }
 
 /** Lets this host send its events to a manager. */
 export function answerEvents({ node, events }: EventParts): void {
-  node.questions.answer(eventsQuestion, async ({ since, filters }, signal, send) => {
+  // A host that leaves its cluster and joins again gets the open questions once more.
+  const lastSent = new Map<string, string>();
+  node.questions.answer(eventsQuestion, async ({ reader, since: first, filters }, signal, send) => {
+    const since = lastSent.get(reader) ?? first;
+    lastSent.set(reader, since);
+    for (const old of [...lastSent.keys()].slice(0, -mostReaders)) lastSent.delete(old);
     const hostname = node.questions.hostnameOf(node.questions.own);
     // If a batch cannot be posted, `signal` ends this loop. So the error of `send(null)` is not needed.
     for await (const event of events.follow(
       { since, filters, signal },
       { hostname, onWait: () => void send(null).catch(() => {}) },
-    ))
+    )) {
       if (!isOfCluster(event)) await send(event);
+      lastSent.set(reader, event.Id);
+    }
     return [];
   });
 }
@@ -58,7 +68,7 @@ export function clusterEvents(parts: EventParts, query: EventQuery): AsyncIterab
 }
 
 async function* merged(
-  { node, clock }: EventParts,
+  { node, clock, random }: EventParts,
   own: AsyncIterable<Event>,
   { since, until, filters, signal }: { since: string; until: number; filters: Filters; signal: AbortSignal },
   end: () => void,
@@ -70,28 +80,25 @@ async function* merged(
   for (const id of others.filter((other) => !awaited.has(other)))
     waiting.push(missing(questions.hostnameOf(id), `it is ${manager.statusOf(id).state}`, clock));
   let wake = () => {};
-  const add = (event: Event) => {
-    if (waiting.push(event) > mostWaiting) throw eventsLost();
+  let waitingBytes = 0;
+  const add = async (event: Event) => {
+    while (waitingBytes > mostWaiting.bytes && !signal.aborted) await clock.sleep(mostWaiting.everyMs);
+    waiting.push(event);
+    waitingBytes += JSON.stringify(event).length;
     wake();
   };
   const readOthers = async () => {
     const asking = { nodes: "others", silenceMs: Number.POSITIVE_INFINITY, signal } as const;
-    for await (const { node: id, items, failure } of questions.ask(
-      eventsQuestion,
-      { since, filters },
-      asking,
-    )) {
+    const body = { reader: newId(random), since, filters };
+    for await (const { node: id, items, failure } of questions.ask(eventsQuestion, body, asking)) {
       const hostname = questions.hostnameOf(id);
+      for (const event of wantedOf(items, hostname, { until, filters })) await add(event);
+      if (failure !== undefined) await add(missing(hostname, failure, clock));
       if (failure !== undefined || items.includes(null)) awaited.delete(id);
-      if (failure !== undefined) add(missing(hostname, failure, clock));
-      // A time works as `since` on every node, and an id only on its own.
-      for (const event of items)
-        if (event !== null && Date.parse(event.Time) <= until)
-          add({ ...withNode(event, hostname), Id: event.Time });
     }
   };
   const readOwn = async () => {
-    for await (const event of own) add(event);
+    for await (const event of own) await add(event);
   };
   let isOver = false;
   // The other nodes' events never end by themselves, so only their error counts.
@@ -110,12 +117,30 @@ async function* merged(
         await new Promise<void>((resolve) => {
           wake = resolve;
         });
+      waitingBytes = 0;
       yield* waiting.splice(0);
     }
     await reading;
   } finally {
     end();
   }
+}
+
+/** Returns the events of another node as a reader gets them. The node may lie, so the filters count here once more. */
+function wantedOf(
+  items: readonly (Event | null)[],
+  hostname: string,
+  { until, filters }: { readonly until: number; readonly filters: Filters },
+): readonly Event[] {
+  return (
+    items
+      .flatMap((event) =>
+        event !== null && Date.parse(event.Time) <= until ? withNode(event, hostname) : [],
+      )
+      .filter(eventFilter(filters))
+      // An id works as `since` only on its own node, and a time on all. Several events may share a millisecond.
+      .map((event) => ({ ...event, Id: timeText(Date.parse(event.Time) - 1) }))
+  );
 }
 
 function missing(node: string, reason: string, clock: Clock): Event {

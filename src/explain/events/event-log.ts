@@ -50,6 +50,11 @@ export function newRunId(random: Random): string {
   }
 }
 
+/** Returns whether an event passes some filters. Throws INVALID_OPTION. */
+export function eventFilter(filters: EventQuery["filters"]): (event: Event) => boolean {
+  return filterBy(filters, filterKeys);
+}
+
 /** Whether an event comes from the managers' records. The other events are those of one host. */
 export function isOfCluster({ Type }: Pick<Event, "Type">): boolean {
   return Type === "node" || Type === "service" || Type === "task" || Type === "cluster";
@@ -101,17 +106,17 @@ export class EventLog {
    * no longer kept, or if the reader falls so far behind.
    */
   follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReading): AsyncIterable<Event> {
-    const passes = filterBy(filters, filterKeys);
+    const passes = eventFilter(filters);
     const end = until === undefined ? undefined : parseTime("until", until, this.#clock.now());
     const from = since === undefined ? this.#first + this.#events.length : this.#after(since);
     return this.#read(from, passes, end, signal, cluster);
   }
 
-  /** Returns the time that `since` means, in ms since 1970. Throws as {@link follow} does. */
+  /** Returns a time before all events that may follow `since`, in ms since 1970. Throws as {@link follow} does. */
   timeOf(since: string): number {
     if (idParts(since) === undefined) return parseTime("since", since, this.#clock.now());
     const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
-    return event === undefined ? this.#clock.now() : Date.parse(event.Time);
+    return event === undefined ? this.#clock.now() : Date.parse(event.Time) - 1;
   }
 
   async *#read(
@@ -187,7 +192,7 @@ function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
 }
 
 /** Returns the error for a reader that is too far behind. */
-export function eventsLost(): WeftError {
+function eventsLost(): WeftError {
   return new WeftError("EVENTS_LOST", `events were lost: the daemon keeps only the last ${maxEvents}`);
 }
 

@@ -74,6 +74,9 @@ class LoadedMetrics {
     this.#registry = new Registry();
     const registers = [this.#registry];
     collectDefaultMetrics({ register: this.#registry, prefix: "weft_" });
+    // These are gauges with the names of counters, which promtool refuses. The same figures remain by type.
+    for (const what of ["handles", "requests", "resources"])
+      this.#registry.removeSingleMetric(`weft_nodejs_active_${what}_total`);
     this.#operations = new Histogram({
       name: "weft_operation_seconds",
       help: "Duration of client requests, by operation and outcome (ok, or the error code).",

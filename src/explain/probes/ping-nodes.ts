@@ -51,7 +51,8 @@ export async function pingNodes({
   );
   return (await questions.collect(pingQuestion, null, { nodes, silenceMs })).flatMap(
     ({ node, hostname: From, items, failure }) =>
-      peers.flatMap(({ id, hostname: To }): NodePing[] => {
+      peers.flatMap(({ id }): NodePing[] => {
+        const To = questions.hostnameOf(id);
         const item = items.find(({ peer }) => peer === id);
         const isAway = records.goodbyes.has(id);
         if (id === node || (item === undefined && failure === undefined && !isAway)) return [];

@@ -46,12 +46,9 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
 
   // A proxy accepts a connection before it knows whether it reaches its server. So the trace goes on from there.
   const proxy = traced.trace.Reachable && traced.evidence ? proxyReached(traced.evidence) : undefined;
-  const node =
-    proxy &&
-    [parts.node.questions.own, ...parts.node.records.nodes.map(({ id }) => id)].find(
-      (id) => parts.node.questions.hostnameOf(id) === proxy.node,
-    );
-  if (proxy === undefined || node === undefined) return traced;
+  if (proxy === undefined) return traced;
+  // Only the node that has named the proxy's server connects to it, because that node may lie.
+  const { id: node, name } = proxy.node;
   const onward = await traceFrom(
     parts,
     { node },
@@ -59,9 +56,9 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
     undefined,
   );
   const Text = `weft's proxy connects to ${formatSocketAddress(proxy.address, proxy.port)}`;
-  const hop: TraceHop = { Node: proxy.node, Place: proxy.node, Way: "there", Step: "proxy", Text, Rules: [] };
+  const hop: TraceHop = { Node: name, Place: name, Way: "there", Step: "proxy", Text, Rules: [] };
   const Hops = [...traced.trace.Hops.filter(({ Way }) => Way === "there"), hop, ...onward.trace.Hops];
-  if (onward.evidence && proxyReached(onward.evidence)) return { trace: failed(lostRules(proxy.node), Hops) };
+  if (onward.evidence && proxyReached(onward.evidence)) return { trace: failed(lostRules(name), Hops) };
   const before = onward.trace.Reachable ? `The probe reaches weft's proxy, and ` : "";
   return { ...onward, trace: { ...onward.trace, Verdict: before + onward.trace.Verdict, Hops } };
 }
@@ -158,6 +155,7 @@ async function runRound(
   const reports = await report(probes, unanswered.length > 0);
   const of = <Item>(answers: readonly NodeAnswer<Item>[], id: Id) => answers.find(({ node }) => node === id);
   const seen = ids.map((id) => ({
+    id,
     name: questions.hostnameOf(id),
     report: of(reports, id)?.items[0],
     failure: of(watching, id)?.failure ?? of(reports, id)?.failure,

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { type NodeAnswer, question } from "../../../src/cluster/index.ts";
+import { postAnswer } from "../../../src/cluster/questions/outbox.ts";
 import { broadcastTable, questionTable } from "../../../src/cluster/questions/question.ts";
+import { systemClock } from "../../../src/core/index.ts";
 import { ServiceScene } from "../node/service-scene.ts";
 
 const count = question({ name: "count", body: z.int(), item: z.int() });
@@ -81,4 +83,63 @@ test("nobody waits for a node that goes down during the question", async () => {
   await scene.host(3).powerOff();
   const answers = scene.host(1).node.questions.collect(count, 1, { ...toAll, silenceMs: 600_000 });
   assert.match(summary(await scene.cluster.during(answers))[2] ?? "", /^host3: it is (down|disconnected): /);
+});
+
+test("a stream goes on after a cut, and has each item once", async () => {
+  const scene = await counting();
+  const { clock } = scene.manager;
+  scene.host(2).node.questions.answer(count, async (end, signal, send) => {
+    for (const item of upTo(end)) await clock.sleep(500, signal).then(() => send(item));
+    return [];
+  });
+  const seen: (number | string)[] = [];
+  const read = async () => {
+    const asking = { nodes: [scene.host(2).node.questions.own], silenceMs: Number.POSITIVE_INFINITY };
+    for await (const { items, failure } of scene.host(1).node.questions.ask(count, 200, asking))
+      seen.push(...items, ...(failure === undefined ? [] : [failure]));
+  };
+  const reading = read();
+  await scene.pass(5);
+  // The manager takes this batch, but its receipt gets lost.
+  const unsubscribe = scene.cluster.exchanges.subscribe(({ operation }) => {
+    if (operation === "POST /v1/answers") scene.cluster.cut(scene.host(1), scene.host(2));
+  });
+  await scene.pass(60);
+  unsubscribe();
+  scene.cluster.heal();
+  await scene.cluster.during(reading);
+  assert.deepEqual(seen, upTo(200));
+});
+
+test("a few large items are too much too", async () => {
+  const scene = await counting();
+  const texts = question({ name: "texts", body: z.null(), item: z.string() });
+  for (const { node, name } of scene.cluster.hosts)
+    node.questions.answer(texts, () => upTo(name === "host2" ? 21 : 1).map(() => "x".repeat(400_000)));
+  const answers = await scene.cluster.during(scene.host(1).node.questions.collect(texts, null, toAll));
+  assert.deepEqual(
+    answers.map(({ failure }) => failure),
+    [undefined, "its answer has more than 8000000 bytes", undefined],
+  );
+});
+
+test("the reader hears of a batch that the manager has refused", async () => {
+  for (const isStream of [false, true]) {
+    const posted: unknown[] = [];
+    await postAnswer<number>(
+      async (_signal, send) => (isStream ? send(1).then(() => []) : [1]),
+      (batch) => ({ Taken: batch.Items.length > 0 ? assert.fail("too large") : posted.push(batch) > 0 }),
+      systemClock,
+      new AbortController().signal,
+    );
+    assert.deepEqual(posted, [{ Items: [], Last: true, Failure: "too large" }]);
+  }
+});
+
+test("a node that has taken another's name is told from it", async () => {
+  const scene = await counting();
+  const { own } = scene.host(3).node.questions;
+  await scene.cluster.during(scene.manager.updateNode(own, { hostname: "host1" }));
+  await scene.pass(1);
+  assert.deepEqual(summary(await ask(scene, 1)), ["host1: 2", `host1.${own.slice(0, 12)}: 2`, "host2: 2"]);
 });

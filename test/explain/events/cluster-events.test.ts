@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Event, type Filters, ServiceSpec } from "../../../src/api/index.ts";
+import { type Event, type EventQuery, ServiceSpec } from "../../../src/api/index.ts";
 import { answerEvents, clusterEvents } from "../../../src/explain/events/cluster-events.ts";
 import { clusterHistory, EventLog, probeFeature } from "../../../src/explain/index.ts";
 import { reportTroubles, troubleTable } from "../../../src/explain/probes/records.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
+import { everythingOf } from "../../api/fake-service.ts";
 import { MemoryCluster } from "../../cluster/node/memory-cluster.ts";
 
 /** Returns a manager and a worker, and a function that runs some work and returns the history of the next seconds. */
@@ -77,36 +78,89 @@ test("a loss is one event, its report reaches the peer, and it ends with its rep
   assert.deepEqual(troubleTable.list(one.node.manager.store), []);
 });
 
-test("a manager merges the nodes' events by time, follows new ones, and lets no node speak for another", async () => {
+/** Returns the events of a manager and a worker, and functions that add one and that read them all. */
+async function twoLogs() {
   const { cluster, one, two } = await twoHosts();
   const { clock } = one.node.manager;
   const [own, other] = [one, two].map(({ node, name }) => ({
-    node,
-    clock,
+    ...{ node, clock, random: cluster.random },
     events: new EventLog(clock, name),
   }));
   assert.ok(own && other);
   answerEvents(other);
-  const happen = async ({ events }: typeof own, Name: string, Type: Event["Type"] = "sandbox") => {
-    events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
+  const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "sandbox") => {
+    for (const Name of names.split(","))
+      events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
     await cluster.time.run(1000);
   };
+  const stop = new AbortController();
+  const read = (query: Partial<EventQuery>) =>
+    everythingOf(clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal, ...query }));
+  return { cluster, one, two, own, other, happen, read, stop };
+}
+
+const namesOf = (events: readonly Event[]) =>
+  events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
+
+test("a manager merges the nodes' events by time, follows new ones, and lets no node speak for another", async () => {
+  const { cluster, own, other, happen, read, stop } = await twoLogs();
   await happen(other, "first");
   await happen(own, "second");
   await happen(other, "no event of a host", "service");
-  const stop = new AbortController();
-  const read = async (filters: Filters) => {
-    const seen: string[] = [];
-    for await (const { Actor } of clusterEvents(own, { since: "1m", filters, signal: stop.signal }))
-      seen.push(`${Actor.Name} on ${Actor.Attributes.node}`);
-    return seen;
-  };
-  const readers = Promise.all([read({}), read({ node: ["host2"] })]);
+  const readers = Promise.all([read({}), read({ filters: { node: ["host2"] } })]);
   await cluster.time.run(1000);
   await happen(other, "third");
   stop.abort();
-  assert.deepEqual(await cluster.during(readers), [
+  assert.deepEqual((await cluster.during(readers)).map(namesOf), [
     ["first on host2", "second on host1", "third on host2"],
     ["first on host2", "third on host2"],
   ]);
+});
+
+test("a reader that resumes by an id misses no event of the same millisecond", async () => {
+  const { cluster, own, other, happen, read } = await twoLogs();
+  await Promise.all([happen(own, "a"), happen(other, "b,c")]);
+  const events = await cluster.during(read({ until: "0s" }));
+  assert.equal(events.length, 3);
+  for (const { Id } of events)
+    assert.ok(namesOf(await cluster.during(read({ since: Id, until: "0s" }))).includes("c on host2"), Id);
+});
+
+test("a node that ignores the filters does not get past them", async () => {
+  const { cluster, other, happen, read } = await twoLogs();
+  const follow = other.events.follow.bind(other.events);
+  other.events.follow = (query, reading) => follow({ ...query, filters: {} }, reading);
+  await happen(other, "a");
+  assert.deepEqual(await cluster.during(read({ until: "0s", filters: { node: ["host1"] } })), []);
+});
+
+test("a host that joins again repeats no event", async () => {
+  const { cluster, one, two, other, happen, read, stop } = await twoLogs();
+  const reading = read({});
+  await happen(other, "before");
+  await cluster.during(two.node.leave({ force: false }));
+  const token = one.node.manager.authority.joinToken("worker");
+  await cluster.during(
+    two.node.join({ token, manager: { host: one.address, port: 2377 }, advertise: two.address }),
+  );
+  await happen(other, "after");
+  stop.abort();
+  assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
+});
+
+test("a reader that is behind holds the nodes back, and loses nothing", async () => {
+  const { cluster, own, other, happen, stop } = await twoLogs();
+  let batches = 0;
+  cluster.exchanges.subscribe(({ operation, answer }) => {
+    if (operation === "POST /v1/answers" && JSON.stringify(answer).includes("true")) batches++;
+  });
+  const events = clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal })[
+    Symbol.asyncIterator
+  ]();
+  await Promise.all([events.next(), happen(other, "first")]);
+  await happen(other, Array(60).fill("x".repeat(400_000)).join());
+  await cluster.time.run(30_000);
+  assert.ok(batches > 40 && batches < 55, String(batches));
+  for (let count = 0; count < 60; count++) assert.equal((await cluster.during(events.next())).done, false);
+  stop.abort();
 });

@@ -3,8 +3,10 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
+import { parseAddress } from "../../../src/core/index.ts";
 import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
-import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
+import { judge, proxyReached } from "../../../src/explain/trace/verdict/verdict.ts";
+import { idOf } from "../../dns/samples.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { seededBelow } from "../../seeded-random.ts";
 import { catalogue, neighbours, workingWays } from "./breakages.ts";
@@ -45,7 +47,7 @@ test("without the report of another node, the verdict stays the same or says tha
     const [own, ...others] = evidence.nodes;
     const nodes = [
       own ?? assert.fail(),
-      ...others.map((node) => ({ name: node.name, failure: "it is down" })),
+      ...others.map((node) => ({ id: node.id, name: node.name, failure: "it is down" })),
     ];
     const [whole, partial] = [judge(evidence, false), judge({ ...evidence, nodes }, false)];
     assert.ok([whole.Cause, "not-seen"].includes(partial.Cause), `${name}: ${partial.Verdict}`);
@@ -63,4 +65,17 @@ test("lost events never turn a failure into a success, and never blame a firewal
       assert.equal(partial.Reachable, whole.Reachable, name);
       if (partial.Cause === "firewall") assert.equal(whole.Cause, "firewall", name);
     }
+});
+
+test("a proxy's server is traced from the node that has named it, whatever that node is called", () => {
+  const { evidence } = recorded.find(({ name }) => name === "a b:7777") ?? assert.fail();
+  const [source, target] = evidence.nodes;
+  assert.ok(source && target?.report);
+  // The target's node claims that the probe has ended in a proxy of its host.
+  const [host, container] = target.report.places;
+  assert.ok(host && container);
+  const places = [{ ...container, container: "", sightings: [...host.sightings, ...container.sightings] }];
+  const report = { ...target.report, places, proxyTarget: { address: parseAddress("127.0.0.1"), port: 22 } };
+  const liar = { id: idOf(2), name: source.name, report };
+  assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, liar] })?.node.id, idOf(2));
 });

@@ -44,6 +44,12 @@ export function whyUnknown(
       verdict: `${to} has no IPv6 address for ${name}.`,
       advice: "Leave out -6, or create the network with --ipv6.",
     };
+  if (!asker.isHost && networks.every((network) => network === "none"))
+    return {
+      cause: "no-shared-network",
+      verdict: `${name} is on no network, so it knows no names.`,
+      advice: "Start it anew with --network.",
+    };
   if (upstream === undefined && result === "silent" && !(asker.isHost && namesake))
     return asked.length === 0
       ? {
@@ -74,6 +80,9 @@ export function whyUnknown(
   };
 }
 
+/** The containers on these networks do not find each other by name. */
+const withoutNames = ["bridge", "ingress"];
+
 function notShared(
   { name, node, isHost, isTask }: Asker,
   to: string,
@@ -89,9 +98,15 @@ function notShared(
       verdict: `Only containers know the name of ${text}, and ${name} is a host.`,
       advice: "Use a published port, or start from a container on its network.",
     };
+  const mode = theirs.find((network) => network === "host" || network === "none");
+  if (mode !== undefined)
+    return {
+      cause,
+      verdict: `The ${text} runs with --network ${mode}, so no other container knows its name.`,
+      advice: mode === "host" ? "Use the address of its node." : `Start it anew on a network of ${name}.`,
+    };
   const shared = networks.find(
-    (network) =>
-      network.isReachable && own.includes(network.name) && !["bridge", "ingress"].includes(network.name),
+    (network) => network.isReachable && own.includes(network.name) && !withoutNames.includes(network.name),
   );
   if (shared !== undefined && !hasResolver)
     return {
@@ -107,9 +122,7 @@ function notShared(
     };
   const list = (names: readonly string[]) =>
     names.length === 0 ? "no network" : `network ${names.join(", ")}`;
-  const open = networks.find(
-    (network) => network.isReachable && !["bridge", "ingress"].includes(network.name),
-  )?.name;
+  const open = networks.find((network) => network.isReachable && !withoutNames.includes(network.name))?.name;
   const connect = isTask
     ? `weft service update --network-add ${open} ${name.split(".")[0]}`
     : `weft network connect ${open} ${name}`;

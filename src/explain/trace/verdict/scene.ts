@@ -1,5 +1,5 @@
 import type { ProbeProtocol, TraceCause } from "../../../api/index.ts";
-import type { IpAddress } from "../../../core/index.ts";
+import type { Id, IpAddress } from "../../../core/index.ts";
 import { formatSocketAddress } from "../../../ports/index.ts";
 import type { Link, NodeReport, Outcome, Owner, Place, Sighting } from "../evidence.ts";
 
@@ -17,6 +17,7 @@ export interface Evidence {
   readonly container: string;
   /** Each node that was asked, with its report, or with the reason why there is none. */
   readonly nodes: readonly {
+    readonly id: Id;
     readonly name: string;
     readonly report?: NodeReport | undefined;
     readonly failure?: string | undefined;
@@ -25,6 +26,7 @@ export interface Evidence {
 
 /** A node that has reported. */
 export interface SeenNode extends Omit<NodeReport, "places"> {
+  readonly id: Id;
   readonly name: string;
   readonly places: readonly SeenPlace[];
 }
@@ -72,10 +74,10 @@ export interface Failure {
 }
 
 export function sceneOf(evidence: Evidence): Scene {
-  const nodes = evidence.nodes.map(({ name, report }) => {
+  const nodes = evidence.nodes.map(({ id, name, report }) => {
     if (report === undefined) return [];
     const places: SeenPlace[] = [];
-    const node = { ...report, name, places };
+    const node = { ...report, id, name, places };
     places.push(...report.places.map((place) => ({ ...place, name: place.container || name, node })));
     return places;
   });

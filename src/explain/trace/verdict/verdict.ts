@@ -51,7 +51,7 @@ export function proxyReached(evidence: Evidence) {
   const last = pathOf(sceneOf(evidence), "there").at(-1);
   const target =
     last && hasArrived(last) && last.place.container === "" ? last.place.node.proxyTarget : undefined;
-  return last && target && listenerOf(last) && { node: last.place.node.name, ...target };
+  return last && target && listenerOf(last) && { node: last.place.node, ...target };
 }
 
 /** Returns the probe as it has left its source. A VIP is translated by then. */

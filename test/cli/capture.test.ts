@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { weft } from "./cli-fixture.ts";
+
+test("only its owner can read a capture, also in a file that has existed", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "weft-capture-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, "old"), "former text", { mode: 0o644 });
+  for (const file of [join(folder, "old"), join(folder, "new")]) {
+    await weft(["capture", "web", "-w", file]);
+    assert.deepEqual([readFileSync(file, "utf8"), statSync(file).mode & 0o777], ["packets", 0o600]);
+  }
+});
