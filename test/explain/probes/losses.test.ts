@@ -67,6 +67,7 @@ for (const [name, changes, isUp, lost] of [
     ["tunnel", "gossip UDP", "gossip TCP"],
   ],
   ["only other nodes reach it", cut, true, ["tunnel", "gossip UDP", "gossip TCP"]],
+  ["gossip has given it up", { gossipPing: "silent", isAlive: false }, true, ["gossip UDP"]],
   ["a host that is off", { ...cut, isAlive: false }, false, []],
   ["a daemon that was just killed", { ...cut, gossipTcp: "refused" }, false, []],
   ["a daemon that has just stalled", mute, true, []],

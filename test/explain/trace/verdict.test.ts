@@ -1,24 +1,14 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gunzipSync } from "node:zlib";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
 import { judge, proxyReached } from "../../../src/explain/trace/verdict/verdict.ts";
 import { idOf } from "../../dns/samples.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { seededBelow } from "../../seeded-random.ts";
 import { catalogue, neighbours, workingWays } from "./breakages.ts";
-
-/** What real kernels have told. `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes` records it anew. */
-const recorded: readonly { readonly name: string; readonly evidence: Evidence }[] = gunzipSync(
-  readFileSync(join(repositoryFolder(), "test/fixtures/traces.jsonl.gz")),
-)
-  .toString()
-  .trimEnd()
-  .split("\n")
-  .map((line) => JSON.parse(line));
+import { recorded, recordingOf } from "./recordings.ts";
 
 test("most causes have a recording; the others send no probe", () => {
   assert.ok(recorded.length >= 70, String(recorded.length));
@@ -41,6 +31,18 @@ for (const { name, evidence } of recorded)
       new RegExp(steps ?? ""),
     );
   });
+
+// `npm test -- --update trace/verdict` writes the file anew. Read the difference in review.
+test("each recorded probe is told in the same words as before", () => {
+  const texts = recorded.map(({ name, evidence }) => {
+    const { Reachable, Hops, Verdict, Advice, AlsoFound } = judge(evidence, false);
+    const hops = Hops.slice(Reachable ? 0 : -2).map(({ Place, Step, Text }) => `  ${Place} ${Step}: ${Text}`);
+    return [`# ${name}`, ...hops, Verdict, Advice, ...AlsoFound].filter(Boolean).join("\n");
+  });
+  const [file, text] = [join(repositoryFolder(), "test/fixtures/verdicts.txt"), `${texts.join("\n\n")}\n`];
+  if (process.env.WEFT_UPDATE_SCENARIOS !== undefined) writeFileSync(file, text);
+  assert.equal(text, readFileSync(file, "utf8"));
+});
 
 test("without the report of another node, the verdict stays the same or says that it has not seen", () => {
   for (const { name, evidence } of recorded) {
@@ -68,7 +70,7 @@ test("lost events never turn a failure into a success, and never blame a firewal
 });
 
 test("a proxy's server is traced from the node that has named it, whatever that node is called", () => {
-  const { evidence } = recorded.find(({ name }) => name === "a b:7777") ?? assert.fail();
+  const evidence = recordingOf("a b:7777");
   const [source, target] = evidence.nodes;
   assert.ok(source && target?.report);
   // The target's node claims that the probe has ended in a proxy of its host.

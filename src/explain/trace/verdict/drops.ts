@@ -63,7 +63,9 @@ export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rul
   if (packet.layer === "inner")
     return failure(
       `${where}, ${culprit} drops ${packetText(packet)}.`,
-      "Remove the rule, or accept this traffic before it.",
+      rule.handle === undefined
+        ? "Add a rule that accepts this traffic."
+        : "Remove the rule, or accept this traffic before it.",
     );
   const traffic = packet.layer === "esp" ? "ESP" : `UDP port ${packet.destinationPort}`;
   const isLeaving = packet.hook === "output" || packet.hook === "postrouting";

@@ -1,0 +1,20 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { gunzipSync } from "node:zlib";
+import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
+import { repositoryFolder } from "../../fixture-file.ts";
+
+/** What real kernels have told. `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes` records it anew. */
+export const recorded: readonly { readonly name: string; readonly evidence: Evidence }[] = gunzipSync(
+  readFileSync(join(repositoryFolder(), "test/fixtures/traces.jsonl.gz")),
+)
+  .toString()
+  .trimEnd()
+  .split("\n")
+  .map((line) => JSON.parse(line));
+
+/** Returns a copy of one recording, which a test may change. */
+export function recordingOf(name: string): Evidence {
+  return structuredClone(recorded.find((one) => one.name === name)?.evidence ?? assert.fail(name));
+}

@@ -1,0 +1,83 @@
+// The recordings come from a kernel without ESP. So these tests change one in which the tunnel's packet gets lost between two nodes.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import type { Place, Sighting } from "../../../src/explain/trace/evidence.ts";
+import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
+import { recordingOf } from "./recordings.ts";
+
+const [one, two, three] = [
+  parseAddress("198.18.0.1"),
+  parseAddress("198.18.0.2"),
+  parseAddress("198.18.0.3"),
+];
+const drop = { table: "inet own", chain: "c", handle: 1, verdict: "drop", text: "esp drop" } as const;
+const esp = (fields: Partial<Sighting>): Sighting => ({
+  ...{ way: "there", layer: "esp", level: "ip", hook: "input", edge: "start" },
+  ...{ source: one, destination: two, length: 100, rules: [], ...fields },
+});
+
+const changes: readonly (readonly [sender: Partial<Place>, receiver: Partial<Place>, RegExp])[] = [
+  [{}, {}, /^underlay: ESP from node1 does not reach node2/],
+  [
+    { sightings: [esp({ hook: "output", rules: [drop] })] },
+    {},
+    /^firewall: node1 does not let ESP out to node2/,
+  ],
+  [{}, { sightings: [esp({ rules: [drop] })] }, /^firewall: node2 does not accept ESP from node1/],
+  [{}, { sightings: [esp({ source: three, rules: [drop] })] }, /^underlay: /],
+  [{ sightings: [esp({ destination: three, rules: [drop] })] }, {}, /^underlay: /],
+  [{}, { sightings: [esp({})] }, /^not-seen: ESP from node1 arrives at node2, but/],
+  [
+    { counters: ["no IPsec state"] },
+    {},
+    /^missing-ipsec: .* node1 lacks the IPsec state or policy for node2/,
+  ],
+  [
+    {},
+    { counters: ["no IPsec state"] },
+    /^missing-ipsec: .* node2 lacks the IPsec state or policy for node1/,
+  ],
+];
+
+for (const [at, [sender, receiver, expected]] of changes.entries())
+  test(`a lost packet of an encrypted network, ${at + 1}: ${expected.source}`, () => {
+    const evidence = recordingOf("the underlay drops the tunnel");
+    for (const [node, { sightings = [], counters = [] }] of [sender, receiver].entries()) {
+      const host = evidence.nodes[node]?.report?.places[0] ?? assert.fail();
+      for (const link of host.links) link.isEncrypted = link.vni !== undefined;
+      host.sightings.push(...sightings);
+      host.counters.push(...counters);
+    }
+    const { Cause, Verdict } = judge(evidence, false);
+    assert.match(`${Cause}: ${Verdict}`, expected);
+  });
+
+test("the verdict says why the other node was not seen", () => {
+  const evidence = recordingOf("the underlay drops the tunnel");
+  for (const [failure, advice] of [
+    ["it is down", /^`weft status` says how node2 is/],
+    ["only a manager can ask it", /^Run the same trace on a manager/],
+  ] as const) {
+    const nodes = evidence.nodes.map((node, at) =>
+      at === 0 ? node : { ...node, report: undefined, failure },
+    );
+    const { Verdict, Advice, AlsoFound } = judge({ ...evidence, nodes }, false);
+    assert.ok(Verdict.endsWith(`to node2, and what became of it there was not seen: ${failure}.`), Verdict);
+    assert.match(Advice, advice);
+    assert.deepEqual(AlsoFound, []);
+  }
+});
+
+test("only a datagram that nothing answers may have met a server that is quiet", () => {
+  const evidence = recordingOf("a silent machine outside");
+  for (const [protocol, errno, isHinted] of [
+    ["udp", undefined, true],
+    ["udp", "EHOSTUNREACH", false],
+    ["tcp", undefined, false],
+  ] as const) {
+    const outcome = { result: errno === undefined ? "silent" : "error", errno } as const;
+    assert.equal(judge({ ...evidence, protocol, outcome }, false).Advice.includes("UDP servers"), isHinted);
+  }
+});
