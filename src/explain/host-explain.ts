@@ -21,6 +21,7 @@ import { compact, WeftError } from "../core/index.ts";
 import { capture } from "./capture/capture.ts";
 import { answerEvents, clusterEvents } from "./events/cluster-events.ts";
 import type { EventLog } from "./events/event-log.ts";
+import { lossCheck, lossFindings } from "./probes/losses.ts";
 import type { NodeProber } from "./probes/node-prober.ts";
 import { answerPings, pingNodes } from "./probes/ping-nodes.ts";
 import { containerStats } from "./stats/container-stats.ts";
@@ -90,8 +91,17 @@ export class HostExplain implements ExplainOperations {
     return pingNodes(this.#init.node);
   }
 
-  clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
-    return this.#askAll(doctorQuestion, null, withinMs.doctor);
+  async clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
+    const { node, prober } = this.#init;
+    const lists = await this.#askAll(doctorQuestion, null, withinMs.doctor);
+    // The other nodes report their losses while they are checked, which may be after this node's own check.
+    const own = node.questions.hostnameOf(node.questions.own);
+    const losses = lossFindings(node.records, prober.losses());
+    return lists.map((list) =>
+      list.Node === own
+        ? { ...list, Items: [...list.Items.filter(({ Check }) => Check !== lossCheck), ...losses] }
+        : list,
+    );
   }
 
   clusterEngines(): Promise<readonly NodeList<Engine>[]> {

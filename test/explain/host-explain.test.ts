@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TraceRequest } from "../../src/api/index.ts";
 import { HostExplain, type HostExplainInit } from "../../src/explain/host-explain.ts";
-import { EventLog } from "../../src/explain/index.ts";
+import { EventLog, type Loss } from "../../src/explain/index.ts";
 import { everythingOf } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/node/memory-cluster.ts";
 
@@ -11,6 +11,7 @@ async function threeHosts() {
   const cluster = new MemoryCluster("explain");
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
   const { clock } = hosts[0].node.manager;
+  const losses: Loss[] = [];
   const explainOn = ({ node, controller, name }: MemoryHost) => {
     const host = { doctor: async () => [{ Check: name, Level: "ok", Found: "", Advice: "" }] };
     const init: unknown = {
@@ -19,12 +20,13 @@ async function threeHosts() {
       clock,
       random: cluster.random,
       host,
+      prober: { losses: () => losses },
       events: new EventLog(clock, name),
     };
     return new HostExplain(init as HostExplainInit, new AbortController().signal); // these tests reach no other part
   };
   const [manager, worker] = [explainOn(hosts[0]), explainOn(hosts[1]), explainOn(hosts[2])];
-  return { cluster, hosts, manager, worker };
+  return { cluster, hosts, manager, worker, losses };
 }
 
 test("a list of all nodes names the node that does not answer, and a worker has no such list", async () => {
@@ -40,6 +42,17 @@ test("a list of all nodes names the node that does not answer, and a worker has 
     ],
   );
   await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
+});
+
+test("a manager's findings have the losses that the nodes report while they are checked", async () => {
+  const { cluster, hosts, manager, losses } = await threeHosts();
+  const lists = manager.clusterDoctor();
+  const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
+  losses.push({ from, to, channel: "tunnel", isDirected: true });
+  assert.deepEqual(
+    (await cluster.during(lists)).map(({ Items }) => Items.map(({ Found }) => Found).join("")),
+    ["4789/udp from host2 to host3 is lost", "", ""],
+  );
 });
 
 test("the events of a cluster say whose are missing, before and after the node counts as down", async () => {

@@ -71,10 +71,13 @@ const lossAdvice: Readonly<Record<Channel, string>> = {
   manager: `the node gets no tasks and no networks from this manager: ${open}`,
 };
 
+/** The check whose findings are losses. */
+export const lossCheck = "cluster: probes";
+
 /** Returns losses as problems. */
 export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
   return losses.map((loss) => ({
-    Check: "cluster: probes",
+    Check: lossCheck,
     Level: "problem",
     Found: lossText(names, loss),
     Advice: lossAdvice[loss.channel],
