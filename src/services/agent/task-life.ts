@@ -214,9 +214,17 @@ async function untilListening(
 function checkListeners(context: TaskContext, task: TaskRecord, container: TaskContainer) {
   const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
   const ports = portsOf(context, task);
-  const { why, closed, ...found } = deafness(ports, container.endpoints(), listeners);
+  const endpoints = container.endpoints();
+  const { why, closed, isReady, isSilent } = deafness(ports, endpoints, listeners);
+  // A container loses its endpoints before weft hears of its end. If it counted as ready, an update would stop its predecessor.
+  const isGone = ports.length > 0 && endpoints.length === 0;
   const Listeners = { checked: digestOf(ports), closed: closed.slice(0, mostClosed) };
-  return { ...found, Listeners, Message: why === "" ? "" : `it ${why}` };
+  return {
+    isReady: isReady && !isGone,
+    isSilent: isSilent || isGone,
+    Listeners,
+    Message: why === "" ? "" : `it ${why}`,
+  };
 }
 
 /** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */

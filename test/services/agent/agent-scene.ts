@@ -77,6 +77,8 @@ class ScriptedContainer {
   status: number | null | undefined;
   healthStatus = 0;
   isConnected = true;
+  /** An engine removes the endpoints of a container that has ended, and tells of the end later. */
+  hasEndpoints = true;
   backend: Backend | undefined;
   lines: readonly string[] = [];
   #ended = new AbortController();
@@ -109,7 +111,7 @@ class ScriptedContainer {
     const { lines } = this;
     return {
       pid: this.status === undefined ? 4_194_304 : undefined, // no process has this id
-      endpoints: () => [endpoint as unknown as Endpoint], // the agent uses nothing else of an endpoint
+      endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses nothing else of an endpoint
       wait: async (signal) => {
         if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
         return this.status === undefined ? assert.fail("the engine has ended") : this.status;

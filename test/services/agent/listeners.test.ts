@@ -57,3 +57,12 @@ test("a port that was closed before the update holds a task up only for the usua
     "30000 running: it listens on no port, so not on 80",
   ]);
 });
+
+test("a task that ends before it listens never counts as running", async () => {
+  const scene = await starting();
+  const [container = assert.fail()] = scene.containers.values();
+  container.hasEndpoints = false;
+  assert.deepEqual(await scene.after(1000), []);
+  container.exit(3);
+  assert.deepEqual(await scene.after(1000), ["1000 failed: its command exited with status 3"]);
+});
