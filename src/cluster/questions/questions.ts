@@ -212,7 +212,7 @@ export class Questions {
   }
 }
 
-/** Deletes the questions that nobody waits for. This manager asked them before its restart, or their asker is no manager any more. */
+/** Deletes the questions that nobody waits for: this manager's questions from before its restart, and the questions of former managers. */
 export async function forgetQuestions(
   { store, inboxes }: { readonly store: Store } & Pick<Manager, "inboxes">,
   { own, nodes }: Pick<NodeRecords, "own" | "nodes">,
