@@ -19,7 +19,15 @@ import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
 import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
-import { debianKernel, divide, findTestFiles, kernelTests, runInGuest } from "../dist/test/vm/index.js";
+import { dockerReleases } from "../dist/test/peers/docker-releases.js";
+import {
+  debianKernel,
+  divide,
+  findTestFiles,
+  kernelTests,
+  needsDockerRelease,
+  runInGuest,
+} from "../dist/test/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
@@ -190,6 +198,7 @@ async function runInGuests(files) {
 
 async function runThere(files, atOnce) {
   const kernel = debianKernel(console.log);
+  if (needsDockerRelease(process.cwd(), files)) for (const release of dockerReleases) release.folders();
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
     options.limit === undefined ? limitMinutes[options.all ? "all" : "chosen"] : Number(options.limit);

@@ -4,7 +4,14 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
-import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile } from "./test-files.ts";
+import {
+  divide,
+  findTestFiles,
+  kernelTests,
+  neededFeatures,
+  needsDockerRelease,
+  type TestFile,
+} from "./test-files.ts";
 
 test("what a file needs is read from its text, on one line or on several", () => {
   const rows: readonly (readonly [string, readonly string[]])[] = [
@@ -72,4 +79,10 @@ test("tests of the kernel are those that make a namespace, themselves or by what
   for (const name of some) assert.ok(kernel.has(`test/${name}.test.ts`), name);
   for (const name of ["core/mac", "ipam/ledger", "store/key", "vm/test-files"])
     assert.ok(!kernel.has(`test/${name}.test.ts`), name);
+});
+
+test("Docker is fetched before a guest starts, and only for the files that run it", () => {
+  const root = repositoryFolder();
+  const needs = (word: string) => needsDockerRelease(root, findTestFiles(root, [word]));
+  assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);
 });

@@ -75,6 +75,12 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
   );
 }
 
+/** Whether one of the files runs a release of Docker that has to be fetched. A guest has no network to fetch it by. */
+export function needsDockerRelease(root: string, files: readonly TestFile[]): boolean {
+  const releases = path.join("test", "peers", "docker-releases.ts");
+  return files.some(({ source }) => importsOf(root, source).has(releases));
+}
+
 /** The files below `test` that a file imports, itself or by others. */
 function importsOf(root: string, source: string): ReadonlySet<string> {
   const found = new Set([source]);
