@@ -89,18 +89,17 @@ export class TraceLab {
       "0s",
     );
     await service("idle", "--replicas", "0");
-    const [a, b, c, d, e, f, g] = await Promise.all([
-      run(node1, "a", "app"),
-      run(node2, "b", "app"),
-      run(node1, "c", "near"),
-      run(node1, "d", "near", "-p", "9090:7777", "-p", "9090:7777/udp"),
-      run(node1, "e", "far", "--dns", "198.18.0.77"),
-      run(node1, "f", "apart"),
-      run(node1, "g", "apart"),
-      run(node1, "h", "lan"),
-    ]);
+    // One after the other: eight commands at once stall the daemons in an emulator.
+    const a = await run(node1, "a", "app");
+    const b = await run(node2, "b", "app");
+    const c = await run(node1, "c", "near");
+    const d = await run(node1, "d", "near", "-p", "9090:7777", "-p", "9090:7777/udp");
+    const e = await run(node1, "e", "far", "--dns", "198.18.0.77");
+    const f = await run(node1, "f", "apart");
+    const g = await run(node1, "g", "apart");
+    await run(node1, "h", "lan");
     const places = { a, b, c, d, e, f, g, node1, node2, node3, switch: scene.outside };
-    await Promise.all([a, b, c, d, e, f, g, scene.outside].map(({ agent }) => agent));
+    for (const place of [a, b, c, d, e, f, g, scene.outside]) await place.agent;
     const lab = new TraceLab(scene, places, await variablesOf(node1, node2, { a, b, d, e, g }));
     await lab.untilConnected();
     return lab;
