@@ -153,8 +153,8 @@ export const NodeReport = z.object({
   meshService: Message.optional(),
   /** Where weft's proxy on this host leads the probes' port. */
   proxyTarget: z.object({ address: AddressText, port: Port }).optional(),
-  /** What differs from weft's plan. */
-  drift: listOf(Message, most.items),
+  /** What differs from weft's plan. Absent if the comparison has failed or has not ended in time. */
+  drift: listOf(Message, most.items).optional(),
 });
 export type NodeReport = z.infer<typeof NodeReport>;
 

@@ -56,6 +56,19 @@ test("without the report of another node, the verdict stays the same or says tha
   }
 });
 
+test("a comparison with the plan that has not ended never counts as one that has found nothing", () => {
+  for (const { name } of recorded) {
+    const evidence = recordingOf(name);
+    const whole = judge(evidence, false);
+    for (const { report } of evidence.nodes) delete report?.drift;
+    const { Reachable, Cause, Verdict, Advice, AlsoFound } = judge(evidence, false);
+    const words = [Verdict, Advice, ...AlsoFound].join(" ");
+    assert.ok([whole.Cause, "not-seen"].includes(Cause), `${name}: ${words}`);
+    if (!Reachable) assert.match(words, /may differ from weft's plan|--repair` on node/, name);
+    assert.doesNotMatch(words, /does not masquerade|it has the option enable_icc/, name);
+  }
+});
+
 test("lost events never turn a failure into a success, and never blame a firewall that has dropped nothing", () => {
   const below = seededBelow(1);
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))

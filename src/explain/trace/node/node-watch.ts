@@ -207,13 +207,10 @@ function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget
   return undefined;
 }
 
-async function driftOf({ controller, clock }: TraceParts): Promise<string[]> {
-  const drifts = await within(
-    clock,
-    driftMs,
-    controller.drift().catch(() => []),
-  ); // `weft drift` shows the error
-  return (drifts ?? [])
-    .slice(0, most.items)
+async function driftOf({ controller, clock }: TraceParts): Promise<string[] | undefined> {
+  const compared = controller.drift().catch(() => undefined); // `weft drift` shows the error
+  const drifts = await within(clock, driftMs, compared);
+  return drifts
+    ?.slice(0, most.items)
     .map(({ identity, drift }) => `${identity} is ${drift}`.slice(-longestMessage));
 }

@@ -120,7 +120,7 @@ function noTask({ place, destination }: Step): Failure {
     (place.container === "" ? place.node.meshService : undefined) ??
     ownerOf(place, destination)?.name ??
     destination;
-  const isDrift = place.node.drift.some((one) => one.includes(`${serviceTableName} slots`));
+  const isDrift = place.node.drift?.some((one) => one.includes(`${serviceTableName} slots`));
   if (isDrift)
     return {
       cause: "missing-vip",

@@ -122,7 +122,7 @@ function untranslatedVip({ sender: { place, destination } }: Frame): Failure | u
   if (owner?.kind !== "service") return undefined;
   if (place.container !== "")
     if (
-      place.node.drift.some((one) => one.includes("weft-services")) ||
+      place.node.drift?.some((one) => one.includes("weft-services")) ||
       routeOf(place, destination)?.gateway === undefined
     )
       return {
@@ -254,13 +254,16 @@ function isolatedPorts(links: readonly Passage[], { last }: Frame): Failure | un
   const [one, other] = ports.filter((link) => link?.isIsolated);
   if (one === undefined || other === undefined) return undefined;
   const host = hostOf(last.place);
-  const closed = closedNetwork(linkOf(host, one.bridge)?.network);
-  if (host?.node.drift.some((drift) => drift.includes(one.name) || drift.includes(other.name)) !== true)
-    return closed;
+  const { drift, name } = last.place.node;
+  if (drift?.every((text) => !text.includes(one.name) && !text.includes(other.name)))
+    return closedNetwork(linkOf(host, one.bridge)?.network);
   return {
     cause: "isolated",
-    verdict: `On ${host.name}, the bridge's ports ${one.name} and ${other.name} are isolated.`,
-    advice: repairOn(host),
+    verdict: `On ${name}, the bridge's ports ${one.name} and ${other.name} are isolated.`,
+    advice:
+      drift === undefined
+        ? "See whether their network has the option enable_icc=false."
+        : repairOn(last.place),
   };
 }
 

@@ -248,10 +248,14 @@ function laterFaults(scene: Scene, there: readonly Step[]): readonly string[] {
 
 function driftOf({ places }: Scene, { advice }: Failure): readonly string[] {
   return [...new Set(places.map(({ node }) => node))]
-    .filter(({ drift, name }) => drift.length > 0 && !advice.includes(`--repair\` on ${name}`))
-    .map(({ name, drift }) => {
+    .filter(({ name }) => !advice.includes(`--repair\` on ${name}`))
+    .flatMap(({ name, drift }) => {
+      if (drift === undefined)
+        return `${name} may differ from weft's plan: the comparison has not ended in time. \`weft drift\` there shows it.`;
       const more = drift.length > mostDrift ? ", and more" : "";
-      return `${name} differs from weft's plan: ${drift.slice(0, mostDrift).join("; ")}${more}. \`weft drift\` there lists it.`;
+      return drift.length === 0
+        ? []
+        : `${name} differs from weft's plan: ${drift.slice(0, mostDrift).join("; ")}${more}. \`weft drift\` there lists it.`;
     });
 }
 

@@ -4,7 +4,6 @@ import {
   type Failure,
   type Frame,
   holderOf,
-  hostOf,
   linkOf,
   ownerOf,
   packetText,
@@ -135,7 +134,7 @@ function outside(scene: Scene, last: Step): Failure {
     };
   if (
     isUntranslated &&
-    hostOf(place)?.node.drift.some((one) => /masq[46]|snat[46]|^nft-table .*inet weft /.test(one))
+    place.node.drift?.some((one) => /masq[46]|snat[46]|^nft-table .*inet weft /.test(one))
   )
     return {
       cause: "no-masquerade",
@@ -153,7 +152,7 @@ function outside(scene: Scene, last: Step): Failure {
   const heard =
     errno === undefined ? "no answer came" : `a router has said that it cannot be delivered (${errno})`;
   const hints = [
-    ...(isUntranslated ? [`Its network does not masquerade, so the routers need a route to ${source}.`] : []),
+    ...(isUntranslated ? [`It was not masqueraded, so the routers need a route to ${source}.`] : []),
     ...(scene.isLarge ? ["Small packets pass, so the way may have a smaller MTU."] : []),
     ...(scene.protocol === "udp" && errno === undefined
       ? ["Many UDP servers do not answer what they do not understand."]
