@@ -508,9 +508,10 @@ export const neighbours: readonly Breakage[] = [
   },
   {
     name: "a qdisc on the uplink",
+    // It takes only this network's packets. With a round of the nodes' own probes, it would drop too many to be blamed.
     break: {
       node1:
-        "tc qdisc add dev eth0 root handle 1: htb; tc class add dev eth0 parent 1: classid 1:1 htb rate 1gbit quantum 1500; tc qdisc add dev eth0 parent 1:1 pfifo limit 0; tc filter add dev eth0 parent 1: protocol ip u32 match ip dport 4789 0xffff flowid 1:1",
+        "tc qdisc add dev eth0 root handle 1: htb; tc class add dev eth0 parent 1: classid 1:1 htb rate 1gbit quantum 1500; tc qdisc add dev eth0 parent 1:1 pfifo limit 0; tc filter add dev eth0 parent 1: protocol ip u32 match ip dport 4789 0xffff match u32 $((VNI << 8)) 0xffffff00 at 32 flowid 1:1",
     },
     trace: "a b:7777",
     cause: "qdisc",

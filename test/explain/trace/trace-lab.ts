@@ -209,6 +209,7 @@ async function variablesOf(
     DEND: await hostEnd(d),
     BRIDGE: app.Interface ?? assert.fail(),
     TUNNEL: `vx-${app.Id.slice(0, 12)}`,
+    VNI: app.Options["com.docker.network.driver.overlay.vxlanid_list"] ?? assert.fail(),
     VIP: (await node1.client.service("api")).VirtualIPs.app?.[0] ?? assert.fail(),
     TASK: `/proc/${node2.pid}/root${(await node2.client.sandbox(task?.Name ?? "")).SandboxKey}`,
   };
