@@ -42,7 +42,7 @@ const modules = {
 };
 
 /** Leaves what is loaded by `import()` out of a file. Adds its source to `parts`, by the name of its bundled file. */
-const separate = (parts, extension) => ({
+const separate = (parts) => ({
   name: "separate-parts",
   setup({ onResolve }) {
     onResolve({ filter: /^\./ }, ({ kind, path, resolveDir }) => {
@@ -50,10 +50,20 @@ const separate = (parts, extension) => ({
       const source = resolve(resolveDir, path);
       const name = basename(source) === "index.ts" ? basename(dirname(source)) : basename(source, ".ts");
       parts[name] = source;
-      return { path: `./${name}${extension}`, external: true };
+      return { path: `./${name}.js`, external: true };
     });
   },
 });
+/** Writes the version into the command. Node needs 5 ms to find the package's own package.json. */
+const fixedVersion = {
+  name: "fixed-version",
+  setup({ onLoad }) {
+    const { version } = JSON.parse(readFileSync("package.json", "utf8"));
+    onLoad({ filter: /src\/core\/version\.ts$/ }, () => ({
+      contents: `export const weftVersion = ${JSON.stringify(version)};`,
+    }));
+  },
+};
 // Node starts CommonJS files 30 ms sooner than ES modules.
 const commonjs = {
   ...settings,
@@ -63,21 +73,18 @@ const commonjs = {
   minifyWhitespace: true,
   define: { "import.meta.url": "__filename" }, // enough for createRequire
 };
-/** The command is one file, and the plugins of container engines another one. */
-const commands = {};
-await build({
-  ...commonjs,
-  entryPoints: { main: "src/cli/main.ts" },
-  supported: { "dynamic-import": false }, // so that esbuild writes `require`
-  plugins: [separate(commands, ".cjs")],
-});
+await build({ ...commonjs, entryPoints: { main: "src/cli/main.ts" } });
 /** What the command loads only when it needs it. */
 const parts = {};
+// The command is one file, and the plugins of container engines another one.
 const command = await build({
   ...commonjs,
-  entryPoints: commands,
-  plugins: [separate(parts, ".js")],
+  entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
+  plugins: [separate(parts), fixedVersion],
 });
+// See src/cli/code-cache.ts. Both names have the same length, so the source map stays true.
+for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
+  writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // Programs do not share files with the library or each other: a shared file also has code that only the others use.
 const { metafile } = await build({ ...modules, entryPoints: parts, splitting: true });
 await build({ ...modules, entryPoints: programs });

@@ -175,6 +175,13 @@ function installFromConda(platform, specs, folder) {
     }));
 }
 
+/** The build has written code caches for this machine's Node. Only the package's own Node can write those that it will use. */
+function replaceCodeCaches(folder) {
+  const bundle = join(folder, "dist/bundle");
+  for (const name of readdirSync(bundle)) if (name.endsWith(".cache")) rmSync(join(bundle, name));
+  run(join(folder, "node/bin/node"), ["scripts/write-code-caches.mjs", bundle]);
+}
+
 /** Adds the bundle, and the packages that are not in it. */
 function addProgram(root, cpu) {
   const folder = join(root, home);
@@ -199,6 +206,7 @@ function addProgram(root, cpu) {
   const node = existsSync(join(folder, "node")) ? `/${home}/node/bin/node` : "/usr/bin/node";
   writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${node} --`));
   chmodSync(program, 0o755);
+  if (cpu === process.arch && existsSync(join(folder, "node"))) replaceCodeCaches(folder);
   mkdirSync(join(root, "usr/bin"), { recursive: true });
   symlinkSync("../lib/weft/dist/bundle/main.cjs", join(root, "usr/bin/weft"));
   copy("scripts/package/weft-cni", join(root, "usr/lib/cni/weft-cni"));

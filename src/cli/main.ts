@@ -6,7 +6,9 @@
 // Node needs `--` before this file's name. Otherwise it obeys an --env-file anywhere in weft's arguments, and NODE_OPTIONS in a
 // container's variables would run code on the host.
 
+import { dirname, join } from "node:path";
 import { refuseDebugger } from "../core/index.ts";
+import { loadBundle } from "./code-cache.ts";
 import { signalStatus } from "./failures.ts";
 
 refuseDebugger();
@@ -23,10 +25,11 @@ process.stderr.on("error", () => {});
 
 process.exitCode = 1; // for a command that nothing would ever end
 const argv = process.argv.slice(2);
+const load = <Exports>(name: string) => loadBundle<Exports>(join(dirname(__filename), name)).exports; // this file runs as main.cjs
 // Engines start the plugins for each connection of a container, so these load without the other commands.
 const status = ["cni", "netavark"].includes(argv[0] ?? "")
-  ? import("./plugins.ts").then(({ runPlugin }) => runPlugin(argv))
-  : import("./program.ts").then(({ runCli }) => runCli(argv));
+  ? load<typeof import("./plugins.ts")>("plugins.cjs").runPlugin(argv)
+  : load<typeof import("./program.ts")>("program.cjs").runCli(argv);
 void status.then((code) => {
   process.exitCode = code;
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
@@ -22,4 +22,13 @@ test("--env-file is weft's option, and Node does not read the file", () => {
     encoding: "utf8",
   });
   assert.match(stderr, /^weft: cannot read \/no\/file/);
+});
+
+test("a short command does not load what only others need", () => {
+  const listLoaded = 'process.on("exit", () => console.log(process.moduleLoadList.join("\\n")))';
+  const script = `${listLoaded}; process.argv = ["", "", "--version"]; require(${JSON.stringify(weftProgram)})`;
+  const loaded = execFileSync(process.execPath, ["-e", script], { encoding: "utf8", env: {} });
+  assert.match(loaded, /^weft version \d.*^NativeModule http$/ms);
+  assert.doesNotMatch(loaded, /^NativeModule (fs\/promises|crypto|tls|zlib|readline)$/m);
+  assert.doesNotMatch(readFileSync(join(dirname(weftProgram), "program.cjs"), "utf8"), /weft\/package\.json/);
 });

@@ -1,4 +1,5 @@
-import { type FileHandle, open } from "node:fs/promises";
+import { promises as files } from "node:fs"; // loads at its first use, unlike node:fs/promises
+import type { FileHandle } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { CliContext } from "../context.ts";
@@ -48,7 +49,7 @@ export function captureCommand(command: Command, context: CliContext): void {
 
 /** A file that exists becomes private too. A pipe or a device keeps its mode. */
 async function openPrivate(path: string): Promise<FileHandle> {
-  const file = await open(path, "w", 0o600);
+  const file = await files.open(path, "w", 0o600);
   const stats = await file.stat();
   if (stats.isFile() && stats.uid === process.getuid?.()) await file.chmod(0o600);
   return file;

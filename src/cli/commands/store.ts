@@ -1,4 +1,4 @@
-import { open, rename, rm } from "node:fs/promises";
+import { promises as files } from "node:fs"; // loads at its first use, unlike node:fs/promises
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
@@ -34,7 +34,7 @@ export function backupCommand(
 /** Replaces a file when all `chunks` are on disk. On an error, the old file stays. Only the owner can read the new one. */
 async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const partial = `${path}.part-${process.pid}`;
-  const file = await open(partial, "wx", 0o600);
+  const file = await files.open(partial, "wx", 0o600);
   try {
     try {
       for await (const chunk of chunks) await file.write(chunk);
@@ -42,9 +42,9 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
     } finally {
       await file.close();
     }
-    await rename(partial, path);
+    await files.rename(partial, path);
   } catch (error) {
-    await rm(partial, { force: true });
+    await files.rm(partial, { force: true });
     throw error;
   }
 }
