@@ -50,6 +50,7 @@ import type {
   Secret,
   SecretCreate,
   Service,
+  ServiceProgress,
   ServiceRequest,
   StackChange,
   StackSpec,
@@ -222,6 +223,8 @@ export interface ServiceOperations {
   tasks(service: string): Promise<readonly Task[]>;
   /** Returns the tasks of all services. The filters are `id`, `name`, `service`, `node`, `label`, `state` and `desired-state`. */
   clusterTasks(filters: Filters): Promise<readonly Task[]>;
+  /** Yields services and their tasks, and then each change. Ends when one is removed, or this host is no manager any more. */
+  serviceProgress(references: readonly string[], signal: AbortSignal): AsyncIterable<ServiceProgress>;
   /** `version` is the service's version that the request is based on. */
   updateService(reference: string, request: ServiceRequest, version: number): Promise<Created>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */

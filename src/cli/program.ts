@@ -173,7 +173,7 @@ async function perform(
 ): Promise<void> {
   const argv = withUsualCommand(words);
   const [name] = commandsIn(argv);
-  const program = weftProgram(context, name === "help" ? undefined : name).hook(
+  const program = weftProgram(context, name === "help" ? undefined : name, argv[0] === name).hook(
     "preAction",
     (_program, command) => check(command),
   );
@@ -193,7 +193,7 @@ async function perform(
  * Returns the command `weft` with all its subcommands. If `only` names one of them, the others lack their options and
  * arguments, so `weft` starts sooner.
  */
-export function weftProgram(context: CliContext, only?: string): Command {
+export function weftProgram(context: CliContext, only?: string, isAlone = false): Command {
   const print = (text: string) => {
     context.environment.stdout.write(text);
   };
@@ -216,11 +216,15 @@ export function weftProgram(context: CliContext, only?: string): Command {
       context.host = host;
     })
     .addHelpText("after", topExamples);
+  const isWanted = ({ name, alias }: CommandEntry) => only === undefined || only === name || only === alias;
+  // The others are needed only for a help, and for the advice after a wrong name.
+  const isKnown = only !== undefined && Object.values(commands).flat().some(isWanted);
   for (const [heading, entries] of Object.entries(commands))
-    for (const { name, alias, summary, configure } of entries) {
+    for (const entry of isKnown && isAlone ? entries.filter(isWanted) : entries) {
+      const { name, alias, summary, configure } = entry;
       const command = program.command(name).description(summary).helpGroup(heading);
       if (alias !== undefined) command.alias(alias);
-      if (only === undefined || only === name || only === alias) configure(command, context);
+      if (isWanted(entry)) configure(command, context);
     }
   for (const [name, configure] of Object.entries(hiddenCommands))
     configure(program.command(name, { hidden: true }), context);

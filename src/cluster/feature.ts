@@ -84,10 +84,10 @@ export interface Claims {
 export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
-  /** Called when a manager becomes the leader. The jobs end when it no longer leads. */
-  leaderJobs?(manager: ManagerParts): readonly LeaderJob[];
+  /** Called when a manager becomes the leader. When it no longer leads, the jobs end, and `signal` fires. */
+  leaderJobs?(manager: ManagerParts, signal: AbortSignal): readonly LeaderJob[];
   /** Called when a manager has opened the records. Returns what to call when it closes them. */
-  watchRecords?(manager: ManagerParts): Unsubscribe;
+  watchRecords?(manager: ManagerParts): Unsubscribe | undefined;
   /** Called when a host begins to take part in its cluster. */
   nodeJobs?(node: NodeParts): readonly NodeJob[];
 

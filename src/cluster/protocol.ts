@@ -156,13 +156,21 @@ export type RenewRequest = z.infer<typeof RenewRequest>;
 export const Renewed = z.object({ Certificate });
 export type Renewed = z.infer<typeof Renewed>;
 
+/** The characters of a record's digest, and the most digests in one {@link RecordsRequest}. */
+export const digestLength = 16;
+export const mostKnown = 65_536;
+
+/** Opens a stream of records. `Known` has the digests of the records that the node has already, one after the other; see digestOf(). */
+export const RecordsRequest = z.object({ Known: z.string().max(mostKnown * digestLength) });
+
 /**
- * Records of the managers, by their keys. The first message of a stream has all records. The later ones have those that
- * changed; null stands for a deleted record.
+ * Records of the managers, by their keys. The first message of a stream is complete: it has all records that the node lacks, and `Gone`
+ * has the positions of the known records that no longer count. The later ones have those that changed; null stands for a deleted record.
  */
 export const RecordChanges = z.object({
   Complete: z.boolean(),
   Records: z.record(z.string().max(500), z.unknown()),
+  Gone: listOf(z.int(), mostKnown).optional(),
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;
 

@@ -67,6 +67,15 @@ export interface Random {
 
 /** The machine's cryptographically secure random bytes. */
 export const systemRandom: Random = {
-  // Loaded on first use, because the command line needs no random bytes and should start quickly.
-  bytes: (length) => process.getBuiltinModule("node:crypto").randomBytes(length),
+  bytes: (length) => {
+    // Loaded on first use, because the command line needs no random bytes and should start quickly.
+    if (spareBytes.length < length)
+      spareBytes = process.getBuiltinModule("node:crypto").randomBytes(Math.max(length, 4096));
+    const bytes = Buffer.copyBytesFrom(spareBytes, 0, length);
+    spareBytes = spareBytes.fill(0, 0, length).subarray(length); // the bytes may become a key
+    return bytes;
+  },
 };
+
+/** A call of OpenSSL takes as long for one id as for a hundred. */
+let spareBytes: Uint8Array = new Uint8Array(0);

@@ -11,6 +11,7 @@ export * from "./error-catalogue.ts";
 export * from "./errors.ts";
 export * from "./events.ts";
 export * from "./folders.ts";
+export { Heap } from "./heap.ts";
 export * from "./ids.ts";
 export * from "./jobs.ts";
 export * from "./json.ts";

@@ -1,3 +1,4 @@
+import { setFlagsFromString } from "node:v8";
 import { serveHttp } from "../api/index.ts";
 import { type Folders, isWeftError, messageOf, socketPath, WeftError, weftVersion } from "../core/index.ts";
 import { openHost } from "./open-host.ts";
@@ -37,6 +38,8 @@ function stopSignal(): Promise<NodeJS.Signals> {
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const ended = stopSignal();
+  // On a machine with much memory, V8 lets garbage grow to three times the live data. That memory is meant for the containers.
+  setFlagsFromString("--heap-growing-percent=50");
   let isShuttingDown = false;
   const open = await openHost({ ...options, isShuttingDown: () => isShuttingDown });
   const { service, manager, metrics, log, config } = open;

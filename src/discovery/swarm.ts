@@ -10,10 +10,10 @@ import {
 } from "../cluster/index.ts";
 import { type IpAddress, isIpv4, lengthOf, timeText, WeftError } from "../core/index.ts";
 import {
+  type FilledTask,
   type ServiceRecord,
+  Services,
   serviceTable,
-  type TaskRecord,
-  taskTable,
   virtualTable,
 } from "../services/index.ts";
 
@@ -46,7 +46,7 @@ export async function readSwarm(node: ClusterNode) {
       .flatMap(({ network, vips }) =>
         withLengths(vips, networks.get(network)).map((Addr) => ({ NetworkID: network, Addr })),
       );
-  const attachmentsOf = (task: TaskRecord) =>
+  const attachmentsOf = (task: FilledTask) =>
     (endpointsOfTasks.get(`${task.node} ${task.name}`) ?? []).map(({ network, addresses }) => ({
       Network: { ID: network, Spec: { Name: networks.get(network)?.name } },
       Addresses: withLengths(addresses, networks.get(network)),
@@ -56,12 +56,15 @@ export async function readSwarm(node: ClusterNode) {
     nodes: manager.nodes().map((one) => nodeOf(one, manager.statusOf(one.id).state)),
     services: Array.from(services.values(), (service) => serviceOf(service, vipsOf(service))),
     // Prometheus cannot take a task without a node, or of a service that is gone.
-    tasks: taskTable.list(store).flatMap((task) => {
-      const service = services.get(task.service);
-      return service === undefined || task.node === undefined
-        ? []
-        : { ...taskOf(task, task.node, service), NetworksAttachments: attachmentsOf(task) };
-    }),
+    tasks: Services.of(manager)
+      .tasks()
+      .flatMap((record) => {
+        const task = Services.of(manager).filled(record);
+        const service = services.get(task.service);
+        return service === undefined || task.node === undefined
+          ? []
+          : { ...taskOf(task, task.node, service), NetworksAttachments: attachmentsOf(task) };
+      }),
   };
 }
 
@@ -127,7 +130,7 @@ function serviceOf(
   };
 }
 
-function taskOf(task: TaskRecord, NodeID: string, { spec }: ServiceRecord) {
+function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
   return {
     ID: task.id,
     Name: task.name,
@@ -145,7 +148,7 @@ function taskOf(task: TaskRecord, NodeID: string, { spec }: ServiceRecord) {
   };
 }
 
-function containerOf({ Command, Hostname, Labels }: TaskRecord["sandbox"]) {
+function containerOf({ Command, Hostname, Labels }: FilledTask["sandbox"]) {
   return { Image: Command.Image ?? "", Hostname, Labels };
 }
 

@@ -4,6 +4,7 @@ import type {
   LogQuery,
   Service,
   ServiceOperations,
+  ServiceProgress,
   ServiceRequest,
   ServiceSpec,
   StackChange,
@@ -14,20 +15,33 @@ import type {
 import { filterBy, hasLabel, identityKeys, RegistryAccess, wordKey } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
-import { type Clock, type Id, namingPart, parseTime, timeText, WeftError } from "../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  inSlices,
+  namingPart,
+  parseTime,
+  timeText,
+  WeftError,
+} from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
 import { overlayRequest } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
-import { exampleSandbox } from "./manager/placeholders.ts";
+import { followChanges } from "./manager/follow-changes.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
-import { type ServiceRecord, taskTable } from "./records.ts";
+import { exampleSandbox } from "./placeholders.ts";
+import { type ServiceRecord, serviceTable } from "./records.ts";
 import { removeStack } from "./remove-stack.ts";
-import { findTasks, taskViews } from "./task-list.ts";
+import { findTasks, SentTasks } from "./task-list.ts";
 import { tasksCalled } from "./task-names.ts";
+
+/** A listing looks at about so many tasks in one turn of the event loop. */
+const tasksPerTurn = 20_000;
 
 /** The operations on the services of the cluster. They need a manager. */
 export class HostServices implements ServiceOperations {
@@ -60,7 +74,14 @@ export class HostServices implements ServiceOperations {
       .all()
       .filter((service) => passes({ ...service, name: service.spec.Name }))
       .sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
-    return this.#views(found);
+    // The status of a service needs a look at its tasks.
+    const views: Service[] = [];
+    for await (const slice of inSlices(
+      found,
+      Math.ceil(tasksPerTurn / Math.max(1, ...found.map(({ id }) => services.index.slotsOf(id).size))),
+    ))
+      views.push(...this.#views(slice));
+    return views;
   }
 
   async service(reference: string): Promise<Service> {
@@ -69,12 +90,31 @@ export class HostServices implements ServiceOperations {
   }
 
   async tasks(reference: string): Promise<readonly Task[]> {
-    const { id } = this.#services.find(reference);
-    return taskViews(this.#node, taskTable.find(this.#node.manager.store, "service", id));
+    return findTasks(this.#node, { service: [reference] });
   }
 
   async clusterTasks(filters: Filters): Promise<readonly Task[]> {
-    return taskViews(this.#node, findTasks(this.#node, filters));
+    return findTasks(this.#node, filters);
+  }
+
+  async *serviceProgress(references: readonly string[], signal: AbortSignal): AsyncIterable<ServiceProgress> {
+    const { manager } = this.#node;
+    const services = this.#services;
+    const ids = references.map((reference) => services.find(reference).id);
+    const sent = new SentTasks(this.#node);
+    let last: readonly Service[] = [];
+    for await (const _ of followChanges(manager, signal)) {
+      if (!this.#node.isManager || this.#node.manager !== manager) return;
+      const found = ids.flatMap((id) => serviceTable.get(manager.store, id) ?? []);
+      if (found.length < ids.length) return;
+      const progress = {
+        Services: [...this.#views(found)],
+        ...sent.update(ids.flatMap((id) => services.index.tasksOf(id))),
+      };
+      if (progress.Tasks.length + progress.Forgotten.length > 0 || !deepEqual(progress.Services, last))
+        yield progress;
+      last = progress.Services;
+    }
   }
 
   async *serviceLogs(
@@ -90,7 +130,8 @@ export class HostServices implements ServiceOperations {
       tail,
       since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
-    for await (const line of serviceLogs(this.#node.manager, this.#node.questions, request, signal)) {
+    const tasks = services.index.tasksOf(request.service);
+    for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.questions, request, signal)) {
       // The reference may name one task or one slot, and a slot gets new tasks.
       const isWanted =
         task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);

@@ -5,7 +5,7 @@ import { VirtualService } from "../balancer/index.ts";
 import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../core/index.ts";
 import { SecretFile } from "../secrets/index.ts";
-import { arrayOf, IdText, recordOf } from "../store/index.ts";
+import { arrayOf, IdText, mapOf, recordOf } from "../store/index.ts";
 import { ClosedPort, type TaskReport } from "./protocol.ts";
 
 /** How far the replacement of a service's tasks is. */
@@ -45,28 +45,40 @@ export const serviceTable = new ClusterTable({
   indexes: { name: ({ spec }) => spec.Name.toLowerCase() },
 });
 
-/** The part of a service's configuration that a running task cannot follow. */
-type TaskTemplate = Pick<TaskRecord, "sandbox" | "ports" | "secrets" | "health" | "reserved">;
+/**
+ * The part of a service's configuration that a running task cannot follow. It has kilobytes, so all tasks with the same configuration
+ * share one record.
+ */
+const TaskTemplate = recordOf({
+  /** Begins with {@link shortServiceId}. The rest is a digest of the other fields, so a template never changes. */
+  id: IdText,
+  service: IdText,
+  /** It still has its placeholders. Aliases belong to the service, not to its tasks. */
+  sandbox: TaskSandbox,
+  /** The ids of the sandbox's networks. */
+  networks: arrayOf(IdText),
+  /** The labels of the service that placeholders name. */
+  labels: mapOf(z.string()),
+  /** The ports of mode `host`. */
+  ports: arrayOf(ServicePort),
+  /** Its secrets and configs. The node asks a manager for their data. */
+  secrets: arrayOf(SecretFile).optional(),
+  reserved: Reservations.optional(),
+  health: HealthCheck.optional(),
+  constraints: arrayOf(z.string()),
+});
+export type TaskTemplate = z.infer<typeof TaskTemplate>;
 
-/** Returns what each task of a service runs. Aliases belong to the service, not to its tasks. */
-export function taskTemplate({
-  Sandbox,
-  Ports,
-  Secrets,
-  Configs,
-  Health,
-  Reservations,
-}: ServiceSpec): TaskTemplate {
-  const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
-    SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
-  );
-  return {
-    sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
-    ports: Ports.filter(({ Mode }) => Mode === "host"),
-    ...(secrets.length > 0 && { secrets }),
-    ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),
-    ...(Health && { health: Health }),
-  };
+/** The templates by their ids. Only nodes with such a task get one, because its command and its variables may be secret. */
+export const templateTable = new ClusterTable({
+  name: "task-templates",
+  schema: TaskTemplate,
+  audience: "subscribers",
+});
+
+/** Returns the half of a service's id with which the ids of its templates and of its virtual services begin. */
+export function shortServiceId(service: Id): string {
+  return service.slice(0, 32);
 }
 
 /** The label of a task's container, with the task's id. */
@@ -84,24 +96,19 @@ const TaskRecord = recordOf({
   onlyNode: IdText.optional(),
   /** The node that runs the task. */
   node: IdText.optional(),
-  sandbox: TaskSandbox,
-  /** The ports of mode `host`. */
-  ports: arrayOf(ServicePort),
-  /** Its secrets and configs. The node asks a manager for their data. */
-  secrets: arrayOf(SecretFile).optional(),
+  /** The id of its {@link TaskTemplate}. */
+  template: IdText,
   /** Set if the managers have a login for its image. */
   hasLogin: z.literal(true).optional(),
-  reserved: Reservations.optional(),
-  health: HealthCheck.optional(),
   /** The service's `taskVersion` with which the task was created. */
   version: z.number(),
-  /** The service's constraints at the creation of the task, if it had any. */
-  constraints: arrayOf(z.string()).optional(),
   /** The service's `version` at the creation of the task. */
   serviceVersion: z.number(),
   desiredState: z.enum(["running", "shutdown"]),
   state: TaskState,
   message: z.string(),
+  /** The service's `version` when no node could take the task. A later change may be the remedy, so the message counts only until then. */
+  refusedVersion: z.number().optional(),
   /** Times of the creation and of the last change of the state, in ms since 1970. */
   created: z.number(),
   changed: z.number(),
@@ -130,12 +137,12 @@ const TaskRecord = recordOf({
 });
 export type TaskRecord = z.infer<typeof TaskRecord>;
 
-/** The tasks by {@link taskKey}. Only a task's own node gets it, because its command and its variables may be secret. */
+/** The tasks by {@link taskKey}. */
 export const taskTable = new ClusterTable({
   name: "tasks",
   schema: TaskRecord,
   audience: "one node",
-  indexes: { service: ({ service }) => service },
+  topicOf: ({ template }) => template,
 });
 
 /** Returns the name of a task of a service, such as web.1.0123456789ab. */
@@ -146,6 +153,14 @@ export function taskName(service: string, slot: number, id: Id): string {
 /** Returns the name of a task's service, which may have been removed. A service's name has no dot. */
 export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
   return name.slice(0, name.indexOf("."));
+}
+
+/** What a task has in common with its successors, besides the service: its slot, or its node in a service of mode `global`. */
+export type SlotKey = number | Id;
+
+/** Returns the {@link SlotKey} of a task. */
+export function slotKey({ slot, onlyNode }: Pick<TaskRecord, "slot" | "onlyNode">): SlotKey {
+  return onlyNode ?? slot;
 }
 
 /** Returns the key of a task's record. */
@@ -172,27 +187,34 @@ export const closedPortTable = new ClusterTable({
 const TaskCounts = recordOf({ serving: z.number(), stopping: z.number() });
 export type TaskCounts = z.infer<typeof TaskCounts>;
 
-/** The counts by {@link backendKey}. A node's gossip cannot announce more backends. */
-export const backendTable = new ClusterTable({ name: "backends", schema: TaskCounts, audience: "all nodes" });
+/** The counts by {@link backendKey}. The nodes on a network get its counts. A node's gossip cannot announce more backends. */
+export const backendTable = new ClusterTable({
+  name: "backends",
+  schema: TaskCounts,
+  audience: "subscribers",
+});
 
-/** Returns the key of the {@link TaskCounts} of a service on a node. `service` may be the id of a {@link VirtualService}. */
-export function backendKey(service: Id, node: Id): string {
-  return `${service.slice(0, 32)}/${node}`; // the half that virtualIdOf() keeps
+/** Returns the key of the {@link TaskCounts} of a service on a network and a node. `service` may be the id of a {@link VirtualService}. */
+export function backendKey(network: Id, service: Id, node: Id): string {
+  return `${network}/${shortServiceId(service)}/${node}`;
 }
 
-/** Returns how many tasks of a service each node has that should run. `service` may be the id of a {@link VirtualService}. */
+/** Returns how many tasks of a service each node has that should run. */
 export function nodesWithTasks(
-  records: Pick<NodeRecords, "all" | "nodes">,
-  service: Id,
+  records: Pick<NodeRecords, "get" | "nodes">,
+  { id: service, network }: Pick<VirtualService, "id" | "network">,
 ): ReadonlyMap<Id, number> {
-  const counts = records.all(backendTable);
-  const nodes = records.nodes.filter(({ id }) => counts.has(backendKey(service, id)));
-  return new Map(nodes.map(({ id }) => [id, counts.get(backendKey(service, id))?.serving ?? 0]));
+  return new Map(
+    records.nodes.flatMap(({ id }) => {
+      const counts = records.get(backendTable, backendKey(network, service, id));
+      return counts === undefined ? [] : [[id, counts.serving] as const];
+    }),
+  );
 }
 
 /** Returns the id that a service has on one of its networks. */
 export function virtualIdOf(service: Id, network: Id): Id {
-  return `${service.slice(0, 32)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
+  return `${shortServiceId(service)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
 }
 
 /** Whether nothing of a task runs any more. */
@@ -228,7 +250,10 @@ export function isNewRemark(
 const unchecked = { checked: "", closed: [] };
 
 /** Returns the ports in a task to which its published ports lead. `virtuals` may include those of other services. */
-export function publishedPorts(virtuals: Iterable<VirtualService>, { service, ports }: TaskRecord) {
+export function publishedPorts(
+  virtuals: Iterable<VirtualService>,
+  { service, ports }: Pick<TaskTemplate, "service" | "ports">,
+) {
   const mesh = [...virtuals]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
     .flatMap((one) => one.ports);
@@ -241,14 +266,9 @@ export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
   return text && createHash("sha256").update(text).digest("hex").slice(0, 12);
 }
 
-/** Whether a task's ports have changed, and its node will still say whether it listens there. */
-export function awaitsCheck(virtuals: readonly VirtualService[], task: TaskRecord): boolean {
-  const { listeners, remarks = 0 } = task;
-  return (
-    listeners !== undefined &&
-    remarks < mostRemarks &&
-    listeners.checked !== digestOf(publishedPorts(virtuals, task))
-  );
+/** Whether a task's node will still say whether it listens on its ports. `digest` is the {@link digestOf} the ports that it has now. */
+export function awaitsCheck({ listeners, remarks = 0 }: TaskRecord, digest: string): boolean {
+  return listeners !== undefined && remarks < mostRemarks && listeners.checked !== digest;
 }
 
 /** Whether a task should take connections, but does not listen on its published ports. */

@@ -1,12 +1,13 @@
 import type { StackChange } from "../api/index.ts";
 import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
-import { type Clock, isWeftError, stackLabel, WeftError } from "../core/index.ts";
+import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
+import { followChanges } from "./manager/follow-changes.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 
-/** How often the tasks and networks are looked at, in ms. */
+/** How often the removal of a network is tried, in ms. */
 const checkRemovalEveryMs = 100;
 /** How long the news that a task's endpoint is gone may come later than the news of the task's end, in ms. */
 const waitForEndpointsMs = 15_000;
@@ -32,12 +33,14 @@ export async function removeStack(
 
   const hasEndingTasks = () => {
     const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
-    return services
-      .tasks()
-      .filter((task) => task.node === undefined || answers(node.manager.statusOf(task.node))) // the others end when their node returns
-      .some(({ sandbox, service }) => sandbox.Labels[stackLabel] === name && !existing.has(service));
+    const isOfStack = (id: Id) =>
+      services.index.templatesOf(id).some(({ sandbox }) => sandbox.Labels[stackLabel] === name);
+    return services.index.services
+      .filter((id) => !existing.has(id) && isOfStack(id))
+      .flatMap((id) => services.index.tasksOf(id))
+      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the others end when their node returns
   };
-  while (hasEndingTasks()) await clock.sleep(checkRemovalEveryMs, signal);
+  for await (const _ of followChanges(node.manager, signal)) if (!hasEndingTasks()) break;
 
   const removals = [
     ...secrets.map((secret) =>

@@ -7,6 +7,7 @@ import { LoginAnswer, LoginRequest, SecretAnswer, SecretRequest, TaskReports } f
 export const reportTasks = nodeRoute({
   method: "POST",
   path: "/v1/tasks",
+  isFrequent: true,
   body: TaskReports,
   run: (request, reports) => {
     // The list can be long, and etcd keeps each version for minutes.

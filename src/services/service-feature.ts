@@ -3,21 +3,31 @@ import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
 import { Services } from "./manager/services.ts";
-import { backendTable, closedPortTable, hasEnded, serviceTable, taskTable, virtualTable } from "./records.ts";
+import { templateFor } from "./manager/task-index.ts";
+import {
+  backendTable,
+  closedPortTable,
+  hasEnded,
+  serviceTable,
+  taskTable,
+  templateTable,
+  virtualTable,
+} from "./records.ts";
 import { fetchLogin, fetchSecret, reportTasks } from "./routes.ts";
 
 /** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
 export const serviceFeature: ClusterFeature = {
-  tables: [serviceTable, taskTable, virtualTable, backendTable, closedPortTable],
+  tables: [serviceTable, taskTable, templateTable, virtualTable, backendTable, closedPortTable],
   routes: [reportTasks, fetchSecret, fetchLogin],
-  leaderJobs: (manager) => [Services.of(manager).orchestratorJob()],
+  leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],
+  // A manager that becomes the leader has no time to read all tasks.
+  watchRecords: (manager) => void Services.of(manager),
   nodeJobs: (node) => [balancingJob(node)],
   refuseNetworkRemoval: refuseUsedByServices,
-  addressesNeeded: (reader, node, { name }) =>
+  addressesNeeded: (reader, node, { id }) =>
     taskTable
       .list(reader, `${node}/`)
-      .filter((task) => !hasEnded(task) && task.sandbox.Networks.some(({ Network }) => Network === name))
-      .length,
+      .filter((task) => !hasEnded(task) && templateFor(reader, task).networks.includes(id)).length,
   checkClaims: checkBackends,
   handOver: (manager, reason) => Services.of(manager).handOver(reason),
   leave: async (controller) => void (await controller.setServices([])),

@@ -3,17 +3,23 @@ import {
   filterBy,
   hasLabel,
   identityKeys,
+  type ServiceProgress,
   type Task,
   TaskState,
   wordKey,
 } from "../api/index.ts";
-import { type ClusterNode, findNode } from "../cluster/index.ts";
-import { compact, shortId, timeText } from "../core/index.ts";
+import { type ClusterNode, findNode, nodeTable } from "../cluster/index.ts";
+import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
+import { templateFor } from "./manager/task-index.ts";
 import { hasEnded, serviceNameOf, type TaskRecord } from "./records.ts";
 
-/** Returns the cluster's tasks that pass the filters. Throws INVALID_OPTION, SERVICE_NOT_FOUND, NODE_NOT_FOUND and NOT_A_MANAGER. */
-export function findTasks({ manager, records }: ClusterNode, filters: Filters): readonly TaskRecord[] {
+/**
+ * Describes the cluster's tasks that pass the filters: by service and slot, and in each slot the newest first. Throws
+ * INVALID_OPTION, SERVICE_NOT_FOUND, NODE_NOT_FOUND and NOT_A_MANAGER.
+ */
+export async function findTasks(node: ClusterNode, filters: Filters): Promise<readonly Task[]> {
+  const { manager, records } = node;
   const services = Services.of(manager);
   const passes = filterBy<TaskRecord>(filters, {
     ...identityKeys,
@@ -26,7 +32,7 @@ export function findTasks({ manager, records }: ClusterNode, filters: Filters): 
     node: {
       read: (value) => {
         const { id } = findNode(manager.nodes(), value === "self" ? records.joined.node : value);
-        return ({ node }) => node === id;
+        return (task) => task.node === id;
       },
     },
     label: {
@@ -38,13 +44,54 @@ export function findTasks({ manager, records }: ClusterNode, filters: Filters): 
     "desired-state": wordKey("desired-state", ["running", "shutdown"], ({ desiredState }) => desiredState),
     state: wordKey("state", TaskState.options, ({ state }) => state),
   });
-  return services.tasks().filter(passes);
+  const ids = filters.service?.length
+    ? new Set(filters.service.map((one) => services.find(one).id))
+    : services.index.services;
+  const groups = Array.from(ids, (id) => services.index.slotsOf(id)).map((slots) => [...slots.values()]);
+  const nameOf = ([slot]: (typeof groups)[number]) => serviceNameOf(slot?.[0] ?? { name: "." });
+  const slots = groups
+    .sort((a, b) => nameOf(a).localeCompare(nameOf(b)))
+    .flatMap((group) => group.sort(bySlot));
+  const views: (readonly Task[])[] = [];
+  for await (const slice of inSlices(slots))
+    views.push(
+      taskViews(
+        node,
+        slice.flatMap((slot) => slot.filter(passes).reverse()),
+      ),
+    );
+  return views.flat();
 }
 
-/** Describes tasks by service and slot, and in each slot the newest first. Throws NOT_A_MANAGER. */
-export function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]): readonly Task[] {
-  const nodes = new Map(manager.nodes().map(({ id, hostname }) => [id, hostname]));
-  const hostname = ({ node }: TaskRecord) => (node === undefined ? "" : (nodes.get(node) ?? shortId(node)));
+/** Remembers the tasks that a client has got, so that it gets only those that change. */
+export class SentTasks {
+  readonly #node: ClusterNode;
+  /** With the reason why each task's node was not ready. */
+  #sent = new Map<string, { readonly task: TaskRecord; readonly reason: string }>();
+
+  constructor(node: ClusterNode) {
+    this.#node = node;
+  }
+
+  /** Returns what the client lacks to have `tasks`. Throws NOT_A_MANAGER. */
+  update(tasks: readonly TaskRecord[]): Pick<ServiceProgress, "Tasks" | "Forgotten"> {
+    const { manager } = this.#node;
+    const nodes = new Set(tasks.map(({ node }) => node));
+    const reasons = new Map(Array.from(nodes, (node) => [node, node ? manager.statusOf(node).reason : ""]));
+    const former = this.#sent;
+    this.#sent = new Map(tasks.map((task) => [task.id, { task, reason: reasons.get(task.node) ?? "" }]));
+    const changed = tasks.filter(({ id }) => !deepEqual(former.get(id), this.#sent.get(id)));
+    return {
+      Tasks: [...taskViews(this.#node, changed)],
+      Forgotten: [...former.keys()].filter((id) => !this.#sent.has(id)),
+    };
+  }
+}
+
+/** Describes tasks. Throws NOT_A_MANAGER. */
+function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]): readonly Task[] {
+  const hostname = ({ node }: TaskRecord) =>
+    node === undefined ? "" : (nodeTable.get(manager.store, node)?.hostname ?? shortId(node));
   const hindrance = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
     if (task.node === undefined) {
@@ -54,32 +101,28 @@ export function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]
     const status = manager.statusOf(task.node);
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };
-  return tasks.toSorted(inListOrder).map((task) => ({
-    Id: task.id,
-    Name: task.name,
-    Service: serviceNameOf(task),
-    Slot: task.slot,
-    Node: hostname(task),
-    Networks:
-      task.sandbox.NetworkMode === ""
-        ? task.sandbox.Networks.map(({ Network }) => Network)
-        : [task.sandbox.NetworkMode],
-    ...compact({ Image: task.sandbox.Command.Image }),
-    ...(task.ports.length > 0 && { Ports: [...task.ports] }),
-    DesiredState: task.desiredState,
-    State: task.state,
-    Message: task.message || hindrance(task),
-    Created: timeText(task.created),
-    Changed: timeText(task.changed),
-    ...(task.notBefore > 0 && { NotBefore: timeText(task.notBefore) }),
-  }));
+  return tasks.map((task) => {
+    const { sandbox, ports } = templateFor(manager.store, task);
+    return {
+      Id: task.id,
+      Name: task.name,
+      Service: serviceNameOf(task),
+      Slot: task.slot,
+      Node: hostname(task),
+      Networks:
+        sandbox.NetworkMode === "" ? sandbox.Networks.map(({ Network }) => Network) : [sandbox.NetworkMode],
+      ...compact({ Image: sandbox.Command.Image }),
+      ...(ports.length > 0 && { Ports: [...ports] }),
+      DesiredState: task.desiredState,
+      State: task.state,
+      Message: task.message || hindrance(task),
+      Created: timeText(task.created),
+      Changed: timeText(task.changed),
+      ...(task.notBefore > 0 && { NotBefore: timeText(task.notBefore) }),
+    };
+  });
 }
 
-function inListOrder(a: TaskRecord, b: TaskRecord): number {
-  return (
-    serviceNameOf(a).localeCompare(serviceNameOf(b)) ||
-    a.slot - b.slot ||
-    (a.onlyNode ?? "").localeCompare(b.onlyNode ?? "") ||
-    b.created - a.created
-  );
+function bySlot([a]: readonly TaskRecord[], [b]: readonly TaskRecord[]): number {
+  return (a?.slot ?? 0) - (b?.slot ?? 0) || (a?.onlyNode ?? "").localeCompare(b?.onlyNode ?? "");
 }

@@ -1,6 +1,5 @@
 import type { Database, RootDatabase } from "lmdb";
 import { freeBytes, noRoom, storeError } from "./lmdb-errors.ts";
-import type { TextWrites } from "./overlay.ts";
 
 /** With this much free space, in bytes, no transaction needs a closer look. */
 const plentyOfRoom = 64 * 1024 * 1024;
@@ -30,7 +29,7 @@ export function refuseIfDiskFull(
   path: string,
   root: RootDatabase,
   { data, meta }: { readonly data: Database<string, string>; readonly meta: Database<string, string> },
-  writes: TextWrites,
+  writes: readonly (readonly [key: string, text: string | undefined])[],
   pendingBytes: number,
 ): number {
   const free = freeBytes(path) - pendingBytes;

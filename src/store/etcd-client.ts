@@ -28,6 +28,8 @@ const answers = {
   "kv/range": z.object({
     header: z.object({ revision: z.string() }),
     kvs: z.array(EtcdEntry).readonly().optional(),
+    /** Set if the range has more entries than the request's limit. */
+    more: z.boolean().optional(),
   }),
   "kv/txn": z.object({ succeeded: z.boolean().optional() }),
   "lease/grant": z.object({ ID: z.string() }),

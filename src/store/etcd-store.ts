@@ -1,8 +1,9 @@
-import { type Clock, type Job, type Jobs, KeyedLock, newId, type Random, WeftError } from "../core/index.ts";
+import { type Clock, type Job, type Jobs, newId, type Random, WeftError } from "../core/index.ts";
+import { BatchingStore } from "./batching-store.ts";
 import { type EtcdClient, type EtcdEntry, toEtcd } from "./etcd-client.ts";
-import { MemoryStore } from "./memory-store.ts";
-import type { TextWrites } from "./overlay.ts";
-import type { Transaction } from "./store.ts";
+import type { Writes } from "./overlay.ts";
+import type { StoreKey, StoreValue } from "./store.ts";
+import { decodeValue, frozenCopy } from "./value.ts";
 
 /** The parts of an {@link EtcdStore}. */
 export interface EtcdStoreInit {
@@ -18,6 +19,8 @@ const entryFolder = "store/entries/";
 /** Each commit writes its own id to this key. So etcd's version of the key is the store's revision. */
 const commitKey = toEtcd("store/commit");
 const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
+/** How many entries one request reads. etcd 3.4 goes through the keys of all later ones too, so the pieces are not small. */
+const entriesPerRead = 2500;
 /** The pause before another attempt, in ms. */
 const retryMs = 50;
 
@@ -26,9 +29,8 @@ const retryMs = 50;
  * latest commits of other hosts. A transaction sees all commits before it, and runs again if another host commits first.
  * Transactions throw NO_QUORUM if etcd does not answer.
  */
-export class EtcdStore extends MemoryStore {
+export class EtcdStore extends BatchingStore {
   readonly #init: EtcdStoreInit;
-  readonly #lock = new KeyedLock();
   readonly #closing = new AbortController();
   /** How far the copy is: by etcd's own count, and by the count of commits. */
   #seen = { etcd: 0, commits: 0 };
@@ -56,30 +58,26 @@ export class EtcdStore extends MemoryStore {
     this.#closing.abort();
   }
 
-  protected override commit<T>(work: (transaction: Transaction) => T): Promise<T> {
-    const { client, clock } = this.#init;
-    const asked = clock.monotonic();
-    return this.#lock.run("commit", async () => {
-      for (;;) {
-        await this.#patiently(asked, "nothing has changed", async (timeoutMs) => {
-          const { kvs = [] } = await client.call("kv/range", { key: commitKey }, timeoutMs);
-          await this.#reach(Number(kvs[0]?.version ?? 0), timeoutMs);
-        });
-        const { result, writes } = this.run(work);
-        if (writes.size === 0 || (await this.#write(writes))) return result;
-      }
+  protected override now(): number {
+    return this.#init.clock.monotonic();
+  }
+
+  protected override catchUp(since: number): Promise<void> {
+    return this.#patiently(since, "nothing has changed", async (timeoutMs) => {
+      const { kvs = [] } = await this.#init.client.call("kv/range", { key: commitKey }, timeoutMs);
+      await this.#reach(Number(kvs[0]?.version ?? 0), timeoutMs);
     });
   }
 
-  /** Commits writes that are based on the copy. Returns false if another host has committed since. */
-  #write(writes: TextWrites): Promise<boolean> {
+  /** Commits writes that are based on the copy. Returns false if another host has committed since. The watch applies them. */
+  protected override persist(writes: Writes): Promise<boolean> {
     const { client, clock, random } = this.#init;
     const id = toEtcd(newId(random));
-    const changes = Array.from(writes, ([name, text]) => {
+    const changes = Array.from(writes, ([name, value]) => {
       const key = toEtcd(entryFolder + name);
-      return text === undefined
+      return value === undefined
         ? { request_delete_range: { key } }
-        : { request_put: { key, value: toEtcd(text) } };
+        : { request_put: { key, value: toEtcd(JSON.stringify(value)) } };
     });
     const txn = {
       compare: [{ key: commitKey, target: "VERSION", version: this.#seen.commits }],
@@ -145,38 +143,62 @@ export class EtcdStore extends MemoryStore {
     for await (const { events = [], compact_revision } of news) {
       job.succeed();
       if (compact_revision !== undefined) return this.#load();
-      const entries = events.map(({ kv }) => kv);
-      for (const revision of new Set(entries.map(({ mod_revision }) => mod_revision)))
-        this.#take(
-          revision,
-          entries.filter(({ mod_revision }) => mod_revision === revision),
-        );
+      const commits = new Map<string, EtcdEntry[]>();
+      for (const { kv } of events) {
+        const entries = commits.get(kv.mod_revision) ?? [];
+        entries.push(kv);
+        commits.set(kv.mod_revision, entries);
+      }
+      for (const [revision, entries] of commits)
+        this.#take(revision, entries, new Map(entries.flatMap(writeOf)));
     }
   }
 
-  /** Reads everything. Watchers hear of the commits that this host has missed as one commit. */
+  /** Reads everything as it was at one moment, in pieces. Watchers hear of the commits that this host has missed as one commit. */
   async #load(): Promise<void> {
-    const { header, kvs = [] } = await this.#init.client.call("kv/range", allKeys);
-    const kept = new Set(kvs.map(({ key }) => key));
-    const deleted = Array.from(this.range(""), ({ key }) => ({ key: toEtcd(entryFolder + key) })).filter(
-      ({ key }) => !kept.has(key),
+    const { client } = this.#init;
+    const { header, kvs: commit = [] } = await client.call("kv/range", { key: commitKey });
+    const deleted = new Set(Array.from(this.range(""), ({ key }) => key));
+    const writes = new Map<StoreKey, StoreValue>();
+    for (let key = toEtcd(entryFolder), isWhole = false; !isWhole; ) {
+      const piece = { ...allKeys, key, limit: entriesPerRead, revision: header.revision };
+      const { kvs = [], more = false } = await client.call("kv/range", piece);
+      for (const entry of kvs) deleted.delete(nameOf(entry));
+      const changed = kvs.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
+      for (const [name, value] of changed.flatMap(writeOf)) writes.set(name, value);
+      key = toEtcd(`${fromEtcd(kvs.at(-1)?.key ?? "")}\0`);
+      isWhole = !more;
+    }
+    for (const key of deleted) writes.set(key, undefined);
+    this.#take(
+      header.revision,
+      commit.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd),
+      writes,
     );
-    this.#take(header.revision, [
-      ...deleted,
-      ...kvs.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd),
-    ]);
   }
 
-  #take(etcdRevision: string, entries: readonly Omit<EtcdEntry, "mod_revision">[]): void {
+  /** Applies the writes of one of etcd's revisions, if its `entries` have a commit. */
+  #take(etcdRevision: string, entries: readonly EtcdEntry[], writes: Writes): void {
     const commit = entries.find(({ key }) => key === commitKey);
     this.#seen = { etcd: Number(etcdRevision), commits: Number(commit?.version ?? this.#seen.commits) };
     if (commit === undefined) return;
     if (this.#pending?.revision === this.#seen.commits) this.#pending.winner = commit.value;
-    const plain = (base64: string) => Buffer.from(base64, "base64").toString();
-    const writes = entries
-      .filter((entry) => entry !== commit)
-      .map(({ key, value }) => [plain(key).slice(entryFolder.length), value && plain(value)] as const);
-    this.apply({ revision: this.#seen.commits, writes: new Map(writes) });
+    this.apply({ revision: this.#seen.commits, writes });
     this.#onCommit();
   }
+}
+
+/** Returns the write of the store for which an entry of etcd stands. A commit's id stands for none. */
+function writeOf(entry: EtcdEntry): readonly (readonly [StoreKey, StoreValue | undefined])[] {
+  if (entry.key === commitKey) return [];
+  const key = nameOf(entry);
+  return [[key, entry.value && frozenCopy(key, decodeValue(key, fromEtcd(entry.value)))]];
+}
+
+function nameOf({ key }: EtcdEntry): StoreKey {
+  return fromEtcd(key).slice(entryFolder.length);
+}
+
+function fromEtcd(base64: string): string {
+  return Buffer.from(base64, "base64").toString();
 }

@@ -1,5 +1,13 @@
 import type { Unsubscribe } from "../core/index.ts";
-import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "./store.ts";
+import type {
+  Store,
+  StoreChange,
+  StoreEntry,
+  StoreKey,
+  StoreValue,
+  Transaction,
+  TransactionOptions,
+} from "./store.ts";
 
 /** A folder of a store, as a store of its own. Keys are relative to the folder. Closing it does nothing. */
 export class FolderStore implements Store {
@@ -21,18 +29,20 @@ export class FolderStore implements Store {
     return this.#store.get(this.#folder + key);
   }
 
-  range(prefix: string): Iterable<StoreEntry> {
-    return this.#relative(this.#store.range(this.#folder + prefix));
+  range(prefix: string, limit?: number): Iterable<StoreEntry> {
+    return this.#relative(this.#store.range(this.#folder + prefix, limit));
   }
 
-  transact<T>(work: (transaction: Transaction) => T): Promise<T> {
-    return this.#store.transact((transaction) =>
-      work({
-        get: (key) => transaction.get(this.#folder + key),
-        range: (prefix) => this.#relative(transaction.range(this.#folder + prefix)),
-        put: (key, value) => transaction.put(this.#folder + key, value),
-        delete: (key) => transaction.delete(this.#folder + key),
-      }),
+  transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T> {
+    return this.#store.transact(
+      (transaction) =>
+        work({
+          get: (key) => transaction.get(this.#folder + key),
+          range: (prefix) => this.#relative(transaction.range(this.#folder + prefix)),
+          put: (key, value) => transaction.put(this.#folder + key, value),
+          delete: (key) => transaction.delete(this.#folder + key),
+        }),
+      options,
     );
   }
 

@@ -2,6 +2,7 @@
 // Start with store.ts, then table.ts.
 // May import: core.
 
+export { CachedStore } from "./cached-store.ts";
 export { type CheckedStore, checkStore } from "./check-store.ts";
 export { EtcdClient, toEtcd } from "./etcd-client.ts";
 export { EtcdStore } from "./etcd-store.ts";
@@ -11,6 +12,7 @@ export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
+export { deleteInPieces, writeInPieces } from "./pieces.ts";
 export * from "./record-schema.ts";
 export { formerFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";
@@ -21,7 +23,7 @@ export type {
   StoreKey,
   StoreReader,
   StoreValue,
+  StoreWrite,
   Transaction,
 } from "./store.ts";
-export { replaceEntries } from "./store.ts";
 export { Table } from "./table.ts";

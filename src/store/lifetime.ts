@@ -12,6 +12,11 @@ export class Lifetime {
     this.#name = name;
   }
 
+  /** The commits in progress. */
+  get commits(): ReadonlySet<Promise<unknown>> {
+    return this.#commits;
+  }
+
   /** Throws STORE when the store is closed, and INTERNAL inside a transaction's function. */
   check(): void {
     if (this.#closed !== undefined) throw new WeftError("STORE", `${this.#name} is closed`);

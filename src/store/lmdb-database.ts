@@ -4,9 +4,10 @@ import { refuseIfDiskFull } from "./disk-room.ts";
 import { endOfPrefix } from "./key.ts";
 import { causeOf, storeError, withStoreErrors } from "./lmdb-errors.ts";
 import { checkFiles, prepareFolder } from "./lmdb-files.ts";
-import type { TextReader, TextWrites } from "./overlay.ts";
+import type { Writes } from "./overlay.ts";
 import { isVersion } from "./schema.ts";
-import type { StoreKey } from "./store.ts";
+import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
+import { decodeValue } from "./value.ts";
 
 /** Metadata of a store, kept apart from the users' entries. */
 export interface StoreFacts {
@@ -30,7 +31,7 @@ const mapSize = 2 ** 30;
 const tableOptions = { encoding: "string" } as const;
 
 /** An LMDB environment with text values. An error of LMDB is thrown as STORE, with the original error as its cause. */
-export class LmdbDatabase implements TextReader {
+export class LmdbDatabase implements StoreReader {
   readonly path: string;
   readonly #root: RootDatabase<string, string>;
   #tables: Tables | undefined;
@@ -93,17 +94,19 @@ export class LmdbDatabase implements TextReader {
     await this.transact(() => this.writeFacts({ schema, revision: 0 }));
   }
 
-  get(key: StoreKey): string | undefined {
-    return withStoreErrors(this.path, "be read", () => this.#open().data.get(key));
+  get(key: StoreKey): StoreValue | undefined {
+    const text = withStoreErrors(this.path, "be read", () => this.#open().data.get(key));
+    return text === undefined ? undefined : decodeValue(key, text);
   }
 
-  range(prefix: string): readonly (readonly [StoreKey, string])[] {
-    return withStoreErrors(this.path, "be read", () => {
+  range(prefix: string, limit = Number.POSITIVE_INFINITY): readonly StoreEntry[] {
+    const texts = withStoreErrors(this.path, "be read", () => {
       const end = endOfPrefix(prefix);
       const bounds = end === undefined ? {} : { start: prefix, end };
       // Read all entries at once: an open cursor would keep old pages, or point into changed ones.
-      return Array.from(this.#open().data.getRange(bounds), ({ key, value }) => [key, value] as const);
+      return Array.from(this.#open().data.getRange({ ...bounds, limit }));
     });
+    return texts.map(({ key, value }) => ({ key, value: decodeValue(key, value) }));
   }
 
   /**
@@ -135,11 +138,12 @@ export class LmdbDatabase implements TextReader {
   }
 
   /** Writes entries. Only for use in {@link transact}. */
-  write(writes: TextWrites): void {
+  write(writes: Writes): void {
+    const texts = Array.from(writes, ([key, value]) => [key, JSON.stringify(value)] as const); // undefined stays undefined
     withStoreErrors(this.path, "be written", () => {
       const tables = this.#open();
-      this.#pendingBytes += refuseIfDiskFull(this.path, this.#root, tables, writes, this.#pendingBytes);
-      for (const [key, text] of writes) {
+      this.#pendingBytes += refuseIfDiskFull(this.path, this.#root, tables, texts, this.#pendingBytes);
+      for (const [key, text] of texts) {
         if (text === undefined) tables.data.removeSync(key);
         else tables.data.putSync(key, text);
       }

@@ -4,10 +4,17 @@ import { checkKey, checkPrefix } from "./key.ts";
 import { Lifetime } from "./lifetime.ts";
 import { LmdbDatabase, type StoreFacts } from "./lmdb-database.ts";
 import { storeError } from "./lmdb-errors.ts";
-import { readEntries, runWork } from "./overlay.ts";
+import { runWork } from "./overlay.ts";
 import { checkSchema, type Migration, migrationsFrom, type Schema } from "./schema.ts";
-import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "./store.ts";
-import { decodeValue } from "./value.ts";
+import type {
+  Store,
+  StoreChange,
+  StoreEntry,
+  StoreKey,
+  StoreValue,
+  Transaction,
+  TransactionOptions,
+} from "./store.ts";
 import { type Commit, Watchers } from "./watchers.ts";
 
 /** Options of {@link LmdbStore.open}. */
@@ -66,17 +73,18 @@ export class LmdbStore implements Store {
   get(key: StoreKey): StoreValue | undefined {
     this.#lifetime.check();
     checkKey(key);
-    const text = this.#database.get(key);
-    return text === undefined ? undefined : decodeValue(key, text);
+    return this.#database.get(key);
   }
 
-  range(prefix: string): Iterable<StoreEntry> {
+  range(prefix: string, limit?: number): Iterable<StoreEntry> {
     this.#lifetime.check();
     checkPrefix(prefix);
-    return readEntries(this.#database, prefix);
+    return this.#database.range(prefix, limit);
   }
 
-  async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
+  async transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T> {
+    while (options?.afterWatchers && this.#lifetime.commits.size > 0)
+      await Promise.allSettled(this.#lifetime.commits);
     this.#lifetime.check();
     return this.#lifetime.track(this.#commit(work));
   }

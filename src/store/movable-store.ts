@@ -1,6 +1,17 @@
 import { Events, type Unsubscribe } from "../core/index.ts";
-import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "./store.ts";
-import { replaceEntries } from "./store.ts";
+import { deleteInPieces, entriesPerPiece, writeInPieces } from "./pieces.ts";
+import type {
+  Store,
+  StoreChange,
+  StoreEntry,
+  StoreKey,
+  StoreValue,
+  Transaction,
+  TransactionOptions,
+} from "./store.ts";
+
+/** How often a move copies what has changed meanwhile, before it lets the transactions wait. */
+const mostRounds = 10;
 
 /** A store whose entries can move to another store while it is in use. Its revision is the revision of the current store. */
 export class MovableStore implements Store {
@@ -20,12 +31,12 @@ export class MovableStore implements Store {
     return this.#store.get(key);
   }
 
-  range(prefix: string): Iterable<StoreEntry> {
-    return this.#store.range(prefix);
+  range(prefix: string, limit?: number): Iterable<StoreEntry> {
+    return this.#store.range(prefix, limit);
   }
 
-  transact<T>(work: (transaction: Transaction) => T): Promise<T> {
-    return this.#moving?.then(() => this.transact(work)) ?? this.#store.transact(work);
+  transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T> {
+    return this.#moving?.then(() => this.transact(work, options)) ?? this.#store.transact(work, options);
   }
 
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
@@ -41,22 +52,41 @@ export class MovableStore implements Store {
   }
 
   /**
-   * Copies all entries to the empty store `target`, calls `record` to make the move durable, and uses `target` from then on.
-   * Transactions wait meanwhile. After an error, the former store stays in use.
+   * Copies all entries to `target` in pieces, calls `record` to make the move durable, and uses `target` from then on. Transactions go on
+   * meanwhile, and wait only for the last piece. After an error, the former store stays in use.
    */
-  moveTo(target: Store, record: () => Promise<void>): Promise<void> {
-    const move = async () => {
-      const entries = await this.#store.transact((transaction) => [...transaction.range("")]); // after the commits in progress
-      await replaceEntries(target, entries);
+  async moveTo(target: Store, record: () => Promise<void>): Promise<void> {
+    const source = this.#store;
+    const uncopied = new Map(Array.from(source.range(""), (entry) => [entry.key, entry]));
+    const unwatch = source.watch("", ({ writes }) => {
+      for (const write of writes) uncopied.set(write.key, write);
+    });
+    const copy = () => {
+      const writes = [...uncopied.values()];
+      uncopied.clear();
+      return writeInPieces(target, writes);
+    };
+    const finish = async () => {
+      await source.transact(() => {}, { afterWatchers: true }); // the commits in progress
+      await copy();
       await record();
       this.#store = target;
       this.#moved.emit();
     };
-    const moved = move().finally(() => {
-      this.#moving = undefined;
-    });
-    this.#moving = moved.catch(() => {}); // the caller gets the error
-    return moved;
+    try {
+      await deleteInPieces(target);
+      for (let round = 0; round < mostRounds && uncopied.size > entriesPerPiece; round++) await copy();
+      const finished = finish();
+      this.#moving = finished
+        .catch(() => {})
+        .then(() => {
+          // the caller gets the error
+          this.#moving = undefined;
+        });
+      await finished;
+    } finally {
+      unwatch();
+    }
   }
 
   close(): Promise<void> {

@@ -48,6 +48,12 @@ export interface Transaction extends StoreReader {
   delete(key: StoreKey): boolean;
 }
 
+/** What a transaction asks of its store. */
+export interface TransactionOptions {
+  /** Set if the transaction must see no write of which the watchers have not heard. Its function may then use what they have derived. */
+  readonly afterWatchers?: boolean;
+}
+
 /**
  * A transactional key-value store.
  *
@@ -59,14 +65,16 @@ export interface Transaction extends StoreReader {
  * write, throws STORE.
  */
 export interface Store extends StoreReader {
-  /** Number of commits that wrote something. It survives a restart. */
+  /** Number of commits that wrote something. It survives a restart. Transactions that wait at the same time may share a commit. */
   readonly revision: number;
+  /** Returns the entries whose keys begin with `prefix`, in key order. With `limit`, returns only the first ones. */
+  range(prefix: string, limit?: number): Iterable<StoreEntry>;
   /**
    * Runs `work` in a transaction and commits its writes. If `work` throws, nothing is written, and the promise rejects
    * with that error. `work` must be synchronous and must use nothing but the transaction. It may run more than once,
    * because a store that several hosts share tries again after a conflict.
    */
-  transact<T>(work: (transaction: Transaction) => T): Promise<T>;
+  transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T>;
   /**
    * Calls `listener` for each later commit that changes keys beginning with `prefix`, and passes only these changes.
    * The calls come in the order of revisions, before the commit's own promise resolves. No later commit is left out,
@@ -81,12 +89,4 @@ export interface Store extends StoreReader {
   backup?(file: string): Promise<void>;
   /** Waits for the commits in progress, then closes files and connections. */
   close(): Promise<void>;
-}
-
-/** Replaces all entries of a store, in one transaction. */
-export function replaceEntries(store: Store, entries: readonly StoreEntry[]): Promise<void> {
-  return store.transact((transaction) => {
-    for (const { key } of [...transaction.range("")]) transaction.delete(key);
-    for (const { key, value } of entries) transaction.put(key, value);
-  });
 }

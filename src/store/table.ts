@@ -1,7 +1,7 @@
 import type { z } from "zod";
-import { type Unsubscribe, WeftError } from "../core/index.ts";
+import { deepEqual, type Unsubscribe, WeftError } from "../core/index.ts";
 import { faultOf, readRecord } from "./record-schema.ts";
-import type { Store, StoreReader, Transaction } from "./store.ts";
+import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
 
 /** Returns the value by which an index finds a record. The value has no slash, and the characters of a key. */
 type Indexer<R> = (record: R) => string;
@@ -15,6 +15,8 @@ export class Table<R, Index extends string = never> {
   readonly folder: string;
   readonly schema: z.ZodType<R>;
   readonly #indexes: readonly (readonly [string, Indexer<R>])[];
+  /** The records of the values that have passed the schema. A store in memory returns the same value until it changes. */
+  readonly #records = new WeakMap<object, R>();
 
   /** An index has an entry in the store for each record, and {@link put} and {@link delete} keep these entries. */
   constructor(name: string, schema: z.ZodType<R>, indexes?: Readonly<Record<Index, Indexer<R>>>) {
@@ -29,21 +31,34 @@ export class Table<R, Index extends string = never> {
 
   get(reader: StoreReader, key: string): R | undefined {
     const value = reader.get(this.folder + key);
-    return value === undefined ? undefined : readRecord(this.schema, this.folder + key, value);
+    return value === undefined ? undefined : this.read(key, value);
+  }
+
+  /** Returns the record that a value of this table stands for. The value must never change. */
+  read(key: string, value: StoreValue): R {
+    if (typeof value !== "object" || value === null) return readRecord(this.schema, this.folder + key, value);
+    const known = this.#records.get(value);
+    if (known !== undefined) return known;
+    const parsed = readRecord(this.schema, this.folder + key, value);
+    const record = deepEqual(parsed, value) ? (value as R) : parsed; // it is equal, and needs no memory of its own
+    this.#records.set(value, record);
+    return record;
   }
 
   /** Returns the records whose keys begin with `prefix`, in key order. */
   list(reader: StoreReader, prefix = ""): readonly R[] {
     return Array.from(reader.range(this.folder + prefix), ({ key, value }) =>
-      readRecord(this.schema, key, value),
+      this.read(key.slice(this.folder.length), value),
     );
   }
 
   /** Like {@link list}, but by their keys. */
   entries(reader: StoreReader, prefix = ""): ReadonlyMap<string, R> {
     const entries = new Map<string, R>();
-    for (const { key, value } of reader.range(this.folder + prefix))
-      entries.set(key.slice(this.folder.length), readRecord(this.schema, key, value));
+    for (const entry of reader.range(this.folder + prefix)) {
+      const key = entry.key.slice(this.folder.length);
+      entries.set(key, this.read(key, entry.value));
+    }
     return entries;
   }
 
@@ -63,7 +78,10 @@ export class Table<R, Index extends string = never> {
     const fault = faultOf(this.schema, record);
     if (fault !== undefined) throw new WeftError("INVALID_OPTION", fault);
     this.#index(transaction, key, record);
-    transaction.put(this.folder + key, record);
+    const storeKey = this.folder + key;
+    transaction.put(storeKey, record);
+    const stored = transaction.get(storeKey);
+    if (typeof stored === "object" && stored !== null) this.#records.set(stored, stored as R); // it is a copy of `record`
   }
 
   /** Returns false if the record did not exist. */
@@ -78,10 +96,19 @@ export class Table<R, Index extends string = never> {
       this.delete(transaction, key.slice(this.folder.length));
   }
 
-  /** Calls `listener` for each later commit that changes this table, with the keys of the changed records; see Store.watch(). */
-  watch(store: Pick<Store, "watch">, listener: (keys: readonly string[]) => void): Unsubscribe {
+  /**
+   * Calls `listener` for each later commit that changes this table, with the keys of the changed records; see Store.watch(). `values` has
+   * their new values for {@link read}, and undefined for deleted records.
+   */
+  watch(
+    store: Pick<Store, "watch">,
+    listener: (keys: readonly string[], values: readonly StoreValue[]) => void,
+  ): Unsubscribe {
     return store.watch(this.folder, ({ writes }) =>
-      listener(writes.map(({ key }) => key.slice(this.folder.length))),
+      listener(
+        writes.map(({ key }) => key.slice(this.folder.length)),
+        writes.map(({ value }) => value),
+      ),
     );
   }
 

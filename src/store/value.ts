@@ -4,37 +4,44 @@ import type { StoreKey, StoreValue } from "./store.ts";
 /** Maximum nesting depth, more than any record needs. It also finds values that contain themselves. */
 const maxDepth = 500;
 
-/**
- * Returns the JSON text of a value. Later changes to the value do not affect the text. As usual in JSON, undefined
- * members are left out and -0 becomes 0. Throws INTERNAL, naming the wrong part, for values that JSON cannot represent:
- * undefined, NaN, infinities, bigints, functions, symbols, array holes, class instances, and values that contain
- * themselves.
- */
-export function encodeValue(key: StoreKey, value: StoreValue): string {
-  if (!isPlainJson(value, 0)) checkJson(key, value, []);
-  return JSON.stringify(value);
-}
+/** What {@link copyOrRefuse} returns for a value that JSON cannot represent. */
+const notJson = Symbol("not JSON");
 
 /**
- * Whether {@link checkJson} accepts the value. Faster, because checkJson() also keeps the path for its error message.
+ * Returns a frozen copy of a value, as JSON would give it back: undefined members are left out, and -0 becomes 0. All readers can share
+ * the copy. Throws INTERNAL, naming the wrong part, for values that JSON cannot represent: undefined, NaN, infinities, bigints,
+ * functions, symbols, array holes, class instances, and values that contain themselves.
  */
-function isPlainJson(value: unknown, depth: number): boolean {
-  if (typeof value === "string" || typeof value === "boolean" || value === null) return true;
-  if (typeof value === "number") return Number.isFinite(value);
-  if (typeof value !== "object" || depth >= maxDepth) return false;
+export function frozenCopy(key: StoreKey, value: StoreValue): StoreValue {
+  const copy = copyOrRefuse(value, 0);
+  if (copy === notJson) checkJson(key, value, []); // it is slower, because it keeps the path for its error message
+  return copy;
+}
+
+function copyOrRefuse(value: unknown, depth: number): unknown {
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return value;
+  if (typeof value === "number") return Number.isFinite(value) ? value + 0 : notJson; // -0 + 0 is 0
+  if (typeof value !== "object" || depth >= maxDepth) return notJson;
   if (Array.isArray(value)) {
-    // Read by index, so that a hole counts as undefined.
-    for (let i = 0; i < value.length; i++) if (!isPlainJson(value[i], depth + 1)) return false;
-    return true;
+    const items: unknown[] = [];
+    for (const item of value) {
+      items.push(copyOrRefuse(item, depth + 1));
+      if (items.at(-1) === notJson) return notJson;
+    }
+    return Object.freeze(items);
   }
   const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype !== Object.prototype && prototype !== null) return false;
-  const members = value as Readonly<Record<string, unknown>>; // not null and not an array
-  for (const name of Object.keys(members)) {
-    const member = members[name];
-    if (member !== undefined && !isPlainJson(member, depth + 1)) return false;
+  if (prototype !== Object.prototype && prototype !== null) return notJson;
+  const members: Record<string, unknown> = {};
+  for (const name of Object.keys(value)) {
+    const member: unknown = value[name as keyof typeof value]; // it is one of its keys
+    if (member === undefined) continue;
+    const copy = copyOrRefuse(member, depth + 1);
+    if (copy === notJson) return notJson;
+    if (name === "__proto__") Object.defineProperty(members, name, { value: copy, enumerable: true });
+    else members[name] = copy;
   }
-  return true;
+  return Object.freeze(members);
 }
 
 /** Parses the stored text of a value. Throws STORE when it is not JSON, because then the store is damaged. */

@@ -1,13 +1,12 @@
 import { Events, type Unsubscribe } from "../core/index.ts";
 import { checkPrefix } from "./key.ts";
-import type { TextWrites } from "./overlay.ts";
-import type { StoreChange } from "./store.ts";
-import { decodeValue } from "./value.ts";
+import type { Writes } from "./overlay.ts";
+import type { StoreChange, StoreWrite } from "./store.ts";
 
 /** A commit, with its writes. */
 export interface Commit {
   readonly revision: number;
-  readonly writes: TextWrites;
+  readonly writes: Writes;
 }
 
 /** Notifies a store's listeners of durable commits, in the order of their revisions. */
@@ -46,13 +45,8 @@ export class Watchers {
   }
 }
 
-/**
- * Returns the changes below `prefix`. The values are decoded again for each listener, so that no listener can change
- * another's.
- */
 function changeBelow(prefix: string, commit: Commit): StoreChange {
-  const writes = [...commit.writes]
-    .filter(([key]) => key.startsWith(prefix))
-    .map(([key, text]) => ({ key, value: text === undefined ? undefined : decodeValue(key, text) }));
+  const writes: StoreWrite[] = [];
+  for (const [key, value] of commit.writes) if (key.startsWith(prefix)) writes.push({ key, value });
   return { revision: commit.revision, writes };
 }

@@ -407,6 +407,10 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     service: async () => sampleWebService,
     tasks: async () => [sampleTask],
     clusterTasks: async () => [sampleTask],
+    async *serviceProgress(references) {
+      const Services = await Promise.all(references.map((reference) => this.service(reference)));
+      yield { Services, Tasks: [...(await this.clusterTasks({ service: [...references] }))], Forgotten: [] };
+    },
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },

@@ -66,7 +66,7 @@ test("a table goes only to its audience, a watch wakes the leader's job, and the
   const { cluster, manager, one } = await clusterWith([feature]);
   const sent = new Set<string>();
   cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (operation !== "GET /v1/records") return;
+    if (operation !== "POST /v1/records") return;
     for (const key of Object.keys(RecordChanges.parse(answer).Records))
       if (/^(secret|own)\//.test(key)) sent.add(`${key.split("/")[0]} to ${caller.name}`);
   });

@@ -178,7 +178,7 @@ test("a node gets only the secrets and the login of a task that it should run", 
   await world.run(10_000);
   const successor = world.running[0] ?? assert.fail();
   await services.remove("db");
-  await services.decide();
+  await world.decide();
   assertRefused(successor.node ?? assert.fail(), successor.id);
   assert.deepEqual(loginTable.list(store), []);
 });

@@ -236,3 +236,28 @@ test("a service's later images are pinned with the login that it keeps, unless t
   await services.deployStack("app", StackSpec.parse({ Services: [spec(4)], Registries: as("bob", false) }));
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
+
+test("a client that follows a service gets its tasks once, then only those that change, and an end when it is removed", async () => {
+  const { scene, services, during } = await twoHosts();
+  await during(services.createService(specOf("web", "front", { Replicas: 3 })));
+  await during(services.createService(specOf("other")));
+  await scene.pass(3);
+  const lines: string[] = [];
+  const read = async () => {
+    for await (const { Services, Tasks, Forgotten } of services.serviceProgress(["web"], signal))
+      lines.push(
+        `${Services.map(({ Running }) => Running)}: ${Tasks.map(({ Slot }) => Slot).sort()} -${Forgotten.length}`,
+      );
+  };
+  const reading = read();
+  await during(services.removeService("other"));
+  await scene.pass(20);
+  assert.deepEqual(lines.splice(0), ["3: 1,2,3 -0"]);
+
+  const { Spec, Version } = await services.service("web");
+  await during(services.updateService("web", { ...Spec, Replicas: 2 }, Version));
+  await scene.pass(4);
+  assert.deepEqual(new Set(lines), new Set(["2:  -0", "2: 3 -0", "2:  -1"]));
+  await during(services.removeService("web"));
+  await during(reading);
+});

@@ -58,7 +58,7 @@ export function testEntries(name: string, make: MakeStore): void {
       value.list.push(3);
       const read = store.get("k");
       assert.deepEqual(read, { list: [1] });
-      Object.assign(read as object, { list: [] }); // it was just seen to be an object
+      Reflect.set(read as object, "list", []); // it was just seen to be an object, and it may be frozen
       assert.deepEqual(store.get("k"), { list: [1] });
     });
 
@@ -89,6 +89,28 @@ export function testEntries(name: string, make: MakeStore): void {
         const expected = sorted.filter((key) => key.startsWith(prefix));
         assert.deepEqual(keysOf(store, prefix), expected, `prefix ${JSON.stringify(prefix)}`);
       }
+    });
+
+    test("range() keeps the order and the limit among thousands of keys that come and go", async (t) => {
+      const store = await make(t);
+      const keys = Array.from({ length: 3000 }, (_, i) => `k/${(i * 7919) % 3000}`);
+      const isGone = (key: string) => key.startsWith("k/1") || key.endsWith("7");
+      await store.transact((tx) => {
+        for (const key of keys) tx.put(key, 1);
+      });
+      await store.transact((tx) => {
+        for (const key of keys.filter(isGone)) tx.delete(key);
+      });
+      const left = keys.filter((key) => !isGone(key)).sort();
+      for (const prefix of ["", "k/1", "k/2", "k/29", "k/999"])
+        assert.deepEqual(
+          keysOf(store, prefix),
+          left.filter((key) => key.startsWith(prefix)),
+        );
+      assert.deepEqual(
+        Array.from(store.range("k/", 700), ({ key }) => key),
+        left.slice(0, 700),
+      );
     });
 
     test("later writes do not change the result of range()", async (t) => {

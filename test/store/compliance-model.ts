@@ -30,7 +30,7 @@ const work: fc.Arbitrary<Work> = fc.record({
 });
 
 /** Random transactions on a store and on a Map give the same, at every read. */
-export function testModel(name: string, make: MakeStore): void {
+export function testModel(name: string, make: MakeStore, sharesCommits: boolean): void {
   describe(`${name}: model`, () => {
     test("random transactions have the same results as on a Map", async (t) => {
       const store = await make(t);
@@ -46,7 +46,9 @@ export function testModel(name: string, make: MakeStore): void {
           const written = await runAll(store, model, works);
           assertSame(store, model);
           assert.deepEqual(sorted(watched), sorted(model));
-          assert.equal(store.revision, revision + written);
+          assert.ok(
+            sharesCommits ? store.revision <= revision + written : store.revision === revision + written,
+          );
           stop();
           await store.transact((tx) => clear(tx));
           revision = store.revision;

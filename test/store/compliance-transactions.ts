@@ -4,7 +4,7 @@ import type { Store, StoreChange, Transaction } from "../../src/store/index.ts";
 import type { MakeStore } from "./store-compliance.ts";
 
 /** Atomicity, isolation, revisions, and the end of a store. */
-export function testTransactions(name: string, make: MakeStore): void {
+export function testTransactions(name: string, make: MakeStore, sharesCommits: boolean): void {
   describe(`${name}: transactions`, () => {
     test("a transaction sees its own writes, in key order with the other entries", async (t) => {
       const store = await make(t);
@@ -69,7 +69,7 @@ export function testTransactions(name: string, make: MakeStore): void {
       assert.deepEqual(results[1], { status: "rejected", reason: failure });
       assert.deepEqual(results[2], { status: "fulfilled", value: [1, undefined, undefined] });
       assert.deepEqual(entriesOf(store), { a: 1, c: 3 });
-      assert.equal(store.revision, 2);
+      if (!sharesCommits) assert.equal(store.revision, 2);
       assert.deepEqual(
         seen.flatMap((change) => change.writes),
         [
@@ -108,7 +108,20 @@ export function testTransactions(name: string, make: MakeStore): void {
         values.filter((v) => v > 0),
         Array.from({ length: 450 }, (_, i) => i + 1),
       );
-      assert.equal(store.revision, 450);
+      assert.ok(sharesCommits ? store.revision < 10 : store.revision === 450, `${store.revision} commits`);
+    });
+
+    test("a transaction after the watchers sees only writes of which they have heard", async (t) => {
+      const store = await make(t);
+      let heard: unknown;
+      store.watch("n", ({ writes }) => {
+        heard = writes[0]?.value;
+      });
+      const rounds = [1, 2, 3].flatMap((n) => [
+        store.transact((tx) => tx.put("n", n)),
+        store.transact((tx) => assert.equal(tx.get("n"), heard), { afterWatchers: true }),
+      ]);
+      await Promise.all(rounds);
     });
 
     test("the revision counts the commits that wrote something", async (t) => {
@@ -179,8 +192,8 @@ export function testTransactions(name: string, make: MakeStore): void {
 
     test("close() waits for commits in progress and refuses later calls", async (t) => {
       const store = await make(t);
-      const seen: number[] = [];
-      store.watch("", (change) => seen.push(change.revision));
+      const seen: unknown[] = [];
+      store.watch("", ({ writes }) => seen.push(...writes.map(({ value }) => value)));
       const commits = [1, 2, 3].map((i) => store.transact((tx) => tx.put(`k${i}`, i)));
       const closed = store.close();
       await assert.rejects(

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
 import { systemClock, systemRandom } from "../../src/core/index.ts";
-import { EtcdClient, EtcdStore, type Store, toEtcd } from "../../src/store/index.ts";
+import { EtcdClient, EtcdStore, type Store, toEtcd, writeInPieces } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { until } from "../e2e/until.ts";
 import { findProgram } from "../peers/programs.ts";
@@ -103,8 +103,10 @@ function nowAndThen(): () => boolean {
   };
 }
 
-testStore("EtcdStore", (t) => clear().then(() => open(t)));
-testStore("EtcdStore whose connections break", (t) => clear().then(() => open(t, nowAndThen())));
+testStore("EtcdStore", (t) => clear().then(() => open(t)), { sharesCommits: true });
+testStore("EtcdStore whose connections break", (t) => clear().then(() => open(t, nowAndThen())), {
+  sharesCommits: true,
+});
 
 const increment = (store: Store) =>
   store.transact((transaction) => {
@@ -121,12 +123,46 @@ test("three hosts whose connections break give no number twice, and each host he
     store.watch("", ({ writes }) => values.push(writes[0]?.value));
     return values;
   });
-  const numbers = await Promise.all(
-    stores.flatMap((store) => Array.from({ length: 40 }, () => increment(store))),
-  );
+  const oneAfterTheOther = async (store: Store) => {
+    const own: number[] = [];
+    while (own.length < 40) own.push(await increment(store));
+    return own;
+  };
+  const numbers = (await Promise.all(stores.map(oneAfterTheOther))).flat();
   for (const store of stores) await store.transact(() => {});
   const expected = Array.from({ length: 120 }, (_, i) => i + 1);
   for (const values of [numbers.sort((a, b) => a - b), ...heard]) assert.deepEqual(values, expected);
+
+  const together = await Promise.all(
+    stores.flatMap((store) => Array.from({ length: 40 }, () => increment(store))),
+  );
+  assert.deepEqual(
+    together.sort((a, b) => a - b),
+    expected.map((number) => number + 120),
+  );
+});
+
+test("a host reads many entries in pieces as they were at one moment, while another host changes them", async (t) => {
+  await clear();
+  const writer = await open(t);
+  await writeInPieces(
+    writer,
+    Array.from({ length: 8000 }, (_, i) => ({ key: `k/${i}`, value: 0 })),
+  );
+  let isOpen = false;
+  const change = async () => {
+    for (let round = 1; !isOpen; round++)
+      await writer.transact((transaction) => {
+        for (const key of ["k/0", "k/999"]) transaction.put(key, round); // the first key and the last one
+      });
+  };
+  const changing = change();
+  const reader = await open(t);
+  isOpen = true;
+  assert.equal(reader.get("k/0"), reader.get("k/999"));
+  await changing;
+  await reader.transact(() => {});
+  assert.deepEqual([...reader.range("")], [...writer.range("")]);
 });
 
 test("a host that was cut off refuses changes, and catches up although etcd has forgotten the commits", async (t) => {

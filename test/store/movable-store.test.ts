@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemoryStore, MovableStore, type Store } from "../../src/store/index.ts";
+import { MemoryStore, MovableStore, type Store, writeInPieces } from "../../src/store/index.ts";
 
 const append = (store: Store, letter: string) =>
   store.transact((transaction) => transaction.put("text", `${transaction.get("text") ?? ""}${letter}`));
@@ -20,4 +20,32 @@ test("the former store stays in use if the move cannot be recorded", async () =>
   const move = store.moveTo(new MemoryStore(), () => Promise.reject(new Error("the disk is full")));
   await Promise.all([assert.rejects(move, /full/), append(store, "a")]);
   assert.equal(former.get("text"), "a");
+});
+
+test("a large store moves in pieces, and its transactions go on meanwhile", async () => {
+  const [former, target] = [new MemoryStore(), new MemoryStore()];
+  await writeInPieces(
+    former,
+    Array.from({ length: 5500 }, (_, i) => ({ key: `k/${i}`, value: i })),
+  );
+  await writeInPieces(target, [{ key: "left by a killed move", value: 1 }]);
+  const store = new MovableStore(former);
+  const pieces: number[] = [];
+  const changes: Promise<unknown>[] = [];
+  target.watch("k/", ({ writes }) => {
+    const count = pieces.push(writes.length);
+    if (count < 5)
+      changes.push(
+        store.transact((transaction) => [
+          transaction.delete(`k/${count}`),
+          transaction.put(`k/${5500 - count}`, "new"),
+        ]),
+      );
+  });
+  await store.moveTo(target, async () =>
+    assert.equal(former.get("k/5496"), "new", "the transactions have waited"),
+  );
+  await Promise.all(changes);
+  assert.deepEqual(pieces, [1000, 1000, 1000, 1000, 1000, 500, 8]);
+  assert.deepEqual([...target.range("")], [...former.range("")]);
 });

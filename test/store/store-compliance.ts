@@ -8,10 +8,10 @@ import { testWatching } from "./compliance-watching.ts";
 /** Makes an empty store that is closed, and gone, when the test has ended. */
 export type MakeStore = (t: TestContext) => Promise<Store>;
 
-/** What every implementation of the Store contract must do. */
-export function testStore(name: string, make: MakeStore): void {
+/** What every implementation of the Store contract must do. With `sharesCommits`, transactions that wait together get one revision. */
+export function testStore(name: string, make: MakeStore, { sharesCommits = false } = {}): void {
   testEntries(name, make);
-  testTransactions(name, make);
-  testWatching(name, make);
-  testModel(name, make);
+  testTransactions(name, make, sharesCommits);
+  testWatching(name, make, sharesCommits);
+  testModel(name, make, sharesCommits);
 }

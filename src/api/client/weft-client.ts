@@ -336,6 +336,10 @@ export class WeftClient extends BaseClient {
   readonly clusterTasks = (query?: {
     readonly filters?: api.Filters | undefined;
   }): Promise<readonly api.Task[]> => this.json("GET", "/v1/tasks", { query });
+  /** Returns some services and their tasks, and then each change. Ends when one of the services is removed. */
+  readonly serviceProgress = (
+    body: z.input<typeof api.ServiceProgressRequest>,
+  ): AsyncGenerator<api.ServiceProgress> => this.lines("POST", "/v1/service-progress", { body });
   /** Returns the output of a service's tasks on all nodes, or of one task. */
   readonly serviceLogs = (
     service: string,

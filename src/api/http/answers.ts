@@ -89,15 +89,20 @@ export async function begin<T>(source: AsyncIterable<T>, ms: number): Promise<Be
   } finally {
     clearTimeout(timer);
   }
-  return { items: { [Symbol.asyncIterator]: () => continued(iterator, first) } };
+  return { items: continued(iterator, [first]) };
 }
 
+/** Takes the first item out of `begun`, because it may have megabytes, and the stream may last for days. */
 async function* continued<T>(
   iterator: AsyncIterator<T, unknown>,
-  first: Promise<IteratorResult<T, unknown>>,
+  begun: Promise<IteratorResult<T, unknown>>[],
 ): AsyncGenerator<T> {
   try {
-    for (let next = await first; next.done !== true; next = await iterator.next()) yield next.value;
+    for (;;) {
+      const next = await (begun.pop() ?? iterator.next());
+      if (next.done === true) return;
+      yield next.value;
+    }
   } finally {
     await iterator.return?.();
   }
@@ -119,7 +124,7 @@ export async function sendLines(
   }, heartbeatMs);
   try {
     for await (const item of items) {
-      if (!(await send(outgoing, `${jsonText(item)}\n`))) return;
+      if (!(await sendInPieces(outgoing, `${jsonText(item)}\n`))) return;
       heart.refresh();
     }
   } finally {
@@ -136,6 +141,18 @@ export async function sendBytes(
   outgoing.writeHead(200, { "Content-Type": contentType });
   outgoing.flushHeaders();
   for await (const chunk of items) if (!(await send(outgoing, chunk))) return;
+}
+
+/** The size of a TLS record, in bytes. A TLS connection keeps a buffer as large as its largest write, and a manager has thousands. */
+const pieceBytes = 16_384;
+
+/** Like {@link send}, but waits after each piece of a long text. No timer runs between two pieces unless the client is behind. */
+async function sendInPieces(outgoing: ServerResponse, text: string): Promise<boolean> {
+  if (text.length <= pieceBytes) return send(outgoing, text);
+  const bytes = Buffer.from(text);
+  for (let at = 0; at < bytes.length; at += pieceBytes)
+    if (!(await send(outgoing, bytes.subarray(at, at + pieceBytes)))) return false;
+  return true;
 }
 
 /** Resolves when more data can be sent: with true, or with false when the client has disconnected. */

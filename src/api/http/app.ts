@@ -92,9 +92,9 @@ export class Application<Service> {
     const begun = performance.now();
     const gone = new AbortController();
     const leave = () => gone.abort(new WeftError("ABORTED", "the daemon is shutting down"));
-    stop.addEventListener("abort", leave);
+    const open = openRequestsOf(stop).add(leave);
     outgoing.once("close", () => {
-      stop.removeEventListener("abort", leave);
+      open.delete(leave);
       gone.abort(new WeftError("ABORTED", "the client disconnected"));
       if (stop.aborted) incoming.socket.destroySoon();
       logRequest(log, exchange, performance.now() - begun);
@@ -112,6 +112,20 @@ export class Application<Service> {
     });
     void listener(incoming, outgoing);
   }
+}
+
+/** What ends each open request, by the signal of its server. A signal goes through all its listeners for each new one. */
+const openRequests = new WeakMap<AbortSignal, Set<() => void>>();
+
+function openRequestsOf(stop: AbortSignal): Set<() => void> {
+  const known = openRequests.get(stop);
+  if (known !== undefined) return known;
+  const open = new Set<() => void>();
+  stop.addEventListener("abort", () => {
+    for (const leave of open) leave();
+  });
+  openRequests.set(stop, open);
+  return open;
 }
 
 /** Logs one line per request. Leaves out the query and the body, which may contain secrets. */

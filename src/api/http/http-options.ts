@@ -30,6 +30,8 @@ export interface HttpLimits {
   readonly headersMs: number;
   /** Further time for the body of the request. */
   readonly bodyMs: number;
+  /** How long a connection stays open for a further request. */
+  readonly idleMs: number;
   /** Interval between two checks of these times. */
   readonly checkMs: number;
   /** The largest request body, in bytes. */
@@ -48,6 +50,7 @@ export interface HttpLimits {
 export const defaultLimits: HttpLimits = {
   headersMs: 10_000,
   bodyMs: 30_000,
+  idleMs: 5000,
   checkMs: 1000,
   bodyBytes: 1_048_576,
   connections: 1024,

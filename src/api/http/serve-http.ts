@@ -163,6 +163,7 @@ function newServer(limits: HttpLimits, log: HttpLog, tls?: TlsOptions): Listener
   const options = {
     headersTimeout: limits.headersMs,
     requestTimeout: limits.headersMs + limits.bodyMs,
+    keepAliveTimeout: limits.idleMs,
     connectionsCheckingInterval: limits.checkMs,
     requireHostHeader: false,
   };

@@ -206,6 +206,21 @@ export const Task = z
   .meta({ id: "Task" });
 export type Task = z.infer<typeof Task>;
 
+/** The services whose progress a client follows. */
+export const ServiceProgressRequest = z
+  .strictObject({ Services: z.array(z.string()).meta({ description: "Names or ids." }) })
+  .meta({ id: "ServiceProgressRequest" });
+
+/** A change of some services or of their tasks. */
+export const ServiceProgress = z
+  .strictObject({
+    Services: z.array(Service).meta({ description: "In the order of the request." }),
+    Tasks: z.array(Task).meta({ description: "At first all their tasks, and then those that have changed." }),
+    Forgotten: z.array(z.string()).meta({ description: "The ids of the tasks that are no longer listed." }),
+  })
+  .meta({ id: "ServiceProgress" });
+export type ServiceProgress = z.infer<typeof ServiceProgress>;
+
 /** A line of a task's output. */
 export const TaskOutput = z
   .strictObject({

@@ -1,6 +1,5 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
-import { systemClock } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { Progress, type ProgressRow } from "../text/progress.ts";
@@ -19,9 +18,6 @@ export function addWaitOptions(command: Command): Command {
     .option("-q, --quiet", "Show no progress while waiting");
 }
 
-/** How often a command asks whether its service has settled, in ms. */
-const settledCheckMs = 100;
-
 /**
  * Waits until the last change of each service has reached its tasks, and shows the tasks meanwhile. Prints what keeps a service from
  * settling, and throws ExitError then.
@@ -31,25 +27,44 @@ export async function waitForServices(
   names: readonly string[],
   { detach = false, quiet = false }: WaitOptions,
 ): Promise<void> {
-  if (detach) return;
-  const showProgress = quiet ? async () => {} : progressOf(context, names);
+  if (detach || names.length === 0) return;
+  const showProgress = quiet ? async () => {} : progressOf(context);
   const warnings: string[] = []; // they would disturb the progress on a terminal
-  for (const name of names) {
-    let service = await context.client.service(name);
-    await showProgress(service);
-    while (!service.Settled && failureOf(service) === undefined) {
-      await systemClock.sleep(settledCheckMs);
-      service = await context.client.service(name);
-      await showProgress(service);
+  let settled = 0;
+  for await (const { services, tasks } of follow(context, names)) {
+    for (const service of services.slice(settled)) {
+      await showProgress(service, tasks);
+      const failure = failureOf(service);
+      if (failure !== undefined) {
+        await context.printWarnings(warnings);
+        throw new ExitError(1, failure);
+      }
+      if (!service.Settled) break;
+      warnings.push(...service.Problems, ...service.ClosedPorts);
+      settled++;
     }
-    const failure = failureOf(service);
-    if (failure !== undefined) {
-      await context.printWarnings(warnings);
-      throw new ExitError(1, failure);
-    }
-    warnings.push(...service.Problems, ...service.ClosedPorts);
+    if (settled === names.length) break;
   }
   await context.printWarnings(warnings);
+}
+
+/** Yields services with all their tasks after each change. If the daemon ends the stream, the next request gets the reason. */
+async function* follow({ client }: CliContext, names: readonly string[]) {
+  for (;;) {
+    const tasks = new Map<string, Task>();
+    for await (const { Services, Tasks, Forgotten } of client.serviceProgress({ Services: [...names] })) {
+      for (const task of Tasks) tasks.set(task.Id, task);
+      for (const id of Forgotten) tasks.delete(id);
+      yield { services: Services, tasks: [...tasks.values()].sort(inListOrder) };
+    }
+  }
+}
+
+function inListOrder(a: Task, b: Task): number {
+  const byNode = a.Slot === 0 ? a.Node.localeCompare(b.Node) : 0;
+  return (
+    a.Service.localeCompare(b.Service) || a.Slot - b.Slot || byNode || b.Created.localeCompare(a.Created)
+  );
 }
 
 /** Says why it is no use to wait for a service. The problems of a settled service are only warnings. */
@@ -73,11 +88,10 @@ function failureOfLastChange({ UpdateStatus, Updated }: Service): string | undef
 }
 
 /** Returns a function that shows the tasks of all services, and sums up the service for which the command waits. */
-function progressOf(context: CliContext, names: readonly string[]): (service: Service) => Promise<void> {
+function progressOf(context: CliContext): (service: Service, all: readonly Task[]) => Promise<void> {
   const progress = new Progress(context.environment);
   let endedBefore: ReadonlySet<string> | undefined;
-  return async (service) => {
-    const all = await context.client.clusterTasks({ filters: { service: [...names] } });
+  return async (service, all) => {
     endedBefore ??= new Set(all.filter(hasEnded).map(({ Id }) => Id));
     const tasks = all.filter(({ Id }) => endedBefore?.has(Id) !== true);
     const movingFirst = [...tasks.filter(isMoving), ...tasks.filter((task) => !isMoving(task))];

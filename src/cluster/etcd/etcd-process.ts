@@ -170,7 +170,7 @@ function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.Pro
     ETCD_PEER_CERT_ALLOWED_CN: etcdName, // workers have certificates of the same CA
     ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true", // a host may connect from another of its addresses
     ETCD_PRE_VOTE: "true", // a member that returns after a cut causes no election
-    // The move to etcd is one transaction with all records.
+    // A stack, or the removal of a network with all its addresses, is one transaction.
     ETCD_MAX_TXN_OPS: "1000000",
     ETCD_MAX_REQUEST_BYTES: String(128 * 1024 * 1024),
     ETCD_AUTO_COMPACTION_MODE: "revision",

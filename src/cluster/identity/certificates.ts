@@ -114,8 +114,9 @@ export function renewalTime(certificate: string): number {
 }
 
 /** Returns a digest of the public key in a certificate (PEM): the first half of its SHA-256, in hexadecimal. */
-export function keyOf(certificate: string): string {
-  const key = new X509Certificate(certificate).publicKey.export({ type: "spki", format: "der" });
+export function keyOf(certificate: string | X509Certificate): string {
+  const { publicKey } = typeof certificate === "string" ? new X509Certificate(certificate) : certificate;
+  const key = publicKey.export({ type: "spki", format: "der" });
   return createHash("sha256").update(key).digest("hex").slice(0, 32);
 }
 

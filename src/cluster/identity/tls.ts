@@ -1,9 +1,9 @@
-import { constants } from "node:crypto";
+import { constants, type KeyObject, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from "node:tls";
 import { connectTls, filteredTls } from "../../api/index.ts";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
-import { isSignedBy, keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
+import { keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
 import { digestOf, parseJoinToken } from "./join-token.ts";
 
 const { minVersion } = filteredTls;
@@ -68,6 +68,8 @@ export interface Peer {
 
 /** What was found of each connection's certificate. A stream asks before each message, and a signature is slow to check. */
 const verified = new WeakMap<TLSSocket, ReturnType<typeof verify>>();
+/** The keys of the CAs that were used last. OpenSSL takes a millisecond to read a certificate. */
+let lastCas: { readonly text: string; readonly keys: readonly KeyObject[] } = { text: "", keys: [] };
 
 /**
  * Returns the node at the other end of a connection to a server with {@link serverTls}. `ca` has the cluster's CAs as they are now
@@ -87,11 +89,12 @@ export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock
 function verify(socket: TLSSocket, ca: string) {
   const sent = socket.getPeerX509Certificate();
   if (sent === undefined) throw notANode();
-  const certificate = sent.toString();
-  if (!ca.split(/(?=-----BEGIN)/).some((one) => isSignedBy(certificate, one)))
+  if (lastCas.text !== ca)
+    lastCas = { text: ca, keys: ca.split(/(?=-----BEGIN)/).map((one) => new X509Certificate(one).publicKey) };
+  if (!lastCas.keys.some((key) => sent.verify(key)))
     throw refused("the node's certificate is not of this cluster, or its CA was replaced");
   // Nothing reads a field before the signature is checked, because Node crashes on some made-up ones.
-  const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyOf(certificate) };
+  const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyOf(sent) };
   return { ca, peer, start: Date.parse(sent.validFrom), end: Date.parse(sent.validTo) };
 }
 

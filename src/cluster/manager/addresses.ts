@@ -14,7 +14,7 @@ import {
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
-import type { OverlayRecord, OverlaySubnet } from "./records.ts";
+import { nodeTable, type OverlayRecord, type OverlaySubnet } from "./records.ts";
 
 /** What a node says about its addresses in one subnet, and what it needs. */
 export interface AddressRequest {
@@ -41,18 +41,26 @@ const AssignedAddresses = recordOf({
 });
 export type AssignedAddresses = z.infer<typeof AssignedAddresses>;
 
-/** Each holder's addresses, by `NETWORK/HOLDER/SUBNET`. All nodes get them, so that no node can claim another's address. */
+/** Each holder's addresses, by `NETWORK/HOLDER/SUBNET`. The nodes on a network get them, so that none can claim another's address. */
 export const assignedTable = new ClusterTable({
   name: "assigned",
   schema: AssignedAddresses,
-  audience: "all nodes",
+  audience: "subscribers",
+});
+/** The networks whose records each node gets, by `NODE/NETWORK`. A node that has addresses of a network is among them. */
+export const subscriptionTable = new ClusterTable({
+  name: "subscriptions",
+  schema: IdText,
+  audience: "one node",
+  endsWithNode: true,
+  topicOf: (network) => network,
 });
 /** The holder of each address, by `NETWORK/ADDRESS`. This record makes an address unique. */
 const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
 /** The address that was chosen last, by `NETWORK/SUBNET`. */
 const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
 /** The tables of this file. */
-export const addressTables: readonly AnyTable[] = [assignedTable, takenTable, lastTable];
+export const addressTables: readonly AnyTable[] = [assignedTable, subscriptionTable, takenTable, lastTable];
 
 /**
  * Gives a node addresses of an overlay network. Returns all addresses that the node has in the subnet afterwards.
@@ -165,7 +173,15 @@ export function freeAll(transaction: Transaction, network: Id, holder?: Id): voi
   for (const { addresses } of assignedTable.list(transaction, prefix))
     for (const address of addresses) takenTable.delete(transaction, `${network}/${address}`);
   assignedTable.deleteAll(transaction, prefix);
-  if (holder === undefined) lastTable.deleteAll(transaction, prefix);
+  if (holder !== undefined) return;
+  lastTable.deleteAll(transaction, prefix);
+  for (const { id } of nodeTable.list(transaction)) subscriptionTable.delete(transaction, `${id}/${network}`);
+}
+
+/** Lets a node get the records of a network, until the network's end. */
+export function subscribe(transaction: Transaction, node: Id, network: Id): void {
+  if (!subscriptionTable.has(transaction, `${node}/${network}`))
+    subscriptionTable.put(transaction, `${node}/${network}`, network);
 }
 
 /**

@@ -1,7 +1,7 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { z } from "zod";
-import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
-import { MemoryStore, replaceEntries, type Store, type StoreReader } from "../../store/index.ts";
+import { type Clock, type Id, inSlices, type Random, WeftError } from "../../core/index.ts";
+import { MemoryStore, type Store, type StoreReader, writeInPieces } from "../../store/index.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
 import { restarted } from "./keyring.ts";
@@ -11,29 +11,34 @@ import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status
 import { removeNode } from "./nodes.ts";
 import { nodeTable, overlayTable, removedManagerTable } from "./records.ts";
 
-const format = "weft cluster 2";
-const Backup = z.object({
-  format: z.literal(format),
-  entries: z
-    .array(z.object({ key: z.string(), value: z.unknown() }))
-    .refine((all) =>
-      [clusterTable, fabricTable].every(({ folder }) => all.some(({ key }) => key === folder + settingsKey)),
-    ),
-});
+/** A backup has lines of JSON: this head, and then pieces of the entries. Each line is a member of the gzip file (RFC 1952 §2.2). */
+const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
+const Piece = z.array(z.object({ key: z.string(), value: z.unknown() }));
+/** The most bytes of a backup without its compression. */
+const mostBytes = 2 ** 30;
 
-/** Returns all records of a cluster, secrets included, as compressed JSON. */
-export function backupOf(records: StoreReader): Uint8Array {
-  return gzipSync(JSON.stringify({ format, entries: [...records.range("")] }));
+/** Yields all records of a cluster as they are now, secrets included, compressed. Changes go on meanwhile. */
+export async function* backupOf(records: StoreReader): AsyncIterable<Uint8Array> {
+  const entries = [...records.range("")];
+  const line = (value: unknown) => gzipSync(`${JSON.stringify(value)}\n`);
+  yield line({ format: Head.shape.format.value, entries: entries.length });
+  for await (const piece of inSlices(entries)) yield line(piece);
 }
 
 /** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST. */
 export async function readBackup(file: Uint8Array): Promise<Store> {
   try {
     const store = new MemoryStore();
-    await replaceEntries(
-      store,
-      Backup.parse(JSON.parse(gunzipSync(file, { maxOutputLength: 2 ** 28 }).toString())).entries,
-    );
+    const [head, ...pieces] = linesIn(gunzipSync(file, { maxOutputLength: mostBytes }));
+    let missing = Head.parse(JSON.parse(String(head))).entries;
+    for await (const [line] of inSlices(pieces, 1)) {
+      const piece = Piece.parse(JSON.parse(String(line)));
+      await writeInPieces(store, piece);
+      missing -= piece.length;
+    }
+    if (missing !== 0) throw new Error("it is cut short");
+    if (![clusterTable, fabricTable].every((table) => table.has(store, settingsKey)))
+      throw new Error("it has no cluster");
     return store;
   } catch (cause) {
     throw new WeftError(
@@ -42,6 +47,15 @@ export async function readBackup(file: Uint8Array): Promise<Store> {
       { cause },
     );
   }
+}
+
+function* linesIn(bytes: Buffer): Iterable<Buffer> {
+  for (
+    let start = 0, end = bytes.indexOf("\n");
+    end !== -1;
+    start = end + 1, end = bytes.indexOf("\n", start)
+  )
+    yield bytes.subarray(start, end);
 }
 
 /**

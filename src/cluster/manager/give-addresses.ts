@@ -10,7 +10,7 @@ import {
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
-import { assignAddresses, assignedTo, holdersOf } from "./addresses.ts";
+import { assignAddresses, assignedTo, holdersOf, subscribe } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
@@ -101,6 +101,7 @@ function give(
     revision: request.Revision,
     quota: quotaOf(transaction, features, asker, overlay, subnet),
   });
+  if (addresses.length > 0) subscribe(transaction, node, overlay.id);
   const staying = addresses.filter((address) => former.has(address)).length;
   beforeCommit(former.size + addresses.length - 2 * staying);
   return { Addresses: [...addresses], Revision: revision };

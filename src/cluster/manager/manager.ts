@@ -7,7 +7,7 @@ import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
 import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
 import type { Inbox } from "../questions/inbox.ts";
 import { AddressReports } from "./address-reports.ts";
-import { holdsAddresses } from "./addresses.ts";
+import { holdsAddresses, subscribe } from "./addresses.ts";
 import { Authority } from "./authority.ts";
 import {
   type ClusterRecord,
@@ -33,7 +33,8 @@ import {
 } from "./node-status.ts";
 import { NodeWatch } from "./node-watch.ts";
 import { type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
-import { type NodeRecord, nodeTable, type OverlayRecord, overlayTable } from "./records.ts";
+import { RecordStreams } from "./record-stream.ts";
+import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
 import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
 import { believedHeartbeat, certificatesOf, newTokens, Rotation } from "./rotation.ts";
 import { addOverlay, type OverlayRequest } from "./subnets.ts";
@@ -72,6 +73,7 @@ export class Manager implements ManagerParts {
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
   readonly addressReports: AddressReports;
+  readonly streams: RecordStreams;
   /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
   readonly sources = new Map<Id, string>();
   /** Where the answers to this manager's open questions go, by the questions' ids. */
@@ -87,6 +89,7 @@ export class Manager implements ManagerParts {
     this.watch = new NodeWatch(store, clock);
     this.rotation = new Rotation(store, clock, random);
     this.addressReports = new AddressReports(store, clock);
+    this.streams = new RecordStreams(store, this.tables, clock);
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
@@ -219,6 +222,13 @@ export class Manager implements ManagerParts {
   /** Removes an overlay network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
   removeOverlay(id: Id, { force = false } = {}): Promise<void> {
     return removeOverlay(this, this.features, id, force);
+  }
+
+  /** Lets a node get the records of a network. Throws NODE_REMOVED and NETWORK_NOT_FOUND. */
+  subscribe(node: Id, network: string): Promise<void> {
+    return this.store.transact((transaction) =>
+      subscribe(transaction, nodeOf(transaction, node).id, overlayOf(transaction, network).id),
+    );
   }
 
   /** Gives a node addresses of a network; see {@link giveAddresses}. */

@@ -22,7 +22,6 @@ import type { Manager } from "./manager.ts";
 import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
-import { streamRecords } from "./record-stream.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
 import { Turns } from "./turns.ts";
 
@@ -256,6 +255,10 @@ export class NodeSession {
     return answer;
   }
 
+  subscribe(network: string): Promise<void> {
+    return this.#inTurn(() => this.manager.subscribe(this.#node, network));
+  }
+
   addressesTold(): void {
     this.manager.addressReports.hear(this.#node);
   }
@@ -268,9 +271,9 @@ export class NodeSession {
 
   /**
    * Ends when the node's certificate no longer counts, and when this manager loses the quorum. The node then asks again, and gets
-   * the reason as an error. The oldest stream of a node that has too many ends too.
+   * the reason as an error. The oldest stream of a node that has too many ends too. `known` is as in RecordsRequest.
    */
-  async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
+  async *records(signal: AbortSignal, known = ""): AsyncIterable<RecordChanges> {
     const { manager, quorum, streams } = this.#parts;
     await this.#inTurn(() => manager.catchUp()); // the node may have newer records from another manager
     const holder = this.#holder(this.#peer);
@@ -279,9 +282,9 @@ export class NodeSession {
     streams.set(holder, open.add(own));
     for (const oldest of [...open].slice(0, -mostStreams)) oldest.abort();
     try {
-      for await (const changes of streamRecords(
-        manager,
+      for await (const changes of manager.streams.open(
         this.#node,
+        known,
         AbortSignal.any([signal, quorum(), own.signal]),
       )) {
         if (this.#refusal(false) !== undefined) return;

@@ -1,55 +1,106 @@
-import type { Id } from "../../core/index.ts";
+import type { Clock, Id, Unsubscribe } from "../../core/index.ts";
 import type { Store, StoreKey } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
+import { firstMessage } from "../known-records.ts";
 import type { RecordChanges } from "../protocol.ts";
+import { type Address, addressOf, NodeView } from "./node-view.ts";
+import { Quota } from "./quota.ts";
+import { TurnBudget } from "./turn-budget.ts";
 
-/** A manager's records, and the tables that say who gets them. */
-interface RecordSource {
-  readonly store: Store;
-  readonly tables: readonly AnyTable[];
+/** So many records go out in one turn of the event loop, in about 20 ms. A message costs as much as some records, besides its own. */
+const recordsPerTurn = 4000;
+const recordsPerMessage = 40;
+
+/**
+ * The messages with changes to all nodes together. A change reaches thousands of nodes at once. During a long row of changes, each stream
+ * waits for its turn, and its message gets longer. A message takes about 0.3 ms, so the streams never take all of the manager's time.
+ */
+const messageRate = { perSecond: 500, burst: 2500 };
+
+/** What the manager knows about one open stream. */
+interface Stream {
+  /** The keys that have changed since its last message. */
+  readonly changed: Set<StoreKey>;
+  wake: () => void;
 }
 
-/** Returns the beginnings of the keys that a node gets. The rest is for managers only: keys, tokens, and what other nodes run. */
-function prefixesFor(tables: readonly AnyTable[], node: Id): readonly string[] {
-  return tables.flatMap(({ folder, audience }) => {
-    if (audience === "managers") return [];
-    return audience === "all nodes" ? folder : `${folder}${node}/`;
-  });
-}
+/**
+ * Sends each node the records that concern it. A commit touches only the streams that get one of its records. The changes that come
+ * while a stream waits for its turn, or for its node, share one message.
+ */
+export class RecordStreams {
+  readonly #store: Store;
+  readonly #tables: readonly AnyTable[];
+  readonly #clock: Clock;
+  readonly #messages: Quota;
+  readonly #budget = new TurnBudget(recordsPerTurn);
+  readonly #listeners = new Map<Address, Set<Stream>>();
+  /** Absent while no stream is open. */
+  #unwatch: Unsubscribe | undefined;
 
-/** Returns all records that a node gets. */
-export function recordsFor({ store, tables }: RecordSource, node: Id): RecordChanges {
-  const records = prefixesFor(tables, node).flatMap((prefix) => [...store.range(prefix)]);
-  return { Complete: true, Records: Object.fromEntries(records.map(({ key, value }) => [key, value])) };
-}
+  constructor(store: Store, tables: readonly AnyTable[], clock: Clock) {
+    this.#clock = clock;
+    this.#messages = new Quota(clock, messageRate);
+    this.#store = store;
+    this.#tables = tables;
+  }
 
-/** Yields the records that a node gets: first all of them, then each change, until `signal` fires. */
-export async function* streamRecords(
-  source: RecordSource,
-  node: Id,
-  signal: AbortSignal,
-): AsyncIterable<RecordChanges> {
-  const changed = new Map<StoreKey, unknown>();
-  let wake = () => {};
-  const stops = prefixesFor(source.tables, node).map((prefix) =>
-    source.store.watch(prefix, ({ writes }) => {
-      for (const { key, value } of writes) changed.set(key, value ?? null);
-      wake();
-    }),
-  );
-  signal.addEventListener("abort", () => wake(), { once: true });
-  try {
-    yield recordsFor(source, node);
-    while (!signal.aborted) {
-      if (changed.size === 0)
-        await new Promise<void>((resolve) => {
-          wake = resolve;
+  /** Returns all records that a node gets. */
+  all(node: Id): RecordChanges {
+    return firstMessage(new NodeView(this.#store, this.#tables, node, () => {}).readAll(), "");
+  }
+
+  /** Yields the records that a node lacks, and then each change, until `signal` fires. `known` is as in RecordsRequest. */
+  async *open(node: Id, known: string, signal: AbortSignal): AsyncIterable<RecordChanges> {
+    const stream: Stream = { changed: new Set(), wake: () => {} };
+    const view = new NodeView(this.#store, this.#tables, node, (address, gets) =>
+      this.#listen(stream, address, gets),
+    );
+    signal.addEventListener("abort", () => stream.wake(), { once: true });
+    try {
+      yield await this.#budget.run((spend) => {
+        const all = view.readAll();
+        spend(recordsPerMessage + all.length);
+        return firstMessage(all, known);
+      });
+      while (!signal.aborted) {
+        if (stream.changed.size === 0)
+          await new Promise<void>((resolve) => {
+            stream.wake = resolve;
+          });
+        const waitMs = this.#messages.reserve("", 1, Number.POSITIVE_INFINITY) ?? 0;
+        if (waitMs > 0 && !signal.aborted) await this.#clock.sleep(waitMs);
+        if (signal.aborted) return;
+        yield await this.#budget.run((spend) => {
+          const changes = view.readChanges(stream.changed);
+          stream.changed.clear();
+          spend(recordsPerMessage + changes.size);
+          return { Complete: false, Records: Object.fromEntries(changes) };
         });
-      const Records = Object.fromEntries(changed);
-      changed.clear();
-      if (!signal.aborted) yield { Complete: false, Records };
+      }
+    } finally {
+      view.close();
     }
-  } finally {
-    for (const stop of stops) stop();
+  }
+
+  #listen(stream: Stream, address: Address, listens: boolean): void {
+    const streams = this.#listeners.get(address) ?? new Set<Stream>();
+    if (listens) this.#listeners.set(address, streams.add(stream));
+    else if (streams.delete(stream) && streams.size === 0) this.#listeners.delete(address);
+    if (this.#listeners.size > 0) this.#unwatch ??= this.#watch();
+    else {
+      this.#unwatch?.();
+      this.#unwatch = undefined;
+    }
+  }
+
+  #watch(): Unsubscribe {
+    return this.#store.watch("", ({ writes }) => {
+      for (const { key } of writes)
+        for (const stream of this.#listeners.get(addressOf(this.#tables, key)) ?? []) {
+          if (stream.changed.size === 0) stream.wake();
+          stream.changed.add(key);
+        }
+    });
   }
 }

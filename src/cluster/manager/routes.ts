@@ -114,6 +114,13 @@ export const managerRoutes = {
     answer: Addresses,
     run: (session, request, network) => session.assignAddresses(network, request),
   }),
+  /** Lets the node get the records of an overlay network, although it has no address there. */
+  subscribe: route({
+    method: "POST",
+    path: "/v1/networks/{reference}/subscription",
+    admit: (session, head) => session.admitNode(head, { tokens: 2 }),
+    run: (session, _, network) => session.subscribe(network),
+  }),
   /** Says that this manager's records have all addresses of the node. */
   addressesTold: route({ method: "POST", path: "/v1/addresses", run: (session) => session.addressesTold() }),
 };

@@ -4,7 +4,13 @@ import { type Clock, compact, isWeftError, parseAddress, systemClock } from "../
 import type { ClusterFeature } from "../feature.ts";
 import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
 import type { ManagerRoute } from "../manager-route.ts";
-import { silenceMs as protocolSilenceMs, RecordChanges } from "../protocol.ts";
+import {
+  digestLength,
+  mostKnown,
+  silenceMs as protocolSilenceMs,
+  RecordChanges,
+  RecordsRequest,
+} from "../protocol.ts";
 import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
@@ -50,18 +56,21 @@ function httpRoute({
 }
 
 const recordsRoute: AnyRoute<NodeSession> = {
-  method: "GET",
+  method: "POST",
   path: recordsPath,
-  operation: `GET ${recordsPath}`,
+  body: RecordsRequest,
+  bodyBytes: mostKnown * digestLength + 100,
+  operation: `POST ${recordsPath}`,
   summary: "Returns the records that the node needs, and then each change.",
   admit: (session, head) => session.admitNode(head, { tokens: heavyTokens }),
   answer: { kind: "lines", item: RecordChanges },
-  run: (session, { signal }) => session.records(signal),
+  run: (session, { signal, body }) => session.records(signal, RecordsRequest.parse(body).Known),
 };
 
 /** Limits for all nodes and strangers together; see ConnectionLimits for those of each. */
 const limits = {
   bodyBytes: 131_072,
+  idleMs: 60_000, // a large cluster may have long pauses between two heartbeats, and a handshake costs as much as 30 of them
   connections: 140_000, // each node keeps two open
 };
 

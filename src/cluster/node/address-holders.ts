@@ -22,6 +22,11 @@ export class AddressHolders {
     for (const address of entry.addresses) this.#holders.set(`${entry.network} ${address}`, entry.holder);
   }
 
+  /** The records that have addresses, by their keys in the managers' store. */
+  get entries(): ReadonlyMap<string, AssignedAddresses> {
+    return this.#entries;
+  }
+
   clear(): void {
     this.#entries.clear();
     this.#holders.clear();

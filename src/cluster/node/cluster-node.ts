@@ -11,7 +11,7 @@ import {
 } from "../../core/index.ts";
 import { hostParts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { FolderStore, replaceEntries, type Store } from "../../store/index.ts";
+import { deleteInPieces, FolderStore, type Store, writeInPieces } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
 import { parseJoinToken, type Role } from "../identity/index.ts";
@@ -34,6 +34,7 @@ import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
+import { ownStores } from "./own-stores.ts";
 import type { NodePath } from "./paths.ts";
 import {
   changeRole,
@@ -77,7 +78,6 @@ export class ClusterNode {
   readonly #init: ClusterNodeInit;
   readonly #records: NodeRecords;
   readonly #dropped: DroppedEntries;
-  readonly #managerStore: Store;
   readonly #etcd: EtcdProcess;
   /** What the controller needs for overlay networks. */
   readonly overlay: NodeOverlay;
@@ -91,7 +91,6 @@ export class ClusterNode {
     this.#init = init;
     this.#records = new NodeRecords(new FolderStore(store, "node/"), tablesWith(features));
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
-    this.#managerStore = new FolderStore(store, "manager/");
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
     this.questions = new Questions({
       ...init,
@@ -106,6 +105,7 @@ export class ClusterNode {
       random,
       records: this.#records,
       ask: (network, request) => this.managers.call(managerRoutes.assignAddresses, request, network),
+      subscribe: (network) => this.managers.call(managerRoutes.subscribe, undefined, network),
       untilUsable: () => this.#session?.addresses.untilCompared(),
       onIpamError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
       gossip: () => this.#session?.gossip,
@@ -137,7 +137,7 @@ export class ClusterNode {
       records: this.#records,
       dropped: this.#dropped,
       controller,
-      localStore: this.#managerStore,
+      ownStores: ownStores(this.#init.store, this.member),
       etcd: this.#etcd,
     });
     this.#session.run();
@@ -151,7 +151,7 @@ export class ClusterNode {
     if (this.member !== undefined) throw inCluster();
     refuseSharedPort(options.dataPort, options.gossipPort);
     const { clock, random, features } = this.#init;
-    const manager = new Manager(this.#managerStore, clock, random, features);
+    const manager = new Manager(ownStores(this.#init.store, undefined).used, clock, random, features);
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
       await manager.create(options);
@@ -179,11 +179,11 @@ export class ClusterNode {
     const isNew = this.member === undefined;
     await this.#session?.close();
     try {
-      await replaceEntries(this.#managerStore, entries);
-      await this.#records.take(copies);
+      const { spare } = ownStores(this.#init.store, this.member);
+      await deleteInPieces(spare);
+      await writeInPieces(spare, entries);
+      await this.#records.replace(member, copies); // a kill before this line leaves the host as it was
       if (isNew) return await this.#become(member);
-      await this.#records.putMember(member);
-      await this.#etcd.erase();
     } finally {
       if (!isNew && this.#controller !== undefined) this.start(this.#controller);
     }
@@ -436,7 +436,7 @@ export class ClusterNode {
   /** Erases everything that this host's store has about the cluster. */
   async #forgetCluster(): Promise<void> {
     await this.#records.erase();
-    await replaceEntries(this.#managerStore, []);
+    for (const store of Object.values(ownStores(this.#init.store, undefined))) await deleteInPieces(store);
     await this.#etcd.erase();
   }
 }

@@ -3,13 +3,13 @@ import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
-import { recordsFor } from "../manager/record-stream.ts";
 import { nodeTable } from "../manager/records.ts";
 import type { RecordChanges } from "../protocol.ts";
 import { localAddressFor } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
+import { usesSecondFolder } from "./own-stores.ts";
 import { refuseTakenPorts } from "./tunnel-ports.ts";
 
 /** The TCP port of managers, as in Docker's swarm. */
@@ -87,11 +87,12 @@ export async function restoredManager(
     member: {
       ...node,
       ...servedAt(listen),
+      management: { store: "own", listen, isInSecondFolder: !usesSecondFolder(former) },
       credentials: { certificate, key, ca },
       renewal: undefined,
     },
     entries: [...store.range("")],
-    copies: recordsFor(manager, node.node),
+    copies: manager.streams.all(node.node),
   };
 }
 

@@ -23,7 +23,7 @@ const waitForDownNodeMs = 45_000;
 
 /** Runs the leader's jobs of the cluster and of its features, until `jobs` ends. */
 export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
-  const ofFeatures = manager.features.flatMap((feature) => feature.leaderJobs?.(manager) ?? []);
+  const ofFeatures = manager.features.flatMap((feature) => feature.leaderJobs?.(manager, jobs.signal) ?? []);
   for (const leaderJob of [...ofFeatures, ...ownJobs(manager, parts)]) {
     const job = jobs.add(leaderJob.name);
     for (const table of leaderJob.watches ?? [])

@@ -17,8 +17,22 @@ import type { Admission, ManagerAddress } from "./member-record.ts";
 
 /** How long a node waits for a manager's certificate, and for each answer, in ms. */
 const timeoutMs = 10_000;
-/** How long a node waits on its kept connection, in ms. After a cut, a new connection is faster than TCP's next attempt. */
-const quickMs = 3000;
+
+/** How a node's daemon speaks to the managers. */
+export interface ClientSettings {
+  /** The id by which managers tell a node from its clone. */
+  readonly daemon: string;
+  /** The cluster's setting, in ms. */
+  readonly heartbeatTimeout: number;
+}
+
+/**
+ * Returns how long a node waits on its kept connection, in ms. After a cut, a new connection is faster than TCP's next attempt. But a
+ * manager of thousands of nodes can be slow, and thousands of new connections would make it slower. Such a cluster has a longer timeout.
+ */
+function patienceFor(heartbeatTimeout: number): number {
+  return Math.min(Math.max(3000, (heartbeatTimeout * 3) / 8), 30_000);
+}
 
 /**
  * Lets this node join the cluster of a join token. The node sends the token only to a machine that has proved to be a
@@ -46,37 +60,39 @@ export class ManagerClient implements ManagerCaller {
   readonly #kept: Connection;
   readonly #clock: Clock;
   readonly #daemon: string;
+  readonly #patienceMs: number;
 
-  /** `isRemoved` says which managers were removed from the cluster. `daemon` is the id by which managers tell a node from its clone. */
+  /** `isRemoved` says which managers were removed from the cluster. */
   constructor(
     { host, port }: ManagerAddress,
     credentials: NodeCredentials,
     isRemoved: (id: Id) => boolean,
     clock = systemClock,
-    daemon = "",
+    { daemon, heartbeatTimeout }: ClientSettings = { daemon: "", heartbeatTimeout: 0 },
   ) {
     const server = { host, port, tls: clientTls(credentials, isRemoved) };
     this.#connection = new Connection(server, false);
     this.#kept = new Connection(server, true);
     this.#clock = clock;
     this.#daemon = daemon;
+    this.#patienceMs = patienceFor(heartbeatTimeout);
   }
 
   call<Body, Answer>(route: ManagerRoute<never, Body, Answer>, body?: Body, reference = ""): Promise<Answer> {
     const request = { ...requestOf(route, body, reference), token: this.#daemon };
     if (!route.isFrequent) return answerOf(this.#connection, request, route.answer);
-    return answerOf(this.#kept, { ...request, isIdempotent: true }, route.answer, quickMs);
+    return answerOf(this.#kept, { ...request, isIdempotent: true }, route.answer, this.#patienceMs);
   }
 
   /**
-   * Yields all records that the node needs, and then each change. Ends when the node is removed or its certificate expires;
+   * Yields the records that the node lacks, and then each change. `Known` is as in RecordsRequest. Ends when the node is removed or its certificate expires;
    * the next call gives the reason. Throws MANAGER_UNREACHABLE after {@link silenceMs} without a sign of life.
    */
-  async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
+  async *records(signal: AbortSignal, Known = ""): AsyncIterable<RecordChanges> {
     const end = new AbortController();
     const either = AbortSignal.any([signal, end.signal]);
     try {
-      const request = { Method: "GET", Path: recordsPath, token: this.#daemon } as const;
+      const request = { Method: "POST", Path: recordsPath, Body: { Known }, token: this.#daemon } as const;
       const answer = await this.#inTime(this.#connection.send(request, either));
       const chunks = this.#heard(this.#connection.chunks(answer, either));
       for await (const line of linesOf(chunks)) yield read(line, RecordChanges);

@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { newId, parseAddress } from "../../core/index.ts";
 import type { EtcdPeers } from "../../drivers/index.ts";
-import { replaceEntries } from "../../store/index.ts";
+import { deleteInPieces } from "../../store/index.ts";
 import type { Leadership } from "../etcd/election.ts";
 import type { EtcdConfig } from "../etcd/etcd-process.ts";
 import { etcdPort, peerUrl } from "../etcd/members.ts";
@@ -31,6 +31,7 @@ export class ManagerRole {
   #term: ManagerTerm | undefined;
   /** Since when {@link etcdPeers} has found no quorum, in ms of the monotonic clock. */
   #noQuorumSince: number | undefined;
+  #hasErasedLeftovers = false;
 
   constructor(init: ManagerTermInit) {
     this.#init = init;
@@ -55,6 +56,7 @@ export class ManagerRole {
     const { own, nodes, joined } = this.#init.records;
     const hasOtherManagers =
       own !== undefined && nodes.some(({ id, role }) => role === "manager" && id !== own.id);
+    if (!this.#hasErasedLeftovers) await this.#eraseLeftovers();
     switch (nextStep({ management: joined.management, own, hasOtherManagers })) {
       case "nothing":
         return;
@@ -122,6 +124,14 @@ export class ManagerRole {
     await this.#init.etcd.stop();
   }
 
+  /** Erases the records that a restore has replaced, and those of a restore or a move to etcd that was killed. They have secrets. */
+  async #eraseLeftovers(): Promise<void> {
+    const { records, etcd, ownStores } = this.#init;
+    await deleteInPieces(ownStores.spare);
+    if (records.joined.management?.store === "own") await etcd.erase();
+    this.#hasErasedLeftovers = true;
+  }
+
   async #serve(): Promise<void> {
     await this.#runEtcd();
     this.begin();
@@ -168,10 +178,10 @@ export class ManagerRole {
 
   /** Makes this host a worker that knows the address of another manager. */
   async #eraseRecords(): Promise<void> {
-    const { records, etcd, localStore } = this.#init;
+    const { records, etcd, ownStores } = this.#init;
     await this.#endTerm();
     await etcd.erase();
-    await replaceEntries(localStore, []);
+    await deleteInPieces(ownStores.used);
     const { node, manager } = records.joined;
     const host =
       records.nodes.find(({ id, role }) => role === "manager" && id !== node)?.address ?? manager.host;

@@ -1,5 +1,5 @@
 import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
-import { EtcdStore, MovableStore, replaceEntries, type Store } from "../../store/index.ts";
+import { CachedStore, deleteInPieces, EtcdStore, MovableStore, type Store } from "../../store/index.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
@@ -15,11 +15,12 @@ import type { Managers } from "./managers.ts";
 import { etcdOf } from "./member-record.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeNetwork } from "./node-network.ts";
+import type { ownStores } from "./own-stores.ts";
 
 /** The parts of a node that {@link ManagerTerm} uses. */
 export interface ManagerTermInit extends LeaderParts {
-  /** Has the cluster's records until a second manager comes. */
-  readonly localStore: Store;
+  /** `used` has the cluster's records until a second manager comes. */
+  readonly ownStores: ReturnType<typeof ownStores>;
   readonly etcd: EtcdProcess;
   readonly managers: Managers;
   readonly network: NodeNetwork;
@@ -57,7 +58,7 @@ export class ManagerTerm {
     this.#init = init;
     this.#jobs = init.jobs.group(this.#end.signal);
     if (etcdOf(init.records.joined) === undefined) {
-      this.#use(init.localStore);
+      this.#use(new CachedStore(init.ownStores.used));
       this.manager?.addressReports.expect(init.records.joined.node);
       this.#follow("leader");
     } else this.#campaign = this.#joinElection();
@@ -126,9 +127,9 @@ export class ManagerTerm {
   }
 
   async #joinElection(): Promise<void> {
-    const { etcd, clock, localStore, wake } = this.#init;
+    const { etcd, clock, ownStores, wake } = this.#init;
     const jobs = this.#jobs;
-    void jobs.add("records from before etcd").retry({ pauseMs: 1000 }, () => replaceEntries(localStore, []));
+    void jobs.add("records from before etcd").retry({ pauseMs: 1000 }, () => deleteInPieces(ownStores.used));
     if (this.#open === undefined)
       await jobs
         .add("records in etcd")

@@ -1,8 +1,10 @@
 import { type Clock, type Id, isWeftError, newId, type Random, WeftError, within } from "../../core/index.ts";
+import { digestOf, withKnown } from "../known-records.ts";
+import { defaultTimes } from "../manager/node-status.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
-import type { RecordChanges } from "../protocol.ts";
+import { mostKnown, type RecordChanges } from "../protocol.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { ManagerAddress } from "./member-record.ts";
 import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
@@ -91,7 +93,12 @@ export class Managers implements ManagerCaller {
     const [host = ""] = this.#hosts();
     this.#current = host;
     try {
-      yield* this.#connect(host).records(AbortSignal.any([signal, stream.signal]));
+      const known = this.#init.records.entries().slice(0, mostKnown);
+      const messages = this.#connect(host).records(
+        AbortSignal.any([signal, stream.signal]),
+        known.map(digestOf).join(""),
+      );
+      for await (const message of messages) yield withKnown(message, known.splice(0)); // only the first message needs them
     } catch (error) {
       if (!stream.signal.aborted) throw error;
     }
@@ -305,6 +312,10 @@ export class Managers implements ManagerCaller {
     return this.#init.gossip()?.isAlive(id) === true;
   }
 
+  get #heartbeatTimeout(): number {
+    return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout;
+  }
+
   #connect(host: string): ManagerConnection {
     const member = this.#init.records.joined;
     // A kept connection must not outlive this node's certificate, the CAs, or the other end's role.
@@ -312,6 +323,7 @@ export class Managers implements ManagerCaller {
       member.credentials.certificate,
       member.credentials.ca,
       member.manager.port,
+      this.#heartbeatTimeout,
       this.#nodes("manager").map(({ id }) => id),
     ]);
     if (basis !== this.#basis || this.#connections.size > mostConnections) this.#connections.clear(); // the manager closes idle ones
@@ -323,7 +335,10 @@ export class Managers implements ManagerCaller {
 
   #open(manager: ManagerAddress): ManagerConnection {
     const { records, network } = this.#init;
-    return network.connect({ ...records.joined, manager }, (id) => records.isRemoved(id), this.#daemon);
+    return network.connect({ ...records.joined, manager }, (id) => records.isRemoved(id), {
+      daemon: this.#daemon,
+      heartbeatTimeout: this.#heartbeatTimeout,
+    });
   }
 }
 

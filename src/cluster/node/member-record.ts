@@ -21,7 +21,7 @@ export type EtcdRecord = z.infer<typeof EtcdRecord>;
 
 /** Where a manager has the cluster's records, and where it answers the nodes. */
 const Management = z.discriminatedUnion("store", [
-  recordOf({ store: z.literal("own"), listen: ManagerAddress }),
+  recordOf({ store: z.literal("own"), listen: ManagerAddress, isInSecondFolder: z.boolean().optional() }), // see ownStores()
   recordOf({ store: z.literal("etcd"), listen: ManagerAddress, etcd: EtcdRecord }),
 ]);
 

@@ -16,7 +16,7 @@ import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
 import { type NodeFacts, silenceMs } from "../protocol.ts";
-import { joinCluster, ManagerClient } from "./manager-client.ts";
+import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
 import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
 /** What a node asks of a manager; see {@link ManagerClient}. */
@@ -33,7 +33,7 @@ export interface NodeNetwork {
   /** See {@link joinCluster}. */
   join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Admission>;
   /** See {@link ManagerClient}. */
-  connect(member: MemberRecord, isRemoved: (id: Id) => boolean, daemon: Id): ManagerConnection;
+  connect(member: MemberRecord, isRemoved: (id: Id) => boolean, settings: ClientSettings): ManagerConnection;
   /** See {@link serveManager}. */
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the name by which the other nodes know this host. */
@@ -52,8 +52,8 @@ export const socketNetwork: NodeNetwork = {
   pathMtu: (path, signal) => findPathMtu(path, { clock: systemClock, random: systemRandom }, signal),
   probe: probeHost,
   join: joinCluster,
-  connect: ({ manager, credentials }, isRemoved, daemon) =>
-    new ManagerClient(manager, credentials, isRemoved, systemClock, daemon),
+  connect: ({ manager, credentials }, isRemoved, settings) =>
+    new ManagerClient(manager, credentials, isRemoved, systemClock, settings),
   serve: serveManager,
   hostname,
   hasEtcd,

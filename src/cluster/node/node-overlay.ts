@@ -6,6 +6,7 @@ import {
   newId,
   type Random,
   WeftError,
+  waitUntil,
 } from "../../core/index.ts";
 import {
   type Announcement,
@@ -32,6 +33,9 @@ import { notInCluster } from "./node-records.ts";
 /** This node's addresses, by the ids of their pools. */
 const heldTable = new Table("held-addresses", HeldAddresses);
 
+/** How long a node waits for the records of a network after a manager has agreed to send them, in ms. */
+const subscribeWithinMs = 2000;
+
 /** The input of {@link NodeOverlay}. */
 export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   /** The controller's store. */
@@ -43,6 +47,8 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   readonly onIpamError: (error: unknown) => void;
   /** Resolves when the host may use the addresses in its store. */
   readonly untilUsable: () => Promise<void> | undefined;
+  /** Asks a manager for the records of a network. Throws the manager's errors. */
+  readonly subscribe: (network: Id) => Promise<void>;
   /** Return undefined while this host takes no part in a cluster. */
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
@@ -210,7 +216,19 @@ export class NodeOverlay implements OverlayFacts {
     }
   }
 
+  /** Without a network's records, no endpoint of another node counts. If they are late, the endpoints are compared again. */
+  async #subscribe(network: Id): Promise<void> {
+    const { records, clock, subscribe } = this.#init;
+    await subscribe(network);
+    await waitUntil(clock, { withinMs: subscribeWithinMs, everyMs: 5 }, () => records.follows(network));
+  }
+
   async #hear(network: Id): Promise<void> {
+    // The host has to go on without a manager, also with addresses that a restored manager does not know.
+    if (!this.#init.records.follows(network))
+      await this.#subscribe(network).catch((error: unknown) => {
+        if (!isManagerAway(error)) throw error;
+      });
     const gossip = this.#init.gossip();
     const isNew = gossip?.isOn(network) === false;
     await gossip?.joinNetwork(network);

@@ -3,13 +3,14 @@ import { isEncrypted } from "../../drivers/index.ts";
 import {
   FolderStore,
   readRecord,
-  replaceEntries,
   type Store,
+  type StoreEntry,
   type StoreKey,
   Table,
+  type Transaction,
 } from "../../store/index.ts";
 import type { AnyTable, ClusterTable } from "../cluster-table.ts";
-import { type AssignedAddresses, assignedTable } from "../manager/addresses.ts";
+import { type AssignedAddresses, assignedTable, subscriptionTable } from "../manager/addresses.ts";
 import { type FabricRecord, fabricTable, settingsKey } from "../manager/cluster-records.ts";
 import { goodbyeTable } from "../manager/node-status.ts";
 import {
@@ -25,6 +26,7 @@ import { MemberRecord } from "./member-record.ts";
 
 const memberTable = new Table("member", MemberRecord);
 const memberKey = "own";
+const copiesFolder = "copies/";
 
 /** The managers' values by their tables and keys. The maps never change, so that each is read only once. */
 type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
@@ -66,7 +68,7 @@ export class NodeRecords {
     this.#store = store;
     this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
     this.#member = memberTable.get(store, memberKey);
-    this.#saved = new FolderStore(store, "copies/");
+    this.#saved = new FolderStore(store, copiesFolder);
     const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
     this.#copies = this.#changed(new Map(), saved);
   }
@@ -88,6 +90,19 @@ export class NodeRecords {
 
   get<R, Index extends string>(table: ClusterTable<R, Index>, key: string): R | undefined {
     return this.all(table).get(key);
+  }
+
+  /** Returns all of the managers' records that this node has, with their keys in the managers' store. */
+  entries(): readonly StoreEntry[] {
+    const copies = [...this.#copies].flatMap(([{ folder }, values]) =>
+      Array.from(values, ([key, value]) => ({ key: folder + key, value })),
+    );
+    return [...copies, ...Array.from(this.addresses.entries, ([key, value]) => ({ key, value }))];
+  }
+
+  /** Whether this node gets the records of a network: who has which address, and what the features keep there. */
+  follows(network: Id): boolean {
+    return this.all(subscriptionTable).has(`${this.#member?.node}/${network}`);
   }
 
   /** Undefined if this host is in no cluster. */
@@ -169,6 +184,20 @@ export class NodeRecords {
     });
   }
 
+  /** Replaces the membership and all copies at once. With only one of them, a host that was killed would take the wrong role. */
+  async replace(member: MemberRecord, all: RecordChanges): Promise<void> {
+    const copies = asChanges(this.#changed(new Map(), Object.entries(all.Records)));
+    await this.#lock.run("copies", () =>
+      this.#store.transact((transaction) => {
+        deleteAll(transaction);
+        memberTable.put(transaction, memberKey, member);
+        for (const [key, value] of copies) transaction.put(copiesFolder + key, value);
+      }),
+    );
+    this.#member = member;
+    await this.take(all);
+  }
+
   /** Takes a change that this host's own manager has just made, before the stream of records brings it. */
   async takeOverlay(id: Id, overlay: OverlayRecord | undefined): Promise<void> {
     await this.take({ Complete: false, Records: { [overlayTable.folder + id]: overlay ?? null } });
@@ -183,7 +212,7 @@ export class NodeRecords {
   erase(): Promise<void> {
     this.#isClone = false;
     return this.#lock.run("copies", async () => {
-      await replaceEntries(this.#store, []);
+      await this.#store.transact(deleteAll);
       this.#member = undefined;
       this.#isUnsaved = false;
       this.addresses.clear();
@@ -216,7 +245,7 @@ export class NodeRecords {
   async #write(copies: Copies, changes?: Changes): Promise<void> {
     try {
       await this.#saved.transact((transaction) => {
-        if (changes === undefined) for (const { key } of [...transaction.range("")]) transaction.delete(key);
+        if (changes === undefined) deleteAll(transaction);
         for (const [key, value] of changes ?? asChanges(copies))
           if (value === null) transaction.delete(key);
           else transaction.put(key, value);
@@ -233,6 +262,10 @@ export class NodeRecords {
     this.#encrypted = undefined;
     this.changes.emit();
   }
+}
+
+function deleteAll(transaction: Transaction): void {
+  for (const { key } of [...transaction.range("")]) transaction.delete(key);
 }
 
 function asChanges(copies: Copies): Changes {

@@ -29,6 +29,8 @@ export interface QuorumParts {
 
 /** How long a new role may take, and how often it is looked at, in ms. */
 const roleTimeoutMs = 60_000;
+/** A new manager has so much more time for each record that it has to copy, in ms. */
+const copyRecordMs = 2;
 const checkRoleEveryMs = 200;
 /** How long a node that has just returned may take to be heard, in ms. */
 const returnMs = 5000;
@@ -70,7 +72,7 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
   await manager.updateNode(id, { role });
   try {
-    await untilRoleTaken(parts, id, role);
+    await untilRoleTaken(parts, id, role, roleTimeoutMs + [...manager.store.range("")].length * copyRecordMs);
   } catch (error) {
     if (role === "manager") await manager.updateNode(id, { role: "worker" });
     throw error;
@@ -83,11 +85,12 @@ function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<
   );
 }
 
-/** Waits until a new manager votes and answers, or until a former manager is no member of etcd any more. Throws NO_QUORUM after a minute. */
+/** Waits until a new manager votes and answers, or until a former manager is no member of etcd any more. Throws NO_QUORUM after `withinMs`. */
 export async function untilRoleTaken(
   { session, records, clock, jobs }: QuorumParts,
   id: Id,
   role: Role,
+  withinMs = roleTimeoutMs,
 ): Promise<void> {
   const isDone = async () => {
     const node = records.node(id);
@@ -95,13 +98,13 @@ export async function untilRoleTaken(
     if (role === "worker") return node.membership === undefined;
     return node.membership?.state === "voter" && (await session.managers.survey()).includes(id);
   };
-  if (await waitUntil(clock, { withinMs: roleTimeoutMs, everyMs: checkRoleEveryMs }, isDone)) return;
+  if (await waitUntil(clock, { withinMs, everyMs: checkRoleEveryMs }, isDone)) return;
   const { port } = records.joined.manager;
   const failing = jobs.failing().filter(({ component }) => component === "cluster");
   const reasons = failing.map(({ error }) => `: ${messageOf(error)}`).join("");
   throw new WeftError(
     "NO_QUORUM",
-    `the node has not become a ${role} within a minute${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
+    `the node has not become a ${role} within ${Math.round(withinMs / 1000)} s${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
   );
 }
 

@@ -31,7 +31,7 @@ const checkManagerEveryMs = 1000;
 /** The input of {@link Session}. */
 export interface SessionInit
   extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
-    Pick<ManagerTermInit, "localStore" | "etcd" | "network" | "random" | "log"> {
+    Pick<ManagerTermInit, "ownStores" | "etcd" | "network" | "random" | "log"> {
   /** The folder of the daemon's data. */
   readonly root: string;
   readonly facts: HostFacts;

@@ -83,7 +83,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   async *backupCluster(): AsyncIterable<Uint8Array> {
-    yield backupOf(this.#node.manager.store);
+    yield* backupOf(this.#node.manager.store);
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {

@@ -2,7 +2,7 @@ import type { Finding } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, Sandbox } from "../../cnm/index.ts";
 import { type ContainerRegistry, deafness, listenersIn } from "../../containers/index.ts";
-import { type ServiceStatus, serviceTable, statusOfServices, taskLabel } from "../../services/index.ts";
+import { type ServiceStatus, Services, taskLabel } from "../../services/index.ts";
 import { lossFindings } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 
@@ -19,11 +19,10 @@ export async function checkTraffic({
   readonly registry: ContainerRegistry;
 }): Promise<readonly Finding[]> {
   await prober.probeNow();
-  const store = node.isManager ? node.manager.store : undefined;
   const isTask = ({ id }: Sandbox) => registry.get(id)?.config.Labels[taskLabel] !== undefined;
   return [
     ...lossFindings(node.records, prober.losses()),
-    ...(store === undefined ? [] : serviceFindings(statusOfServices(store, serviceTable.list(store)))),
+    ...(node.isManager ? serviceFindings(Services.of(node.manager).status()) : []),
     ...listenerFindings(controller.sandboxes().filter((sandbox) => !isTask(sandbox))),
   ];
 }

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { NodeState } from "../../api/index.ts";
 import { type ClusterNode, leaderOf } from "../../cluster/index.ts";
-import { serviceTable, statusOfServices } from "../../services/index.ts";
+import { Services } from "../../services/index.ts";
 import { portText } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 import { counter, gauge, type MetricValue } from "./metrics.ts";
@@ -76,8 +76,9 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
         state,
       }),
     ),
-    ...statusOfServices(manager.store, serviceTable.list(manager.store)).flatMap(
-      ({ spec, desired, running, update, closedPorts }) => {
+    ...Services.of(manager)
+      .status()
+      .flatMap(({ spec, desired, running, update, closedPorts }) => {
         const labels = { service: spec.Name };
         return [
           gauge("service_tasks_desired", "Number of tasks that a service should have.", desired, labels),
@@ -95,7 +96,6 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
             labels,
           ),
         ];
-      },
-    ),
+      }),
   ];
 }

@@ -1,7 +1,7 @@
 import type { Questions } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type Id, isWeftError, WeftError } from "../../core/index.ts";
-import { hasEnded, tasksCalled, taskTable, whereTasksRun } from "../../services/index.ts";
+import { hasEnded, tasksCalled, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
 import type { TraceParts } from "./node/trace-parts.ts";
 import { locateQuestion } from "./questions.ts";
 import type { Namesake } from "./verdict/names.ts";
@@ -39,8 +39,12 @@ export async function findSource({ node, controller }: TraceParts, reference: st
         Number(b.node === questions.own) - Number(a.node === questions.own) ||
         a.slot - b.slot,
     );
-  if (task?.node !== undefined)
-    return { node: task.node, container: task.sandbox.NetworkMode === "host" ? undefined : task.name };
+  if (task?.node !== undefined) {
+    const template = node.isManager
+      ? templateTable.get(node.manager.store, task.template)
+      : records.get(templateTable, task.template);
+    return { node: task.node, container: template?.sandbox.NetworkMode === "host" ? undefined : task.name };
+  }
 
   const host = [questions.own, ...records.nodes.map(({ id }) => id)].find(
     (id) => questions.hostnameOf(id) === reference,

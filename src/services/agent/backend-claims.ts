@@ -51,7 +51,7 @@ class BackendCount {
   /** Returns the weight that one more backend gets, or undefined if the node cannot have it. */
   weightOf({ service, weight }: Backend): number | undefined {
     const { records, node, network } = this.#claims;
-    const tasks = records.get(backendTable, backendKey(service, node.id));
+    const tasks = records.get(backendTable, backendKey(network, service, node.id));
     if (tasks === undefined || service !== virtualIdOf(service, network)) return undefined;
     const isShuttingDown = records.goodbyes.get(node.id)?.Reason === "shutdown";
     const { serving, stopping } = this.#counted.get(service) ?? { serving: 0, stopping: 0 };

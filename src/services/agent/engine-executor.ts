@@ -6,7 +6,8 @@ import { deepEqual, isId, shortId, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
-import { type TaskRecord, taskLabel } from "../records.ts";
+import type { FilledTask } from "../placeholders.ts";
+import { taskLabel } from "../records.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
@@ -58,7 +59,7 @@ export class EngineExecutor implements Executor {
     await pullIfMissing(this.#requireApi(), image, login, signal);
   }
 
-  async start(task: TaskRecord): Promise<void> {
+  async start(task: FilledTask): Promise<void> {
     const api = this.#requireApi();
     const { docker } = this.#engines;
     const networks = task.sandbox.Networks.map(({ Network }) => Network);

@@ -2,11 +2,11 @@
 
 import { z } from "zod";
 import type { Mount, TaskSandbox } from "../../api/index.ts";
-import type { TaskRecord } from "../records.ts";
+import type { FilledTask } from "../placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
 /** Returns the body of POST /containers/create. The container gets only its first network: Docker 24 and older take no more. */
-export function containerConfig({ sandbox, ports }: TaskRecord) {
+export function containerConfig({ sandbox, ports }: FilledTask) {
   const {
     Command,
     Networks,

@@ -1,8 +1,9 @@
 import type { HealthCheck, Login } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
+import type { FilledTask } from "../placeholders.ts";
 import type { LogLine, LogRequest } from "../protocol.ts";
-import { type TaskRecord, taskTable } from "../records.ts";
+import { ownTasks } from "./own-tasks.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
 export interface Executor {
@@ -13,7 +14,7 @@ export interface Executor {
   /** Gets an image, unless the executor has it. */
   pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void>;
   /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
-  start(task: TaskRecord): Promise<void>;
+  start(task: FilledTask): Promise<void>;
 }
 
 /** The container of a task. */
@@ -44,13 +45,13 @@ export interface Executors {
 }
 
 /** Returns the executor that runs a task. An engine gets the tasks with images, except those that ran before it was added. */
-export function executorFor({ runtime, engine }: Executors, { id, sandbox }: TaskRecord): Executor {
+export function executorFor({ runtime, engine }: Executors, { id, sandbox }: FilledTask): Executor {
   return sandbox.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }
 
 /** Returns the names of the volumes whose files stay behind if another executor takes this node's tasks. Those with options are mounts. */
-export function volumesOfTasks(records: Pick<NodeRecords, "all">): readonly string[] {
-  const names = [...records.all(taskTable).values()]
+export function volumesOfTasks(records: NodeRecords): readonly string[] {
+  const names = ownTasks(records)
     .flatMap(({ sandbox: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
     .filter(
       ({ Type, Source, Volume }) =>

@@ -5,7 +5,8 @@ import { type ContainerRecord, namespacesOf, requireProcess } from "../../contai
 import { compact, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
-import { type TaskRecord, taskLabel, virtualIdOf, virtualTable } from "../records.ts";
+import type { FilledTask } from "../placeholders.ts";
+import { taskLabel, virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */
@@ -52,7 +53,7 @@ export class RuntimeExecutor implements Executor {
     await this.#init.images.pull({ Name, IfMissing: true, ...compact({ Login }) }, signal);
   }
 
-  async start(task: TaskRecord): Promise<void> {
+  async start(task: FilledTask): Promise<void> {
     const { manager, records } = this.#init;
     const request = sandboxRequest(task);
     const virtuals = [...records.all(virtualTable).values()];
@@ -103,7 +104,7 @@ export function sandboxRequest({
   name,
   sandbox,
   ports,
-}: Pick<TaskRecord, "name" | "sandbox" | "ports">): SandboxCreate {
+}: Pick<FilledTask, "name" | "sandbox" | "ports">): SandboxCreate {
   const Ports = ports.map(({ Published, Target, Protocol }) => `${Published}:${Target}/${Protocol}`);
   const NetworkMode = sandbox.NetworkMode === "bridge" ? "" : sandbox.NetworkMode; // a sandbox is on `bridge` by default
   const Health = { Args: [] }; // the task's life runs the check, and acts on it

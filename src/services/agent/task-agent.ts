@@ -11,10 +11,11 @@ import {
 } from "../../core/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { logsQuestion, mostReports, type TaskReport } from "../protocol.ts";
-import { hasEnded, isNewRemark, mayReturn, taskTable } from "../records.ts";
+import { hasEnded, isNewRemark, mayReturn } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
-import { liveTask, ownTask, type TaskContext } from "./task-life.ts";
+import { ownTask, ownTasks } from "./own-tasks.ts";
+import { liveTask, type TaskContext } from "./task-life.ts";
 import { taskLogs } from "./task-logs.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
@@ -61,8 +62,7 @@ export class TaskAgent {
     const { signal } = this.#closing;
     node.questions.answer(logsQuestion, taskLogs({ ...this.#init, records: node.records }));
     const update = () => {
-      for (const task of node.records.all(taskTable).values())
-        this.#follow(task.id, executorFor(executors, task));
+      for (const task of ownTasks(node.records)) this.#follow(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager has older states
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
@@ -86,7 +86,7 @@ export class TaskAgent {
   /** Removes the containers of all tasks at once. Throws the errors of the executors. */
   async removeAll(): Promise<void> {
     const { node, executors } = this.#init;
-    for (const task of node.records.all(taskTable).values())
+    for (const task of ownTasks(node.records))
       await (await executorFor(executors, task).find(task.id))?.remove();
   }
 

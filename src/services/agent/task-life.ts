@@ -1,5 +1,5 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { type ClusterNode, isManagerAway, type NodeRecords, weightOf } from "../../cluster/index.ts";
+import { type ClusterNode, isManagerAway, weightOf } from "../../cluster/index.ts";
 import { deafness, Health, listenersIn, wholeCheck } from "../../containers/index.ts";
 import {
   type Clock,
@@ -14,20 +14,12 @@ import {
 import { ttlSeconds } from "../../dns/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
+import type { FilledTask } from "../placeholders.ts";
 import { mostClosed, type TaskReport } from "../protocol.ts";
-import {
-  digestOf,
-  hasEnded,
-  mayReturn,
-  publishedPorts,
-  type TaskRecord,
-  taskKey,
-  taskTable,
-  virtualIdOf,
-  virtualTable,
-} from "../records.ts";
+import { digestOf, hasEnded, mayReturn, publishedPorts, virtualIdOf, virtualTable } from "../records.ts";
 import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
+import { ownTask } from "./own-tasks.ts";
 import { withSecrets } from "./task-secrets.ts";
 
 /** How a task is. */
@@ -44,7 +36,7 @@ export interface TaskContext {
   /** Held while an image is pulled, by its name. */
   readonly pulls: KeyedLock;
   /** Called with the process of a running task, also if an earlier daemon has started it. */
-  readonly onRun?: ((task: TaskRecord, pid: number) => void) | undefined;
+  readonly onRun?: ((task: FilledTask, pid: number) => void) | undefined;
   /** Default: the kernel's. */
   readonly listenersIn?: typeof listenersIn | undefined;
   /** Tells the managers, as soon as a manager answers. */
@@ -60,12 +52,6 @@ const checkStartEveryMs = 100;
 const readyWithinMs = 30_000;
 /** How often a task's listeners are looked at after its start, in ms: while one is missing, and otherwise. */
 const checkListenersEveryMs = { missing: 2000, present: 60_000 } as const;
-
-/** Returns the record of one of this host's tasks. */
-export function ownTask(records: NodeRecords, id: string): TaskRecord | undefined {
-  if (records.isClone) return undefined;
-  return records.get(taskTable, taskKey({ id, node: records.member?.node }));
-}
 
 /**
  * Takes a task from its start to the removal of its container. Each step first looks at what exists, so the caller can call this
@@ -106,7 +92,7 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
 }
 
 /** Starts a task unless it runs already, and lets it take connections once it is ready. Returns how the task has ended by itself. */
-async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal): Promise<Status> {
+async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<Status> {
   const { node, executor, starts, report } = context;
   if (task.state === "assigned" || task.state === "preparing") {
     report({ State: "preparing", Message: "" });
@@ -144,7 +130,7 @@ async function serve(context: TaskContext, task: TaskRecord, signal: AbortSignal
 }
 
 /** Gets a task's image. A slow registry holds up only the tasks with this image, and none that should end. */
-async function pullImage({ node, executor, pulls }: TaskContext, task: TaskRecord, signal: AbortSignal) {
+async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
   const { Image } = task.sandbox.Command;
   if (Image === undefined) return;
   const pull = async () => {
@@ -158,7 +144,7 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: TaskRecor
 /** Keeps a running container among its service's backends while it is healthy. Returns why it is not. */
 async function whileHealthy(
   context: TaskContext,
-  task: TaskRecord,
+  task: FilledTask,
   container: TaskContainer,
   signal: AbortSignal,
 ): Promise<string> {
@@ -189,7 +175,7 @@ async function whileHealthy(
  */
 async function untilListening(
   context: TaskContext,
-  task: TaskRecord,
+  task: FilledTask,
   container: TaskContainer,
   signal: AbortSignal,
 ): Promise<void> {
@@ -211,7 +197,7 @@ async function untilListening(
   }
 }
 
-function checkListeners(context: TaskContext, task: TaskRecord, container: TaskContainer) {
+function checkListeners(context: TaskContext, task: FilledTask, container: TaskContainer) {
   const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
   const ports = portsOf(context, task);
   const endpoints = container.endpoints();
@@ -228,7 +214,7 @@ function checkListeners(context: TaskContext, task: TaskRecord, container: TaskC
 }
 
 /** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */
-async function joinPeers(task: TaskRecord, container: TaskContainer): Promise<void> {
+async function joinPeers(task: FilledTask, container: TaskContainer): Promise<void> {
   for (const endpoint of container.endpoints()) {
     if (endpoint.record().join?.backend !== undefined) continue;
     const service = virtualIdOf(task.service, endpoint.networkId);
@@ -239,7 +225,7 @@ async function joinPeers(task: TaskRecord, container: TaskContainer): Promise<vo
 /** Makes a container a backend of its service, and follows the node's weight. Rejects when `signal` fires. */
 async function takeConnections(
   context: TaskContext,
-  task: TaskRecord,
+  task: FilledTask,
   container: TaskContainer,
   signal: AbortSignal,
 ): Promise<never> {
@@ -264,7 +250,7 @@ async function takeConnections(
 /** Reports that a task runs, and whether it listens on its published ports, until a condition holds. Rejects when `signal` fires. */
 async function reportRunning(
   context: TaskContext,
-  task: TaskRecord,
+  task: FilledTask,
   container: TaskContainer,
   isOver: () => boolean,
   signal: AbortSignal,
@@ -297,7 +283,7 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
   if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
 }
 
-function portsOf({ node }: TaskContext, task: TaskRecord) {
+function portsOf({ node }: TaskContext, task: FilledTask) {
   return publishedPorts(node.records.all(virtualTable).values(), task);
 }
 

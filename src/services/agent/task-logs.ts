@@ -1,13 +1,14 @@
 import { setMaxListeners } from "node:events";
 import type { Answerer, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
+import type { FilledTask } from "../placeholders.ts";
 import { type LogLine, type LogRequest, longestLine } from "../protocol.ts";
-import { type TaskRecord, taskTable } from "../records.ts";
 import { type Executors, executorFor } from "./executor.ts";
+import { ownTasks } from "./own-tasks.ts";
 
 /** The parts of a daemon that {@link taskLogs} uses. */
 export interface TaskLogsParts {
-  readonly records: Pick<NodeRecords, "all" | "changes">;
+  readonly records: NodeRecords;
   readonly executors: Executors;
   readonly clock: Clock;
 }
@@ -18,11 +19,11 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
     const sending = new Map<string, Promise<void>>();
-    const sendOutput = async (task: TaskRecord) => {
+    const sendOutput = async (task: FilledTask) => {
       for await (const line of linesOf(parts, request, task, signal)) await send(line);
     };
     const beginNewTasks = () => {
-      for (const task of records.all(taskTable).values()) {
+      for (const task of ownTasks(records)) {
         const isEarly = request.follow && (task.state === "assigned" || task.state === "preparing");
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
@@ -42,7 +43,7 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
 async function* linesOf(
   { executors, clock }: TaskLogsParts,
   request: LogRequest,
-  task: TaskRecord,
+  task: FilledTask,
   signal: AbortSignal,
 ): AsyncIterable<LogLine> {
   try {

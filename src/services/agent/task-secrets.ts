@@ -1,14 +1,14 @@
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
-import type { TaskRecord } from "../records.ts";
+import type { FilledTask } from "../placeholders.ts";
 import { fetchSecret } from "../routes.ts";
 
 /** Gets a task's secrets and configs from a manager. Returns the task with their files among its mounts. Throws the manager's errors. */
 export async function withSecrets(
-  task: TaskRecord,
+  task: FilledTask,
   managers: Pick<ClusterNode["managers"], "call">,
   files: Pick<SecretFiles, "write">,
-): Promise<TaskRecord> {
+): Promise<FilledTask> {
   const { id: Task, sandbox, secrets = [] } = task;
   const mounts = await files.write(Task, secrets, async (Secret) =>
     Buffer.from((await managers.call(fetchSecret, { Task, Secret })).Data, "base64"),

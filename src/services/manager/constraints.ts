@@ -21,6 +21,9 @@ const labelPrefix = "node.labels.";
 /** Docker's engines have labels in their configuration. weft's nodes have none, so only `!=` holds. */
 const engineLabelPrefix = "engine.labels.";
 
+/** A placement asks for the same constraints about each node. */
+const parsed = new WeakMap<readonly string[], readonly Constraint[]>();
+
 /** Reads a constraint. Throws INVALID_REQUEST. */
 export function parseConstraint(text: string): Constraint {
   const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
@@ -53,11 +56,11 @@ export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
 
 /** Whether a node fulfils constraints, and is not drained. */
 export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
+  if (!parsed.has(constraints)) parsed.set(constraints, constraints.map(parseConstraint));
+  const all = parsed.get(constraints) ?? [];
   return (
     node.availability !== "drain" &&
-    constraints
-      .map(parseConstraint)
-      .every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual)
+    all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual)
   );
 }
 

@@ -1,13 +1,10 @@
-import { type NodeRecord, nodeTable } from "../../cluster/index.ts";
-import type { Id } from "../../core/index.ts";
-import type { StoreReader } from "../../store/index.ts";
-import { hasEnded, type ServiceRecord, serviceTable, type TaskRecord } from "../records.ts";
+import { hasEnded, type TaskRecord } from "../records.ts";
 import { fulfils, mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
-import { type OrchestratorFacts, ServiceTasks, slotKey } from "./service-tasks.ts";
 import { endUnstopped, giveUpLost, moveWaiting, rejectUnstarted, settleOrphans } from "./silent-nodes.ts";
-import { TaskBoard } from "./task-board.ts";
-import { continueUpdate } from "./update.ts";
+import { ServiceSlot, type Slot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import { continueUpdate, stopPredecessors } from "./update.ts";
 
 /** How many ended tasks of a slot are kept. */
 const keptTasks = 4;
@@ -18,131 +15,115 @@ const longestDelay = 300_000;
 const unaskedDelay = 1000;
 
 /**
- * Adds, stops and places tasks, so that every service has the tasks that it should have. The decision needs only the records and
- * `facts`, so the manager can go on at any time after a crash.
+ * Adds, stops and places tasks, so that each slot on the board has the task that it should have. The decision needs only the records and
+ * the board's facts, so the manager can go on at any time after a crash. The Agenda chooses the slots.
  */
-export function orchestrate(reader: StoreReader, facts: OrchestratorFacts): TaskBoard {
-  const board = new TaskBoard(reader, facts.now);
-  const nodes = nodeTable.list(reader);
-  const services = serviceTable.list(reader);
-  const known = new Map(nodes.map((node) => [node.id, node]));
-  giveUpLost(board, known);
-  for (const service of services) {
-    const tasks = new ServiceTasks(board, service, facts);
-    settleOrphans(tasks, known);
-    moveWaiting(tasks, known, facts.leadsSince);
-    moveFromDrained(tasks, known);
-    replaceEnded(tasks);
-    fillSlots(tasks, nodes);
-    continueUpdate(tasks, facts.leadsSince);
-    stopReplaced(tasks);
+export function orchestrate(board: TaskBoard): void {
+  for (const slot of board.slots) giveUpLost(slot);
+  for (const slot of board.serviceSlots) {
+    settleOrphans(slot);
+    moveWaiting(slot);
+    moveFromDrained(slot);
+    replaceEnded(slot);
+    fillOrEmpty(slot);
   }
-  endRemoved(board, services);
-  endUnstopped(board);
-  place(board, nodes, services);
-  rejectUnstarted(board, known, facts.leadsSince);
-  forgetOld(board, nodes, services);
-  return board;
+  for (const service of board.completeServices) continueUpdate(board, service);
+  for (const slot of board.serviceSlots) {
+    if (!board.endedUpdates.has(slot.service.id)) stopPredecessors(slot);
+    stopReplaced(slot);
+  }
+  for (const slot of board.slots) {
+    endRemoved(slot);
+    endUnstopped(slot);
+  }
+  place(board);
+  for (const slot of board.serviceSlots) {
+    rejectUnstarted(slot);
+    forgetOld(slot);
+  }
 }
 
 /** Moves the tasks whose nodes should have none or no longer fit. The oldest of a slot serves while its successor is on its way. */
-function moveFromDrained(tasks: ServiceTasks, known: ReadonlyMap<Id, NodeRecord>): void {
+function moveFromDrained(slot: ServiceSlot): void {
+  const { cluster, service, wanted } = slot;
   const isMisplaced = (task: TaskRecord) => {
-    const node = task.node && known.get(task.node);
-    if (node === undefined || hasEnded(task) || mayRunOn(tasks.service, node)) return false;
-    return !fulfils(node, task.constraints ?? []); // new constraints come by an update
+    const node = cluster.node(task.node);
+    if (node === undefined || hasEnded(task) || mayRunOn(service, node)) return false;
+    return !fulfils(node, cluster.templateOf(task).constraints); // new constraints come by an update
   };
-  for (const slot of tasks.slots().values()) {
-    const [oldest, newest] = [slot.at(0), slot.at(-1)];
-    if (oldest === undefined || newest === undefined) continue;
-    const isUnplaced = newest.state === "pending" && newest.message !== "";
-    const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
-    for (const task of slot.filter(isMisplaced))
-      if (task.onlyNode !== undefined) tasks.stop(task);
-      else if (task === newest) tasks.replace(task, { startFirst: task === oldest });
-      else if (task !== oldest || isSuccessorStuck) tasks.stop(task);
+  const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
+  if (oldest === undefined || newest === undefined) return;
+  const isUnplaced = newest.state === "pending" && newest.refusedVersion === service.version;
+  const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
+  for (const task of wanted.filter(isMisplaced))
+    if (task.onlyNode !== undefined) slot.stop(task);
+    else if (task === newest) slot.replace(task, { startFirst: task === oldest });
+    else if (task !== oldest || isSuccessorStuck) slot.stop(task);
+}
+
+/** Replaces a task that has ended by itself, ever more slowly if it fails again and again. */
+function replaceEnded(slot: ServiceSlot): void {
+  const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
+  const task = slot.wanted.at(-1);
+  if (task === undefined || !hasEnded(task)) return;
+  if (task.state === "shutdown") {
+    slot.stop(task);
+    // Nobody has asked for this end. Without a pause, a node could keep all others busy with it.
+    slot.add(task, { notBefore: task.changed + unaskedDelay });
+    return;
   }
+  const hasFailed = task.state !== "complete";
+  if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
+  // A task that ran for long has not failed at its start, so the next attempt need not wait longer.
+  const ranLong = task.changed - Math.max(task.created, task.notBefore) > longestDelay;
+  const failures = hasFailed && !ranLong ? task.failures + 1 : 0;
+  if (MaxAttempts > 0 && failures > MaxAttempts) return;
+  const delay = Math.min(
+    Math.max(Delay * 1000, shortestDelay) * 2 ** Math.max(0, failures - 1),
+    Math.max(Delay * 1000, longestDelay),
+  );
+  slot.stop(task);
+  slot.add(task, { failures, notBefore: task.changed + delay });
 }
 
-/** Replaces tasks that have ended by themselves, ever more slowly if they fail again and again. */
-function replaceEnded(tasks: ServiceTasks): void {
-  const { Condition, Delay, MaxAttempts } = tasks.service.spec.Restart;
-  for (const slot of tasks.slots().values()) {
-    const task = slot.at(-1);
-    if (task === undefined || !hasEnded(task)) continue;
-    if (task.state === "shutdown") {
-      tasks.stop(task);
-      // Nobody has asked for this end. Without a pause, a node could keep all others busy with it.
-      tasks.add(task, { notBefore: task.changed + unaskedDelay });
-      continue;
-    }
-    const hasFailed = task.state !== "complete";
-    if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) continue;
-    // A task that ran for long has not failed at its start, so the next attempt need not wait longer.
-    const ranLong = task.changed - Math.max(task.created, task.notBefore) > longestDelay;
-    const failures = hasFailed && !ranLong ? task.failures + 1 : 0;
-    if (MaxAttempts > 0 && failures > MaxAttempts) continue;
-    const delay = Math.min(
-      Math.max(Delay * 1000, shortestDelay) * 2 ** Math.max(0, failures - 1),
-      Math.max(Delay * 1000, longestDelay),
-    );
-    tasks.stop(task);
-    tasks.add(task, { failures, notBefore: task.changed + delay });
-  }
+/** Adds a task to a slot that lacks one, and stops the tasks of a slot that is one too many. */
+function fillOrEmpty(slot: ServiceSlot): void {
+  const { wanted } = slot;
+  if (!needsTask(slot)) for (const task of wanted) slot.stop(task);
+  else if (wanted.length === 0) slot.add();
 }
 
-/** Adds the tasks that are missing, and stops those that are too many. */
-function fillSlots(tasks: ServiceTasks, nodes: readonly NodeRecord[]): void {
-  const { service, board } = tasks;
-  const { Mode, Replicas } = service.spec;
-  const slots = tasks.slots();
-  const hasTask = ({ id }: NodeRecord) => slots.get(id)?.some(({ node }) => node !== undefined) === true;
-  const needsTask = (node: NodeRecord) => {
-    const { state } = board.statusOf(node.id);
-    return hasTask(node)
-      ? state !== "down" && mayRunOn(service, node)
-      : state === "ready" && takesTasks(service, node);
-  };
-  const places =
-    Mode === "global"
-      ? nodes.filter(needsTask).map(({ id }) => ({ slot: 0, onlyNode: id }))
-      : Array.from({ length: Replicas }, (_, i) => ({ slot: i + 1 }));
-  for (const place of places) if (!slots.has(slotKey(place))) tasks.add(place);
-  const keys = new Set(places.map(slotKey));
-  for (const [key, slot] of slots) if (!keys.has(key)) for (const task of slot) tasks.stop(task);
+function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
+  if (typeof key === "number")
+    return service.spec.Mode !== "global" && key >= 1 && key <= service.spec.Replicas;
+  const [node, { state }] = [cluster.node(key), cluster.statusOf(key)];
+  if (node === undefined) return false;
+  const hasTask = wanted.some((task) => task.node !== undefined);
+  return hasTask
+    ? state !== "down" && mayRunOn(service, node)
+    : state === "ready" && takesTasks(service, node);
 }
 
-/** Stops the tasks whose successors run. */
-function stopReplaced(tasks: ServiceTasks): void {
-  for (const slot of tasks.slots().values()) {
-    const newest = slot.at(-1);
-    if (newest?.state === "running") for (const task of slot.slice(0, -1)) tasks.stop(task);
-  }
+/** Stops the tasks whose successor runs. */
+function stopReplaced(slot: Slot): void {
+  const { wanted } = slot;
+  if (wanted.at(-1)?.state === "running") for (const task of wanted.slice(0, -1)) slot.stop(task);
 }
 
-/** Stops the tasks of services that were removed. */
-function endRemoved(board: TaskBoard, services: readonly ServiceRecord[]): void {
-  const known = new Set(services.map(({ id }) => id));
-  for (const task of board.all)
-    if (!known.has(task.service)) {
-      if (hasEnded(task) || task.node === undefined) board.remove(task);
-      else board.change(task, { desiredState: "shutdown" });
-    }
+/** Stops the tasks of a service that was removed. */
+function endRemoved(slot: Slot): void {
+  if (slot instanceof ServiceSlot) return;
+  for (const task of slot.tasks)
+    if (hasEnded(task) || task.node === undefined) slot.remove(task);
+    else slot.stop(task);
 }
 
-/** Forgets ended tasks, except for the last tasks of each slot that still exists. */
-function forgetOld(board: TaskBoard, nodes: readonly NodeRecord[], services: readonly ServiceRecord[]): void {
-  const replicas = new Map(services.map(({ id, spec }) => [id, spec.Replicas]));
-  const hasSlot = ({ service, slot, onlyNode }: TaskRecord) =>
-    onlyNode === undefined ? slot <= (replicas.get(service) ?? 0) : nodes.some(({ id }) => id === onlyNode);
-  const kept = new Map<string, number>();
-  for (const task of board.all.toSorted((a, b) => b.created - a.created)) {
-    if (task.desiredState === "running") continue;
-    if (task.node === undefined && !hasEnded(task)) board.remove(task); // it never ran
-    if (!hasEnded(task)) continue;
-    const key = `${task.service} ${slotKey(task)}`;
-    const count = (kept.get(key) ?? 0) + 1;
-    kept.set(key, count);
-    if (count > keptTasks || !hasSlot(task)) board.remove(task);
-  }
+/** Forgets ended tasks, except for the last tasks of a slot that still exists. */
+function forgetOld(slot: ServiceSlot): void {
+  const { cluster, service, key } = slot;
+  const stopped = slot.tasks.filter(({ desiredState }) => desiredState === "shutdown");
+  for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
+  const ended = stopped.filter(hasEnded);
+  const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
+  for (const task of exists ? ended.slice(0, -keptTasks) : ended) slot.remove(task);
 }

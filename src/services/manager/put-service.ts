@@ -13,23 +13,19 @@ import { type Clock, compact, deepEqual, stackLabel, WeftError } from "../../cor
 import { overlayOption } from "../../drivers/index.ts";
 import { loginTable, type SecretParts } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import {
-  type ServiceRecord,
-  serviceTable,
-  taskKey,
-  taskTable,
-  taskTemplate,
-  virtualIdOf,
-  virtualTable,
-} from "../records.ts";
+import { checkTaskHostname } from "../placeholders.ts";
+import { type ServiceRecord, serviceTable, virtualIdOf, virtualTable } from "../records.ts";
 import { checkSpec } from "./check-spec.ts";
-import { checkTaskHostname } from "./placeholders.ts";
 import { withSecretVersions } from "./service-secrets.ts";
+import type { TaskIndex } from "./task-index.ts";
+import { taskSettings } from "./task-template.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** What a change of a service needs besides the records. */
 export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
+  /** It has to match the transaction. */
+  readonly index: TaskIndex;
   readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
 }
 
@@ -84,11 +80,8 @@ export function putService(
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : changed(previous, spec, now);
-  putVirtuals(transaction, service, usedNetworks(transaction, service));
+  putVirtuals(transaction, service, usedNetworks(overlayTable.list(transaction), parts.index, service));
   serviceTable.put(transaction, service.id, service);
-  // The change may be the remedy for a waiting task. Until the next placement, nobody shall read the former reason.
-  for (const task of taskTable.find(transaction, "service", service.id))
-    if (task.state === "pending") taskTable.put(transaction, taskKey(task), { ...task, message: "" });
   return service;
 }
 
@@ -152,9 +145,8 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
   };
   const keepsTasks =
     spec.ForceUpdate === service.spec.ForceUpdate &&
-    deepEqual(spec.Constraints, service.spec.Constraints) &&
     spec.MaxReplicasPerNode === service.spec.MaxReplicasPerNode &&
-    deepEqual(taskTemplate(spec), taskTemplate(service.spec));
+    deepEqual(taskSettings(spec), taskSettings(service.spec));
   if (!keepsTasks) return { ...next, previous, taskVersion: version, update };
   const triesAnotherWay = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
   return triesAnotherWay ? { ...next, previous, update } : { ...next, previous };

@@ -5,8 +5,8 @@ import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../co
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
 import { putSecret } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
+import { dockerStackLabel } from "../placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
-import { dockerStackLabel } from "./placeholders.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
@@ -66,7 +66,7 @@ export function putStack(
     changeOf("service", spec.Name, () => {
       const previous = deployed.find((service) => service.spec.Name === spec.Name);
       const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
-      shareLogin(transaction, service, stack.logins ?? []);
+      shareLogin(transaction, parts.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
       if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
       return "unchanged";

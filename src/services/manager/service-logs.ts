@@ -1,19 +1,19 @@
 import type { TaskOutput } from "../../api/index.ts";
 import type { ManagerParts, Questions } from "../../cluster/index.ts";
 import { type LogRequest, logsQuestion } from "../protocol.ts";
-import { taskKey, taskTable } from "../records.ts";
+import { type TaskRecord, taskKey, taskTable } from "../records.ts";
 
 /** How long a reader that does not follow waits for a silent node, in ms. */
 const waitForNodeMs = 10_000;
 
-/** Yields the output of a service's tasks as it arrives, until all nodes have sent theirs. With `follow`, until `signal` fires. */
+/** Yields the output of a service's `tasks` as it arrives, until all nodes have sent theirs. With `follow`, also of later ones, until `signal` fires. */
 export async function* serviceLogs(
   { store, clock }: Pick<ManagerParts, "store" | "clock">,
+  tasks: readonly TaskRecord[],
   questions: Pick<Questions, "ask" | "hostnameOf">,
   request: LogRequest,
   signal: AbortSignal,
 ): AsyncIterable<TaskOutput> {
-  const tasks = taskTable.find(store, "service", request.service);
   const known = new Map(tasks.map((task) => [taskKey(task), task]));
   const asking = request.follow
     ? ({ nodes: "all", silenceMs: Number.POSITIVE_INFINITY } as const)

@@ -16,10 +16,11 @@ import {
   hasEnded,
   type ServiceRecord,
   serviceTable,
-  type TaskRecord,
+  type TaskTemplate,
   taskKey,
   taskTable,
 } from "../records.ts";
+import { type TaskIndex, templateFor } from "./task-index.ts";
 
 /** Returns a configuration whose secrets and configs name a version and a file. Throws SECRET_NOT_FOUND and INVALID_REQUEST. */
 export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): ServiceSpec {
@@ -57,7 +58,12 @@ export function forgetUnusedVersions(transaction: Transaction): void {
 }
 
 /** Keeps the one of `logins` that a service's image needs. Logins of its former images stay, because it may roll back. */
-export function shareLogin(transaction: Transaction, service: ServiceRecord, logins: readonly Login[]): void {
+export function shareLogin(
+  transaction: Transaction,
+  index: TaskIndex,
+  service: ServiceRecord,
+  logins: readonly Login[],
+): void {
   const login = loginFor(service.spec.Sandbox, logins);
   const known = loginTable.get(transaction, service.id) ?? [];
   if (login === undefined || known.some((one) => deepEqual(one, login))) return;
@@ -66,8 +72,9 @@ export function shareLogin(transaction: Transaction, service: ServiceRecord, log
     login,
   ]);
   // The former tasks may have failed for want of this login. Their successors need not wait any longer.
-  for (const task of taskTable.find(transaction, "service", service.id))
-    if (task.state === "pending") taskTable.put(transaction, taskKey(task), { ...task, notBefore: 0 });
+  for (const task of index.tasksOf(service.id))
+    if (task.state === "pending" && task.notBefore > 0)
+      taskTable.put(transaction, taskKey(task), { ...task, notBefore: 0 });
 }
 
 /** Returns the login for the image of a service or a task. */
@@ -82,7 +89,8 @@ export function loginFor(
 
 /** Returns the data of a task's secret or config in base64, for the task's node. Throws TASK_NOT_FOUND and SECRET_NOT_FOUND. */
 export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id): string {
-  const isOfTask = startingTask(reader, node, task).secrets?.some((file) => file.secret === secret) === true;
+  const isOfTask =
+    templateToStart(reader, node, task).secrets?.some((file) => file.secret === secret) === true;
   const data = isOfTask ? dataTable.get(reader, secret) : undefined;
   if (data !== undefined) return data;
   throw new WeftError("SECRET_NOT_FOUND", "a secret or a config of the task has been removed");
@@ -90,13 +98,14 @@ export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id
 
 /** Returns the login for a task's image, for the task's node. Throws TASK_NOT_FOUND. */
 export function loginOfTask(reader: StoreReader, node: Id, task: Id): Login | undefined {
-  const { service, sandbox } = startingTask(reader, node, task);
+  const { service, sandbox } = templateToStart(reader, node, task);
   return loginFor(sandbox, loginTable.get(reader, service) ?? []);
 }
 
 /** A node that was drained, or whose task has ended, has no more right to the task's secrets. */
-function startingTask(reader: StoreReader, node: Id, id: Id): TaskRecord {
+function templateToStart(reader: StoreReader, node: Id, id: Id): TaskTemplate {
   const task = taskTable.get(reader, taskKey({ id, node }));
-  if (task !== undefined && task.desiredState === "running" && !hasEnded(task)) return task;
+  if (task !== undefined && task.desiredState === "running" && !hasEnded(task))
+    return templateFor(reader, task);
   throw new WeftError("TASK_NOT_FOUND", "this node has no such task to run");
 }

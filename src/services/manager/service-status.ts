@@ -1,20 +1,24 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { nodeTable, statusOf } from "../../cluster/index.ts";
+import type { NodeRecord } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import {
   awaitsCheck,
   closedPortTable,
+  digestOf,
   hasEnded,
   hasFailed,
   isStuck,
+  publishedPorts,
   type ServiceRecord,
+  type SlotKey,
   type TaskRecord,
-  taskTable,
   virtualTable,
 } from "../records.ts";
 import { mayRunOn, takesTasks } from "./constraints.ts";
-import { slotKey } from "./service-tasks.ts";
+import { isWanted } from "./slot.ts";
+import { byAge, type TaskIndex } from "./task-index.ts";
+import { isUpdating } from "./update.ts";
 
 /** A service with what its tasks and the nodes have reported. */
 export interface ServiceStatus extends ServiceRecord {
@@ -30,100 +34,121 @@ export interface ServiceStatus extends ServiceRecord {
   readonly closedPorts: readonly string[];
 }
 
-/** Says for each slot why its newest task does not run, unless this task is simply on its way. `tasks` has the oldest task first. */
-function problemsOf(tasks: readonly TaskRecord[], isUpdating: boolean): readonly string[] {
-  const ended = new Map(tasks.filter(hasEnded).map((task) => [slotKey(task), task]));
-  const newest = new Map(
-    tasks
-      .filter(({ desiredState, state }) => desiredState === "running" && state !== "orphaned")
-      .map((task) => [slotKey(task), task]),
+/** What the status of each service needs to know of the nodes. */
+interface NodesView {
+  readonly all: readonly NodeRecord[];
+  readonly notDown: readonly NodeRecord[];
+  readonly ready: ReadonlySet<Id>;
+  /** The ports of the routing mesh that nodes could not open. `virtual` is the id of a VirtualService. */
+  readonly closedPorts: readonly { readonly virtual: Id; readonly text: string }[];
+}
+
+/** Returns how services are. `index` has to match `reader`. */
+export function statusOfServices(
+  reader: StoreReader,
+  index: TaskIndex,
+  services: readonly ServiceRecord[],
+): readonly ServiceStatus[] {
+  const known = [...index.nodes.all.values()];
+  const all = known.map(({ node }) => node);
+  const notDown = known.filter(({ status }) => status.state !== "down").map(({ node }) => node);
+  const closedPorts = notDown.flatMap(({ id, hostname }) =>
+    (closedPortTable.get(reader, id) ?? []).map(({ Service, Message }) => ({
+      virtual: Service,
+      text: `a port is not fully open on node ${hostname}: ${Message}`,
+    })),
   );
-  const culpritOf = (task: TaskRecord) => {
-    if (task.state === "pending" && task.message !== "") return task;
-    if (isUpdating) return undefined; // the update decides what follows a failure
-    if (hasFailed(task) || isStuck(task)) return task;
-    return task.state === "pending" && task.notBefore > 0 ? ended.get(slotKey(task)) : undefined;
+  const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
+  return services.map((service) =>
+    statusOfService(service, virtualTable.list(reader, service.id), index, {
+      all,
+      notDown,
+      ready,
+      closedPorts,
+    }),
+  );
+}
+
+function statusOfService(
+  service: ServiceRecord,
+  virtuals: readonly VirtualService[],
+  index: TaskIndex,
+  nodes: NodesView,
+): ServiceStatus {
+  const { spec } = service;
+  const { running, served, culprits, isMoving } = surveyTasks(service, virtuals, index, nodes.ready);
+  const isAwaited = (node: NodeRecord) =>
+    (nodes.ready.has(node.id) && takesTasks(service, node)) || served.has(node.id);
+  const desired = spec.Mode === "global" ? nodes.notDown.filter(isAwaited).length : spec.Replicas;
+  const isAtRest = !isUpdating(service) && !isMoving;
+  const fitsNowhere = spec.Mode === "global" && !nodes.all.some((node) => mayRunOn(service, node));
+  const ports = nodes.closedPorts
+    .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
+    .map(({ text }) => text);
+  return {
+    ...service,
+    virtuals,
+    running: running.length,
+    desired,
+    isSettled: isAtRest && served.size === desired,
+    problems:
+      fitsNowhere && isAtRest
+        ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
+        : culprits.sort(byAge).map(({ name, message }) => `task ${name} does not run: ${message}`),
+    closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
   };
-  return [...newest.values()]
-    .flatMap((task) => culpritOf(task) ?? [])
-    .map(({ name, message }) => `task ${name} does not run: ${message}`);
+}
+
+/** Goes once through a service's tasks. The tasks of removed slots count as stopping, also before the manager has decided so. */
+function surveyTasks(
+  service: ServiceRecord,
+  virtuals: readonly VirtualService[],
+  index: TaskIndex,
+  ready: ReadonlySet<Id>,
+) {
+  const digests = new Map(
+    index
+      .templatesOf(service.id)
+      .map((template) => [template.id, digestOf(publishedPorts(virtuals, template))]),
+  );
+  const [running, culprits]: [TaskRecord[], TaskRecord[]] = [[], []];
+  /** The slots whose task runs, or has done its work. */
+  const served = new Set<SlotKey>();
+  let isMoving = false;
+  for (const [key, tasks] of index.slotsOf(service.id)) {
+    const exists = typeof key !== "number" || key <= service.spec.Replicas;
+    for (const task of tasks) {
+      const shouldRun = exists && task.desiredState === "running";
+      const runs = shouldRun && task.state === "running";
+      if (runs) running.push(task);
+      if (runs || (shouldRun && task.state === "complete")) served.add(key);
+      const isOnItsWay = !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.template) ?? ""));
+      // Nobody waits for a node that cannot stop its tasks now.
+      isMoving ||= isOnItsWay && (task.node === undefined || ready.has(task.node));
+    }
+    const culprit = exists ? culpritOf(tasks, service) : undefined;
+    if (culprit !== undefined) culprits.push(culprit);
+  }
+  return { running, served, culprits, isMoving };
+}
+
+/** Returns the task of a slot that tells why its newest task does not run, unless that task is simply on its way. */
+function culpritOf(slot: readonly TaskRecord[], service: ServiceRecord): TaskRecord | undefined {
+  const task = slot.findLast(isWanted);
+  if (task === undefined) return undefined;
+  if (task.state === "pending" && task.refusedVersion === service.version) return task;
+  if (isUpdating(service)) return undefined; // the update decides what follows a failure
+  if (hasFailed(task) || isStuck(task)) return task;
+  return task.state === "pending" && task.notBefore > 0 ? slot.findLast(hasEnded) : undefined;
 }
 
 /** Says why clients do not reach tasks that run. Tasks with the same reason share a line. */
 function deafTasks(service: string, running: readonly TaskRecord[]): readonly string[] {
-  return [...new Set(running.map(({ message }) => message))]
-    .filter((message) => message !== "")
-    .map((message) => {
-      const [first, ...more] = running.filter((task) => task.message === message);
-      const which = more.length === 0 ? `task ${first?.name}` : `${more.length + 1} tasks of ${service}`;
-      return `a published port does not reach ${which}: ${message}`;
-    });
-}
-
-/** Returns a service's tasks, the oldest first. The tasks of removed slots count as stopping, also before the manager has decided so. */
-function tasksOf(reader: StoreReader, { id, spec }: ServiceRecord): readonly TaskRecord[] {
-  return taskTable
-    .find(reader, "service", id)
-    .toSorted((a, b) => a.created - b.created)
-    .map((task) => (task.slot > spec.Replicas ? { ...task, desiredState: "shutdown" } : task));
-}
-
-/** Returns how services are. */
-export function statusOfServices(
-  reader: StoreReader,
-  services: readonly ServiceRecord[],
-): readonly ServiceStatus[] {
-  const states = new Map(nodeTable.list(reader).map(({ id }) => [id, statusOf(reader, id).state]));
-  const isReady = (node: Id | undefined) => node !== undefined && states.get(node) === "ready";
-  const nodes = nodeTable.list(reader).filter(({ id }) => states.get(id) !== "down");
-  const closed = nodes.flatMap(({ id, hostname }) => {
-    const ports = closedPortTable.get(reader, id) ?? [];
-    return ports.map(({ Service, Message }) => ({
-      virtual: Service,
-      text: `a port is not fully open on node ${hostname}: ${Message}`,
-    }));
-  });
-  return services.map((service) => {
-    const { id, spec, update } = service;
-    const virtuals = virtualTable.list(reader, id);
-    const tasks = tasksOf(reader, service);
-    const running = tasks.filter(
-      ({ state, desiredState }) => state === "running" && desiredState === "running",
-    );
-    const served = new Set(
-      [
-        ...running,
-        ...tasks.filter(({ state, desiredState }) => state === "complete" && desiredState === "running"),
-      ].map(slotKey),
-    );
-    const desired =
-      spec.Mode === "global"
-        ? nodes.filter((node) => (isReady(node.id) && takesTasks(service, node)) || served.has(node.id))
-            .length
-        : spec.Replicas;
-    const isUpdating = update?.state === "updating" || update?.state === "rolling-back";
-    // Nobody waits for a node that cannot stop its tasks now.
-    const isAwaited = (task: TaskRecord) => task.node === undefined || isReady(task.node);
-    const isMoving = tasks.some(
-      (task) =>
-        !hasEnded(task) && (!running.includes(task) || awaitsCheck(virtuals, task)) && isAwaited(task),
-    );
-    const ports = closed
-      .filter(({ virtual }) => virtuals.some((one) => one.id === virtual))
-      .map(({ text }) => text);
-    const fitsNowhere =
-      spec.Mode === "global" && !nodeTable.list(reader).some((node) => mayRunOn(service, node));
-    return {
-      ...service,
-      virtuals,
-      running: running.length,
-      desired,
-      isSettled: !isUpdating && !isMoving && served.size === desired,
-      problems:
-        fitsNowhere && !isMoving && !isUpdating
-          ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
-          : problemsOf(tasks, isUpdating),
-      closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
-    };
+  const reasons = new Map<string, { readonly name: string; readonly count: number }>();
+  for (const { name, message } of running.filter((task) => task.message !== "").sort(byAge))
+    reasons.set(message, { name, count: (reasons.get(message)?.count ?? 0) + 1 });
+  return Array.from(reasons, ([message, { name, count }]) => {
+    const which = count === 1 ? `task ${name}` : `${count} tasks of ${service}`;
+    return `a published port does not reach ${which}: ${message}`;
   });
 }

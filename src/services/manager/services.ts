@@ -18,6 +18,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../store/index.ts";
+import { type FilledTask, fillTask } from "../placeholders.ts";
 import type { TaskReport, TaskReports } from "../protocol.ts";
 import {
   closedPortTable,
@@ -30,13 +31,12 @@ import {
   taskKey,
   taskTable,
 } from "../records.ts";
-import { orchestrate } from "./orchestrate.ts";
+import { Orchestrator } from "./orchestrator.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
-import type { TaskBoard } from "./task-board.ts";
-import { leaveUnusedNetworks } from "./used-networks.ts";
+import { TaskIndex, templateFor } from "./task-index.ts";
 
 /** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
 const checkClockEveryMs = 5000;
@@ -44,7 +44,7 @@ const checkClockEveryMs = 5000;
 const successorsMs = 5000;
 const checkSuccessorsEveryMs = 200;
 
-/** The services of each manager. They know since when it leads, so all callers have to share one. */
+/** The services of each manager. They have its index of the tasks, so all callers have to share one. */
 const ofManagers = new WeakMap<ManagerParts, Services>();
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
@@ -52,13 +52,14 @@ export class Services {
   readonly #manager: ManagerParts;
   readonly #store: Store;
   readonly #parts: ServiceParts;
-  /** When this manager last became the leader, in ms since 1970. */
-  #leadsSince = 0;
+  /** That of the last time in which this manager has led. */
+  #orchestrator: Orchestrator | undefined;
 
-  constructor(manager: ManagerParts, parts: ServiceParts) {
+  /** Reads all tasks. Throws STORE. */
+  constructor(manager: ManagerParts, parts: Omit<ServiceParts, "index">) {
     this.#manager = manager;
     this.#store = manager.store;
-    this.#parts = parts;
+    this.#parts = { ...parts, index: new TaskIndex(manager.store) };
   }
 
   /** Returns the services of a manager. */
@@ -84,21 +85,30 @@ export class Services {
     return taskTable.list(this.#store);
   }
 
+  get index(): TaskIndex {
+    return this.#parts.index;
+  }
+
+  /** Returns a task with what it runs. */
+  filled(task: TaskRecord): FilledTask {
+    return fillTask(task, templateFor(this.#store, task), task.node && nodeTable.get(this.#store, task.node));
+  }
+
   /** Finds a service by its name, its id, or the beginning of its id. Throws SERVICE_NOT_FOUND and AMBIGUOUS_ID. */
   find(reference: string): ServiceRecord {
     return findIn(this.#store, reference);
   }
 
   /** Returns the status of each service, as listings show it. */
-  status(services: readonly ServiceRecord[]): readonly ServiceStatus[] {
-    return statusOfServices(this.#store, services);
+  status(services = this.all()): readonly ServiceStatus[] {
+    return statusOfServices(this.#store, this.index, services);
   }
 
   /** Creates a service. Its tasks start soon after, and may pull with one of `logins`. Throws the errors of {@link putService}. */
   create(spec: ServiceSpec, logins: readonly Login[] = []): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       const service = putService(transaction, this.#partsFor([spec]), spec);
-      shareLogin(transaction, service, logins);
+      shareLogin(transaction, this.index, service, logins);
       return service;
     });
   }
@@ -120,7 +130,12 @@ export class Services {
           "SERVICE_CHANGED",
           `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
         );
-      shareLogin(transaction, putService(transaction, this.#partsFor([spec]), spec, service), logins);
+      shareLogin(
+        transaction,
+        this.index,
+        putService(transaction, this.#partsFor([spec]), spec, service),
+        logins,
+      );
     });
   }
 
@@ -150,31 +165,21 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
         closedPortTable.put(transaction, node, ClosedPorts);
-      const withEndedTasks: Id[] = [];
       for (const report of Tasks) {
         const task = taskTable.get(transaction, taskKey({ id: report.Task, node }));
         const changed = task && afterReport(task, report, this.#parts.clock.now());
         if (changed !== undefined) taskTable.put(transaction, taskKey(changed), changed);
-        if (changed !== undefined && hasEnded(changed)) withEndedTasks.push(changed.service);
       }
-      leaveUnusedNetworks(transaction, withEndedTasks);
     });
   }
 
-  /** Returns the job of a new leader that makes the tasks match the services and the nodes. */
-  orchestratorJob(): LeaderJob {
-    const { clock } = this.#parts;
-    this.#leadsSince = clock.now();
-    let last = { revision: -1, due: 0 };
-    const run: LeaderJob["run"] = async (job) => {
-      const { revision } = this.#store;
-      if (revision !== last.revision || last.due <= clock.now()) {
-        const board = this.#decide(this.#store);
-        if (board.hasChanges) await this.decide();
-        last = { revision, due: board.due };
-      }
-      job.runAgainIn(last.due - clock.now());
-    };
+  /** Returns the job of a new leader that makes the tasks match the services and the nodes. `signal` fires when it no longer leads. */
+  orchestratorJob(signal: AbortSignal): LeaderJob {
+    const orchestrator = new Orchestrator(this.#store, this.#parts);
+    this.#orchestrator = orchestrator;
+    signal.addEventListener("abort", () => orchestrator.close());
+    const run: LeaderJob["run"] = async (job) =>
+      job.runAgainIn((await orchestrator.decideAll()) - this.#parts.clock.now());
     return {
       name: "tasks",
       pauseMs: checkClockEveryMs,
@@ -185,17 +190,12 @@ export class Services {
 
   /** Moves the tasks of a leader that has said goodbye. Their successors may need addresses from this manager. */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
-    await this.decide();
+    await this.#orchestrator?.decideAll();
     const isPreparing = ({ state, desiredState }: TaskRecord) =>
       desiredState === "running" && (state === "assigned" || state === "preparing");
     const times = { withinMs: successorsMs, everyMs: checkSuccessorsEveryMs };
     if (reason === "shutdown")
       await waitUntil(this.#parts.clock, times, () => !this.tasks().some(isPreparing));
-  }
-
-  /** Makes the tasks match the services and the nodes once. Throws the store's errors. */
-  decide(): Promise<void> {
-    return this.#store.transact((transaction) => this.#decide(transaction).write(transaction, this.#parts));
   }
 
   /** Returns parts whose new networks do not hide the machines that these services name. The nodes tell of them only when tasks run. */
@@ -211,20 +211,15 @@ export class Services {
   /** Runs a transaction that changes services. It may give them VIPs, and may leave versions of secrets without a use. */
   #change<T>(work: (transaction: Transaction) => T): Promise<T> {
     return withFreeAddresses(this.#manager, () =>
-      this.#store.transact((transaction) => {
-        const result = work(transaction);
-        forgetUnusedVersions(transaction);
-        return result;
-      }),
+      this.#store.transact(
+        (transaction) => {
+          const result = work(transaction);
+          forgetUnusedVersions(transaction);
+          return result;
+        },
+        { afterWatchers: true },
+      ),
     );
-  }
-
-  #decide(reader: StoreReader): TaskBoard {
-    return orchestrate(reader, {
-      now: this.#parts.clock.now(),
-      newId: this.#parts.newId,
-      leadsSince: this.#leadsSince,
-    });
   }
 }
 

@@ -1,11 +1,9 @@
 // The steps of orchestrate() for the tasks of nodes that are not ready.
 import type { NodeRecord } from "../../cluster/index.ts";
 import { wholeCheck } from "../../containers/index.ts";
-import type { Id } from "../../core/index.ts";
-import { hasEnded, type TaskRecord } from "../records.ts";
+import { hasEnded, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
 import { mayRunOn } from "./constraints.ts";
-import { type ServiceTasks, slotKey } from "./service-tasks.ts";
-import type { TaskBoard } from "./task-board.ts";
+import type { ServiceSlot, Slot } from "./slot.ts";
 
 /** How long a ready node may take to say that it has got a task, in ms. */
 const assignedMs = 30_000;
@@ -17,13 +15,13 @@ const imageCheckMs = 86_400_000;
 const stoppingMs = 30_000;
 
 /** Marks the tasks of nodes that are down or removed. The next steps replace them. A task that was running may still return. */
-export function giveUpLost(board: TaskBoard, nodes: ReadonlyMap<Id, NodeRecord>): void {
-  for (const task of board.all) {
+export function giveUpLost(slot: Slot): void {
+  for (const task of slot.tasks) {
     if (task.node === undefined || hasEnded(task)) continue;
-    const node = nodes.get(task.node);
-    const { state, reason, isDoubtful } = board.statusOf(task.node);
+    const node = slot.cluster.node(task.node);
+    const { state, reason, isDoubtful } = slot.cluster.statusOf(task.node);
     if (node !== undefined && state !== "down") continue;
-    board.change(task, {
+    slot.change(task, {
       state: "orphaned",
       message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
       desiredState: task.state === "running" ? task.desiredState : "shutdown",
@@ -33,77 +31,67 @@ export function giveUpLost(board: TaskBoard, nodes: ReadonlyMap<Id, NodeRecord>)
 }
 
 /** Gives an orphaned task its slot back if its node returns with it before a successor runs. Gives the task up otherwise. */
-export function settleOrphans(tasks: ServiceTasks, nodes: ReadonlyMap<Id, NodeRecord>): void {
-  const { board, service } = tasks;
-  for (const orphan of tasks.orphans()) {
-    const node = orphan.node && nodes.get(orphan.node);
-    const successors = tasks.slots().get(slotKey(orphan)) ?? [];
+export function settleOrphans(slot: ServiceSlot): void {
+  const { cluster, service } = slot;
+  for (const orphan of slot.tasks.filter(mayReturn)) {
+    const node = cluster.node(orphan.node);
+    const successors = slot.wanted;
     const isOutdated = orphan.version !== service.taskVersion && service.update?.state !== "paused";
     const isReplaced = orphan.isDoubtful !== true && successors.some(({ state }) => state === "running");
     const hasPlace = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
-    if (!hasPlace || isOutdated || isReplaced) tasks.stop(orphan);
-    else if (orphan.stillRuns && board.statusOf(node.id).state !== "down") {
-      board.change(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
-      for (const successor of successors) tasks.stop(successor);
+    if (!hasPlace || isOutdated || isReplaced) slot.stop(orphan);
+    else if (orphan.stillRuns && cluster.statusOf(node.id).state !== "down") {
+      slot.change(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
+      for (const successor of successors) slot.stop(successor);
     }
   }
 }
 
 /** Gives a task to another node if its node does not start it. A task of mode `global` has no other node. */
-export function moveWaiting(
-  tasks: ServiceTasks,
-  nodes: ReadonlyMap<Id, NodeRecord>,
-  leadsSince: number,
-): void {
-  const { board } = tasks;
-  for (const slot of tasks.slots().values()) {
-    const task = slot.at(-1);
-    const node = task?.node && nodes.get(task.node);
-    if (task === undefined || node === undefined || task.onlyNode !== undefined) continue;
-    const why = whyStuck(board, task, node, leadsSince);
-    if (why === undefined) continue;
-    board.change(task, { desiredState: "shutdown", message: `node ${node.hostname} ${why}` });
-    tasks.add(task, { failures: task.failures, after: task.id });
-  }
+export function moveWaiting(slot: ServiceSlot): void {
+  const task = slot.wanted.at(-1);
+  const node = slot.cluster.node(task?.node);
+  if (task === undefined || node === undefined || task.onlyNode !== undefined) return;
+  const why = whyStuck(slot, task, node);
+  if (why === undefined) return;
+  slot.change(task, { desiredState: "shutdown", message: `node ${node.hostname} ${why}` });
+  slot.add(task, { failures: task.failures, after: task.id });
 }
 
-function whyStuck(
-  board: TaskBoard,
-  task: TaskRecord,
-  node: NodeRecord,
-  leadsSince: number,
-): string | undefined {
+function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | undefined {
+  const { cluster } = slot;
   if (task.state !== "assigned" && task.state !== "preparing") return undefined;
-  const { state, reason } = board.statusOf(node.id);
+  const { state, reason } = cluster.statusOf(node.id);
   if (state !== "ready") return `is ${state}: ${reason}`;
   if (task.state !== "assigned") return undefined;
-  const due = Math.max(task.changed, leadsSince) + assignedMs;
-  board.lookAgainAt(due);
-  return board.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
+  const due = Math.max(task.changed, cluster.facts.leadsSince) + assignedMs;
+  slot.lookAgainAt(due);
+  return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
 }
 
 /** Ends the tasks that never come to run. Otherwise a worker, or a download that hangs, would hold an update up without a word. */
-export function rejectUnstarted(
-  board: TaskBoard,
-  nodes: ReadonlyMap<Id, NodeRecord>,
-  leadsSince: number,
-): void {
-  for (const task of board.all) {
-    const node = task.node && nodes.get(task.node);
-    if (node === undefined || task.desiredState !== "running" || task.state === "running" || hasEnded(task))
-      continue;
-    const startAsked = board.statusOf(node.id).state === "ready" ? (task.startAsked ?? board.now) : undefined;
-    const startWithinMs = startingMs + healthCheckMs(task);
-    const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, leadsSince) + startWithinMs;
-    board.lookAgainAt(due);
-    const message = `node ${node.hostname} has not started it within ${Math.round(startWithinMs / 60_000)} minutes`;
-    if (board.now >= due) board.change(task, { state: "rejected", message });
-    else if (startAsked !== task.startAsked) board.change(task, { startAsked });
+export function rejectUnstarted(slot: Slot): void {
+  const { cluster } = slot;
+  for (const task of slot.tasks) {
+    if (task.desiredState !== "running" || task.state === "running" || hasEnded(task)) continue;
+    const node = cluster.node(task.node);
+    if (node === undefined) continue;
+    const startAsked = cluster.isReady(node.id) ? (task.startAsked ?? cluster.now) : undefined;
+    const startWithinMs = startingMs + healthCheckMs(task, cluster.templateOf(task));
+    const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + startWithinMs;
+    slot.lookAgainAt(due);
+    const minutes = Math.round(startWithinMs / 60_000);
+    if (cluster.now >= due)
+      slot.change(task, {
+        state: "rejected",
+        message: `node ${node.hostname} has not started it within ${minutes} minutes`,
+      });
+    else if (startAsked !== task.startAsked) slot.change(task, { startAsked });
   }
 }
 
 /** Returns how long a task's health check may keep it from running, in ms. */
-function healthCheckMs({ health, sandbox, state }: TaskRecord): number {
+function healthCheckMs({ state }: TaskRecord, { health, sandbox }: TaskTemplate): number {
   const check = wholeCheck(health);
   if (sandbox.Command.Image === undefined || health?.Args?.length === 0)
     return check === undefined
@@ -113,15 +101,18 @@ function healthCheckMs({ health, sandbox, state }: TaskRecord): number {
 }
 
 /** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */
-export function endUnstopped(board: TaskBoard): void {
-  for (const task of board.all) {
+export function endUnstopped(slot: Slot): void {
+  const { cluster } = slot;
+  for (const task of slot.tasks) {
     if (task.node === undefined || task.desiredState === "running" || hasEnded(task)) continue;
-    const stopAsked = board.statusOf(task.node).state === "ready" ? (task.stopAsked ?? board.now) : undefined;
-    const due = (stopAsked ?? Number.POSITIVE_INFINITY) + task.sandbox.StopTimeout * 1000 + stoppingMs;
-    board.lookAgainAt(due);
-    if (board.now >= due)
-      board.change(task, { state: "orphaned", message: "its node has not stopped it in time" });
-    else if (stopAsked !== task.stopAsked) board.change(task, { stopAsked });
+    const stopAsked = cluster.isReady(task.node) ? (task.stopAsked ?? cluster.now) : undefined;
+    const { StopTimeout } = cluster.templateOf(task).sandbox;
+    const due = (stopAsked ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stoppingMs;
+    slot.lookAgainAt(due);
+    if (task.state === "assigned") slot.lookAgainAt(task.changed + assignedMs); // see isIgnored()
+    if (cluster.now >= due)
+      slot.change(task, { state: "orphaned", message: "its node has not stopped it in time" });
+    else if (stopAsked !== task.stopAsked) slot.change(task, { stopAsked });
   }
 }
 

@@ -1,15 +1,9 @@
 import { freeAll, type OverlayRecord, overlayTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
-import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { Transaction } from "../../store/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
-import {
-  hasEnded,
-  mayReturn,
-  type ServiceRecord,
-  serviceTable,
-  taskTable,
-  virtualTable,
-} from "../records.ts";
+import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
+import type { TaskIndex } from "./task-index.ts";
 
 /** A network on which a service has its names and VIPs. */
 export interface UsedNetwork {
@@ -18,31 +12,36 @@ export interface UsedNetwork {
   readonly hasMesh: boolean;
 }
 
-/** Returns the networks of a service's configuration and of its tasks. They differ until an update has replaced all tasks. */
-export function usedNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly UsedNetwork[] {
-  const overlays = overlayTable.list(reader);
-  const tasks = taskTable.find(reader, "service", id).filter((task) => !hasEnded(task) || mayReturn(task));
-  const sandboxes = [spec.Sandbox, ...tasks.map(({ sandbox }) => sandbox)];
+/** Returns those of `overlays` that a service's configuration or its tasks have. They differ until an update has replaced all tasks. */
+export function usedNetworks(
+  overlays: readonly OverlayRecord[],
+  index: TaskIndex,
+  { id, spec }: ServiceRecord,
+): readonly UsedNetwork[] {
+  const sandboxes = [
+    spec.Sandbox,
+    ...index.templatesOf(id, { onlyLive: true }).map(({ sandbox }) => sandbox),
+  ];
   const names = new Set(sandboxes.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));
   const used = overlays.filter(({ name }) => names.has(name));
   const gateways = new Set(sandboxes.map((sandbox) => gatewayNetworkOf(sandbox, used)));
   return used.map((overlay) => ({ overlay, hasMesh: gateways.has(overlay) }));
 }
 
-/** Takes from services what only their ended tasks have needed. Call it in each transaction that may end tasks of them. */
-export function leaveUnusedNetworks(transaction: Transaction, services: readonly Id[]): void {
-  for (const id of new Set(services)) {
-    const service = serviceTable.get(transaction, id);
-    if (service === undefined) continue;
-    const networks = usedNetworks(transaction, service);
-    for (const virtual of virtualTable.list(transaction, id)) {
-      const key = `${id}/${virtual.network}`;
-      const used = networks.find(({ overlay }) => overlay.id === virtual.network);
-      if (used === undefined) {
-        virtualTable.delete(transaction, key);
-        freeAll(transaction, virtual.network, id);
-      } else if (!used.hasMesh && virtual.ports.length > 0)
-        virtualTable.put(transaction, key, { ...virtual, ports: [] });
-    }
+/** Takes from a service what only its ended tasks have needed. */
+export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, id: Id): void {
+  const service = serviceTable.get(transaction, id);
+  if (service === undefined) return;
+  const virtuals = virtualTable.list(transaction, id);
+  const overlays = virtuals.flatMap(({ network }) => overlayTable.get(transaction, network) ?? []);
+  const networks = usedNetworks(overlays, index, service);
+  for (const virtual of virtuals) {
+    const key = `${id}/${virtual.network}`;
+    const used = networks.find(({ overlay }) => overlay.id === virtual.network);
+    if (used === undefined) {
+      virtualTable.delete(transaction, key);
+      freeAll(transaction, virtual.network, id);
+    } else if (!used.hasMesh && virtual.ports.length > 0)
+      virtualTable.put(transaction, key, { ...virtual, ports: [] });
   }
 }

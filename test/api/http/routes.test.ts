@@ -42,6 +42,7 @@ import {
   SandboxSummary,
   Secret,
   Service,
+  ServiceProgress,
   StackChange,
   Task,
   TaskOutput,
@@ -413,6 +414,12 @@ const cases: readonly Case[] = [
     answer: Task.array(),
   },
   { operation: "tasks", ask: (client) => client.tasks("web"), call: ["tasks", "web"], answer: Task.array() },
+  {
+    operation: "serviceProgress",
+    ask: (client) => everythingOf(client.serviceProgress({ Services: ["web"] })),
+    call: ["serviceProgress", ["web"]],
+    answer: ServiceProgress.array(),
+  },
   {
     operation: "serviceLogs",
     ask: (client) => everythingOf(client.serviceLogs("web", { tail: 3, since: "1m", follow: true })),

@@ -25,7 +25,9 @@ import { TestClock } from "../../cnm/deterministic.ts";
 import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
 
 function asking(socket: Socket): Socket {
-  socket.write("GET /v1/records HTTP/1.1\r\n\r\n");
+  socket.write(
+    'POST /v1/records HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{"Known":""}',
+  );
   return socket.resume();
 }
 
@@ -71,7 +73,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
 
 test("a stranger gets at most one answer on a connection, whatever it asks", () =>
   withManager(async ({ address }) => {
-    const heads = ["GET /x", "GET /v1/join", "HEAD /v1/records", "GET /v1/records", "POST /v1/join"].map(
+    const heads = ["GET /x", "GET /v1/join", "HEAD /v1/records", "POST /v1/records", "POST /v1/join"].map(
       (start) => `${start} HTTP/1.1\r\n\r\n`,
     );
     for (const head of [...heads, "GET /x HTTP/1.1\r\nExpect: more\r\n\r\n"])

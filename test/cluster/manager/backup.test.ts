@@ -1,9 +1,12 @@
 // A cluster in memory is restored from a backup.
 
 import assert from "node:assert/strict";
+import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { backupOf } from "../../../src/cluster/index.ts";
+import { readBackup } from "../../../src/cluster/manager/backup.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { writeInPieces } from "../../../src/store/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 
 /** Returns a cluster whose only manager is lost, its backup, and its two workers. */
@@ -11,7 +14,7 @@ async function withoutManager(seed: number, lostMs: number) {
   const cluster = new MemoryCluster(seed);
   const [lost, heir, worker] = [await cluster.add(), await cluster.add(), await cluster.add()];
   await cluster.time.run(2000);
-  const backup = backupOf(lost.node.manager.store);
+  const backup = await buffer(backupOf(lost.node.manager.store));
   await lost.kill();
   await cluster.time.run(lostMs);
   return { cluster, backup, lost, heir, worker };
@@ -87,7 +90,7 @@ test("a node that was down in the backup stays down, and one that is not heard k
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
   await off.stop("shutdown");
   cluster.block(blocked);
-  await cluster.during(manager.node.restore(backupOf(manager.node.manager.store), {}));
+  await cluster.during(manager.node.restore(await buffer(backupOf(manager.node.manager.store)), {}));
   assert.deepEqual(manager.node.manager.statusOf(offId), { state: "down", reason: "its host has shut down" });
   await cluster.time.run(20_000);
   assert.match(manager.node.manager.statusOf(blockedId).reason, /restored the cluster/);
@@ -104,3 +107,59 @@ test("a restore is refused, and changes nothing, if the file is damaged or the h
   await assert.rejects(cluster.during(late.node.restore(backup, {})), /not a node in the backup/);
   assert.throws(() => heir.node.manager, { code: "NOT_A_MANAGER" });
 });
+
+/** Returns a cluster with one manager and one worker, whose records fill several pieces. */
+async function withManyRecords() {
+  const cluster = new MemoryCluster(1);
+  const [manager, worker] = [await cluster.add(), await cluster.add()];
+  const records = Array.from({ length: 2500 }, (_, i) => ({ key: `filling/${i}`, value: i }));
+  await cluster.during(writeInPieces(manager.node.manager.store, records));
+  return { cluster, manager, worker };
+}
+
+test("a backup has the records of its beginning, and one that ends after a piece is refused", async () => {
+  const { store } = (await withManyRecords()).manager.node.manager;
+  const all = [...store.range("")];
+  const pieces: Uint8Array[] = [];
+  for await (const piece of backupOf(store))
+    await writeInPieces(store, [{ key: "filling/999", value: -pieces.push(piece) }]);
+  assert.equal(pieces.length, 4);
+  assert.deepEqual([...(await readBackup(Buffer.concat(pieces))).range("")], all);
+  await assert.rejects(readBackup(Buffer.concat(pieces.slice(0, 3))), /the file is damaged/);
+});
+
+for (const who of ["manager", "worker"] as const)
+  test(`a ${who} that is killed after any commit of a restore has either its old records or the backup's, and no rest of the others`, async () => {
+    const outcomes = new Set<string>();
+    for (let commits = 1; commits <= 6; commits++) {
+      const scene = await withManyRecords();
+      const { cluster, manager, [who]: host } = scene;
+      const backup = await buffer(backupOf(manager.node.manager.store));
+      await cluster.during(writeInPieces(manager.node.manager.store, [{ key: "filling/later", value: 1 }]));
+      if (host !== manager) await manager.kill();
+      const killed = new Promise((resolve) => {
+        let left = commits;
+        const stop = host.store.watch("", () => {
+          if (--left > 0) return;
+          stop();
+          resolve(host.kill());
+        });
+      });
+      host.node.restore(backup, {}).catch(() => {}); // its daemon dies
+      await cluster.during(killed);
+      await cluster.during(host.start());
+      await cluster.time.run(15_000);
+
+      const isRestored = host.node.records.fabric?.restored !== undefined;
+      outcomes.add(isRestored ? "restored" : "as before");
+      const expected = isRestored ? 2500 : host === manager ? 2501 : 0;
+      assert.equal(
+        [...host.store.range("manager")].filter(({ key }) => key.includes("/filling/")).length,
+        expected,
+        `${commits} commits`,
+      );
+      assert.equal(host.node.isManager, expected > 0);
+      if (expected > 0) assert.deepEqual([host.failingJobs(), stateOf(host, host)], [[], "ready"]);
+    }
+    assert.equal(outcomes.size, 2);
+  });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { replaceEntries } from "../../../src/store/index.ts";
+import { replaceEntries } from "../../store/replace-entries.ts";
 import { MemoryHost } from "../node/memory-cluster.ts";
 import { ServiceScene } from "../node/service-scene.ts";
 

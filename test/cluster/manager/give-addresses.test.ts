@@ -54,7 +54,9 @@ test("a worker gets half of a subnet however it asks, and one more address for e
   await Services.of(manager).create(
     ServiceSpec.parse({ Name: "web", Replicas: 4, Sandbox, EndpointMode: "dnsrr" }),
   );
-  await Services.of(manager).decide();
+  await Services.of(manager)
+    .orchestratorJob(new AbortController().signal)
+    .run({ runAgainIn: () => {} });
   assert.equal(await ask(worker, { Kept: whole }), 130);
   assert.equal(await ask(boss, { Kept: whole }), 124, "a manager may have the rest");
   await assert.rejects(

@@ -50,7 +50,8 @@ test("nodes join by a token, follow the records, and get addresses that no other
     assert.equal(new Set(given.flatMap(({ Addresses }) => Addresses)).size, 4);
 
     const assigned = new Set<string>();
-    while (assigned.size < 2) for (const key of Object.keys((await next()).Records)) assigned.add(key);
+    while (assigned.size < 3) for (const key of Object.keys((await next()).Records)) assigned.add(key);
+    assert.ok(assigned.delete(`subscriptions/${one.node}/${id}`));
     assert.ok([...assigned].every((key) => key.startsWith(`assigned/${id}/`)));
 
     await two.client.call(managerRoutes.update, facts(2)); // nothing new, so nobody is told

@@ -57,7 +57,9 @@ test("a manager closes the connection of a node that has vanished without a word
         sys.connect(fd, socketAddress(parseAddress(address.host), address.port), "the manager");
         const tls = clientTls({ certificate, key, ca: manager.authority.ca }, isRemoved);
         const node = connect({ ...tls, socket: new Socket({ fd }) });
-        node.write("GET /v1/records HTTP/1.1\r\n\r\n");
+        node.write(
+          'POST /v1/records HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{"Known":""}',
+        );
         await once(node, "data");
         host.exec("ip", "link", "set", "lo", "down"); // now nothing arrives, in either direction
         await closed;

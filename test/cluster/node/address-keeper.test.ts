@@ -1,7 +1,7 @@
 // The rule: no address has two holders, whichever store was replaced by an older one. Where that cannot be prevented, weft names both.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replaceEntries } from "../../../src/store/index.ts";
+import { replaceEntries } from "../../store/replace-entries.ts";
 import type { MemoryHost } from "./memory-cluster.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 

@@ -402,9 +402,7 @@ test("a node gets back the addresses that a thief has released", async () => {
   assert.ok(overlay !== undefined && subnet !== undefined);
   const robbed = scene.idOf(3);
   const held = () => assignedTo(manager.store, overlay.id, robbed, subnet.subnet).addresses.length;
-  await cluster.during(
-    scene.host(1).managerStore.transact((transaction) => freeAll(transaction, overlay.id, robbed)),
-  );
+  await cluster.during(manager.store.transact((transaction) => freeAll(transaction, overlay.id, robbed)));
   assert.equal(held(), 0);
   await scene.pass(10);
   assert.ok(held() > 0);

@@ -29,7 +29,7 @@ export interface Call extends Caller {
 /** Returns a node's connection to a manager in memory. */
 export function memoryConnection(call: Call): ManagerConnection {
   return {
-    records: (signal) => records(call, signal),
+    records: (signal, Known = "") => records(call, signal, Known),
     call: (route, body, reference = "") =>
       request(
         call,
@@ -99,7 +99,7 @@ async function send<T>(call: Call, sent: Request): Promise<T> {
   }
 }
 
-async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordChanges> {
+async function* records(call: Call, signal: AbortSignal, Known: string): AsyncIterable<RecordChanges> {
   const ended = new AbortController();
   const end = () => ended.abort();
   const line = await MemoryLine.open(call, call.address, end);
@@ -110,8 +110,9 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
   try {
     signal.throwIfAborted();
     const opened = answer<AsyncIterable<RecordChanges>>(shakeHands(call, line.server), {
-      method: "GET",
+      method: "POST",
       path: recordsPath,
+      body: { Known },
       token: call.daemon ?? "",
       signal: ended.signal,
     });
@@ -120,7 +121,7 @@ async function* records(call: Call, signal: AbortSignal): AsyncIterable<RecordCh
       const next = await Promise.race([line.carry(stream.next()), aborted]);
       signal.throwIfAborted();
       if (next.done === true) return;
-      yield shown(call, line, { method: "GET", path: recordsPath }, next.value);
+      yield shown(call, line, { method: "POST", path: recordsPath }, next.value);
     }
   } finally {
     signal.removeEventListener("abort", end);

@@ -1,6 +1,6 @@
 import { Events, type Id } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
-import type { TaskRecord } from "../../../src/services/records.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
 
 /** The container of a task on a host in memory. */
 export interface MemoryContainer {
@@ -56,7 +56,7 @@ export class MemoryContainers {
     return this.#containers.get(task);
   }
 
-  start({ id, service, slot, created, name, sandbox }: TaskRecord): void {
+  start({ id, service, slot, created, name, sandbox }: FilledTask): void {
     this.#record("start", { task: id, service, slot, created, name, env: sandbox.Command.Env });
   }
 

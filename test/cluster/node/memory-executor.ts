@@ -2,7 +2,7 @@ import type { Controller, Sandbox } from "../../../src/cnm/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
 import { sandboxRequest } from "../../../src/services/agent/runtime-executor.ts";
-import type { TaskRecord } from "../../../src/services/records.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
 
@@ -61,7 +61,7 @@ export class MemoryExecutor implements Executor {
 
   async pull(): Promise<void> {}
 
-  async start(task: TaskRecord): Promise<void> {
+  async start(task: FilledTask): Promise<void> {
     const { containers, controller, life } = this.#init;
     const { Networks, Ports } = sandboxRequest(task);
     const endpoints = Networks.map((endpoint) => ({

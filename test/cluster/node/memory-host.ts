@@ -1,6 +1,7 @@
 import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import type { NodeNetwork } from "../../../src/cluster/node/node-network.ts";
+import { ownStores } from "../../../src/cluster/node/own-stores.ts";
 import { nativeDriverNames } from "../../../src/cnm/controller-options.ts";
 import { Controller } from "../../../src/cnm/index.ts";
 import {
@@ -110,7 +111,7 @@ export class MemoryHost {
 
   /** The records of a cluster's only manager. Several managers have them in etcd. */
   get managerStore(): Store {
-    return new FolderStore(this.store, "manager/");
+    return ownStores(this.store, this.node.member).used;
   }
 
   /** Starts the daemon, and powers the host on if necessary. The time has to pass meanwhile. */
@@ -238,7 +239,7 @@ export class MemoryHost {
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
       join: ({ host }, token, facts) =>
         joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts),
-      connect: ({ manager, credentials }, isRemoved, daemon) =>
+      connect: ({ manager, credentials }, isRemoved, { daemon }) =>
         memoryConnection({ ...caller, address: manager.host, credentials, isRemoved, daemon }),
     };
   }

@@ -1,7 +1,7 @@
 // The rule: a node that has lost its managers can be given an address of one, and keeps its identity and its containers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replaceEntries } from "../../../src/store/index.ts";
+import { replaceEntries } from "../../store/replace-entries.ts";
 import { MemoryHost } from "./memory-cluster.ts";
 import { ServiceScene } from "./service-scene.ts";
 

@@ -9,16 +9,17 @@ import type { Endpoint } from "../../../src/cnm/index.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import type { Listener } from "../../../src/kernel/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import { ownTask } from "../../../src/services/agent/own-tasks.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
-import { ownTask } from "../../../src/services/agent/task-life.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
+import { taskSettings } from "../../../src/services/manager/task-template.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { TaskReports } from "../../../src/services/protocol.ts";
 import {
   mayReturn,
-  type TaskRecord,
   taskKey,
   taskTable,
-  taskTemplate,
+  templateTable,
   virtualIdOf,
   virtualTable,
 } from "../../../src/services/records.ts";
@@ -43,12 +44,13 @@ export const ids = {
 
 /** Returns a task of the service `web` on the network `front`, which a manager has just given to the node. */
 export function taskRecord(
-  fields: Partial<TaskRecord> = {},
+  fields: Partial<FilledTask> = {},
   spec: Partial<ServiceSpecInput> = {},
-): TaskRecord {
+): FilledTask {
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  const { sandbox, ports, health } = taskSettings(ServiceSpec.parse({ Name: "web", Sandbox, ...spec }));
   return {
-    ...taskTemplate(ServiceSpec.parse({ Name: "web", Sandbox, ...spec })),
+    ...{ template: newId(systemRandom), sandbox, ports, health },
     ...{
       id: newId(systemRandom),
       name: "web.1",
@@ -148,7 +150,7 @@ export class AgentScene {
   /** The data of each task's secrets. */
   readonly secretFiles = new Map<string, readonly string[]>();
   /** The tasks as the executor got them. */
-  readonly started: TaskRecord[] = [];
+  readonly started: FilledTask[] = [];
   /** Gets each image. */
   onPull: Executor["pull"] = async () => {};
   /** Prepares each new container. */
@@ -166,7 +168,7 @@ export class AgentScene {
       managers: manager as unknown as ClusterNode["managers"], // the agent uses nothing else
       catchUp: async () => this.#throw(this.faults.catchUp),
     };
-    const start = (task: TaskRecord) =>
+    const start = (task: FilledTask) =>
       task.sandbox.Command.Image === undefined ? assert.fail("the task has no image") : executor.start(task);
     this.agent = new TaskAgent({
       node,
@@ -209,8 +211,25 @@ export class AgentScene {
     await this.records.take({ Complete: false, Records: { [folder + key]: value } });
   }
 
-  putTask(task: TaskRecord, fields: Partial<TaskRecord> | null = {}): Promise<void> {
-    return this.put(taskTable, taskKey(task), fields && { ...task, ...fields });
+  /** Lets a task arrive with its template. null deletes both. */
+  async putTask(task: FilledTask, fields: Partial<FilledTask> | null = {}): Promise<void> {
+    const { sandbox, ports, secrets, health, ...record } = { ...task, ...fields };
+    const template = {
+      id: task.template,
+      service: task.service,
+      sandbox,
+      ports,
+      secrets,
+      health,
+      networks: [],
+      labels: {},
+      constraints: [],
+    };
+    const Records = {
+      [taskTable.folder + taskKey(task)]: fields && record,
+      [templateTable.folder + task.template]: fields && template,
+    };
+    await this.records.take({ Complete: false, Records });
   }
 
   /** Gives a task a container, as an earlier daemon would have. */

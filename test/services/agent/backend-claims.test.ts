@@ -34,7 +34,7 @@ async function judge(
 ) {
   const records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
   const Records = {
-    [backendTable.folder + backendKey(webId, nodeId)]: counts,
+    [backendTable.folder + backendKey(network, webId, nodeId)]: counts,
     [`goodbyes/${nodeId}`]: goodbye === "" ? null : { Run: nodeId, Reason: goodbye, Endpoints: [] },
   };
   await records.take({ Complete: true, Records });

@@ -4,17 +4,18 @@ import { newId, systemRandom } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
-import { type TaskRecord, taskLabel } from "../../../src/services/records.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
+import { taskLabel } from "../../../src/services/records.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 
-function taskOn(...networks: readonly string[]): TaskRecord {
+function taskOn(...networks: readonly string[]): FilledTask {
   const sandbox = SandboxCreate.parse({
     Command: { Args: ["sleep"] },
     Networks: networks.map((Network) => ({ Network })),
   });
   // The executor reads nothing else of a task.
-  return { name: "web.1", sandbox, ports: [], image: { Name: "box", Volumes: [] } } as unknown as TaskRecord;
+  return { name: "web.1", sandbox, ports: [], image: { Name: "box", Volumes: [] } } as unknown as FilledTask;
 }
 
 dockerTest(

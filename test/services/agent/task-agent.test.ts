@@ -5,7 +5,7 @@ import { nodeTable } from "../../../src/cluster/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { ttlSeconds } from "../../../src/dns/index.ts";
 import { executorFor, volumesOfTasks } from "../../../src/services/agent/executor.ts";
-import type { TaskRecord } from "../../../src/services/records.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
 import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
 
@@ -210,7 +210,7 @@ test("a task's secrets come before its start and go with its end, and those of f
   scene.agent.start();
   await scene.after(0);
   assert.deepEqual(Object.fromEntries(scene.secretFiles), { [task.id]: ["password"], [other.id]: [] });
-  const got = ({ id }: TaskRecord) =>
+  const got = ({ id }: FilledTask) =>
     scene.started.find((one) => one.id === id)?.sandbox.Command.Mounts.map(({ Target }) => Target);
   assert.deepEqual([task, other].map(got), [["/run/secrets/key"], []]);
   scene.containers.get(task.id)?.exit(1);
@@ -234,7 +234,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
 
 test("a pull gets the task's login, and one that hangs holds up neither other images nor the end of a task", async () => {
   const scene = await AgentScene.create();
-  const withImage = (Image: string, fields: Partial<TaskRecord> = {}) =>
+  const withImage = (Image: string, fields: Partial<FilledTask> = {}) =>
     taskRecord(fields, { Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
   const pulls: string[] = [];
   scene.onPull = async (image, login, signal) => {

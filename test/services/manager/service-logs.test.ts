@@ -37,6 +37,7 @@ test("a node can send log lines only for its own tasks of the service, and the r
   const manager = { store: world.store, clock: world.parts.clock };
   for await (const { Task, Text } of serviceLogs(
     manager,
+    world.services.index.tasksOf(service),
     questions,
     { service, follow: false },
     new AbortController().signal,

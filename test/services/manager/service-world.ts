@@ -1,15 +1,18 @@
 // A manager's records, and nodes that do what the records ask of them. Time passes only by `run`.
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
-import { type LeaderJob, nodeTable } from "../../../src/cluster/index.ts";
+import { nodeTable } from "../../../src/cluster/index.ts";
 import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
 import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
 import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
+import { type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
+import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { digestOf, hasEnded, mayReturn, type TaskRecord } from "../../../src/services/records.ts";
+import type { FilledTask } from "../../../src/services/placeholders.ts";
+import { digestOf, hasEnded, mayReturn } from "../../../src/services/records.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 
@@ -25,9 +28,9 @@ export class ServiceWorld {
   /** The nodes that do nothing for another reason, with the status that the manager sees. */
   readonly statuses = new Map<Id, NodeStatus>();
   /** Returns why a task fails as soon as it starts, or undefined if it runs. */
-  fault: (task: TaskRecord) => string | undefined = () => undefined;
+  fault: (task: FilledTask) => string | undefined = () => undefined;
   /** Says why a task does not listen on its published ports. Empty if it does. */
-  deafness: (task: TaskRecord) => string = () => "";
+  deafness: (task: FilledTask) => string = () => "";
   faultState: "failed" | "rejected" = "failed";
   /** Called after every step. */
   onStep = () => {};
@@ -35,15 +38,15 @@ export class ServiceWorld {
   readonly #random;
   readonly parts: ServiceParts;
   readonly services: Services;
-  /** The leader's own job, which decides only after a change or at a time that it has noted. */
-  readonly #orchestrator: LeaderJob;
-  #known: { readonly revision: number; readonly tasks: readonly TaskRecord[] } = { revision: -1, tasks: [] };
+  #orchestrator: Orchestrator;
+  readonly #slice: Slice;
+  #known: { readonly revision: number; readonly tasks: readonly FilledTask[] } = { revision: -1, tasks: [] };
 
-  constructor(seed = "services") {
+  constructor(seed = "services", slice = usualSlice) {
     this.#random = seededRandom(seed);
     const clock = { now: () => this.now, monotonic: () => this.now, sleep: async () => {} };
     const source = { cluster: newId(this.#random), pools: [] };
-    this.parts = {
+    const parts: Omit<ServiceParts, "index"> = {
       clock,
       newId: () => newId(this.#random),
       createOverlay: (transaction, request) =>
@@ -56,9 +59,22 @@ export class ServiceWorld {
         random: this.#random,
         addressReports: new AddressReports(this.store, clock),
       },
-      this.parts,
+      parts,
     );
-    this.#orchestrator = this.services.orchestratorJob();
+    this.parts = { ...parts, index: this.services.index };
+    this.#orchestrator = new Orchestrator(this.store, this.parts, { slice });
+    this.#slice = slice;
+  }
+
+  /** Lets another manager lead, which knows only the records. */
+  electLeader(): void {
+    this.#orchestrator.close();
+    this.#orchestrator = new Orchestrator(this.store, this.parts, { slice: this.#slice });
+  }
+
+  /** Lets the leader make all decisions that are due. Returns the time of the next one. */
+  decide(): Promise<number> {
+    return this.#orchestrator.decideAll();
   }
 
   async addNode(fields: Partial<NodeRecord> = {}): Promise<NodeRecord> {
@@ -112,31 +128,32 @@ export class ServiceWorld {
             silenceTable.put(transaction, id, silence);
         }
       });
-      await this.#orchestrator.run({ runAgainIn: () => {} });
+      await this.decide();
       this.onStep();
       for (const task of this.#tasks) await this.#work(task);
     }
   }
 
   /** The tasks that run. */
-  get running(): readonly TaskRecord[] {
+  get running(): readonly FilledTask[] {
     return this.#tasks.filter(({ state }) => state === "running");
   }
 
   /** Most steps change nothing, and reading all tasks takes most of a step's time. */
-  get #tasks(): readonly TaskRecord[] {
+  get #tasks(): readonly FilledTask[] {
     const { revision } = this.store;
-    if (revision !== this.#known.revision) this.#known = { revision, tasks: this.services.tasks() };
+    if (revision !== this.#known.revision)
+      this.#known = { revision, tasks: this.services.tasks().map((task) => this.services.filled(task)) };
     return this.#known.tasks;
   }
 
   /** Ends a task as a crash would. */
-  fail({ node, id }: TaskRecord): Promise<void> {
+  fail({ node, id }: Pick<FilledTask, "node" | "id">): Promise<void> {
     return this.#report(node, id, "failed", "killed");
   }
 
   /** Does what a task's node does. */
-  async #work(task: TaskRecord): Promise<void> {
+  async #work(task: FilledTask): Promise<void> {
     const { node, id, desiredState, state } = task;
     if (node === undefined || this.silent.has(node) || this.statuses.has(node)) return;
     if (mayReturn(task)) return this.#report(node, id, "running");
@@ -158,7 +175,7 @@ export class ServiceWorld {
       : this.#report(node, id, this.faultState, fault));
   }
 
-  async #report(node: Id | undefined, Task: Id, State: TaskRecord["state"], Message = ""): Promise<void> {
+  async #report(node: Id | undefined, Task: Id, State: FilledTask["state"], Message = ""): Promise<void> {
     if (node !== undefined) await this.services.report(node, { Tasks: [{ Task, State, Message }] });
   }
 }

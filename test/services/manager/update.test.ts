@@ -188,7 +188,7 @@ test("a new leader watches a new task for the whole monitor time", async () => {
   await world.put(changed);
   await world.run(2000);
   world.now += 60_000;
-  world.services.orchestratorJob();
+  world.electLeader();
   await world.run(4000);
   assert.equal(updateOf(world).state, "updating");
   await world.run(2000);

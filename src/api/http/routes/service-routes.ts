@@ -1,5 +1,13 @@
 import { z } from "zod";
-import { Created, Service, ServiceRequest, Task, TaskOutput } from "../../schema/index.ts";
+import {
+  Created,
+  Service,
+  ServiceProgress,
+  ServiceProgressRequest,
+  ServiceRequest,
+  Task,
+  TaskOutput,
+} from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, LogTime, route, Tail } from "../route.ts";
 
 /** Routes for the services of the cluster. */
@@ -47,6 +55,16 @@ export const serviceRoutes: readonly AnyRoute[] = [
     query: z.strictObject({ filters: FiltersText }),
     answer: { kind: "list", item: Task },
     run: ({ services }, { query }) => services.clusterTasks(query.filters),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/service-progress",
+    operation: "serviceProgress",
+    summary:
+      "Returns some services and their tasks, and then each change. Ends when one of the services is removed.",
+    body: ServiceProgressRequest,
+    answer: { kind: "lines", item: ServiceProgress },
+    run: ({ services }, { body, signal }) => services.serviceProgress(body.Services, signal),
   }),
   route({
     method: "GET",

@@ -23,7 +23,7 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   const [service] = servicesAt(parts, sender, addresses).filter(
     ({ vips }) => isToHost || vips.some((vip) => addresses.includes(vip)),
   );
-  const tasks = service === undefined ? new Map<Id, number>() : nodesWithTasks(node.records, service.id);
+  const tasks = service === undefined ? new Map<Id, number>() : nodesWithTasks(node.records, service);
   const count = [...tasks.values()].reduce((sum, one) => sum + one, 0);
   const copies = count > 1 && addresses.length === 1 ? Math.min(most.probes, 2 * count) : 1;
   const targets = addresses.flatMap((address) => Array.from({ length: copies }, () => address));

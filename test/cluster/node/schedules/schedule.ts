@@ -80,7 +80,7 @@ async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
 /** Adds each change of a task that a node hears of to the log. It explains most failures. */
 function logTasks(scene: Scene): void {
   scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (operation !== "GET /v1/records") return;
+    if (operation !== "POST /v1/records") return;
     const { Records } = RecordChanges.parse(answer);
     for (const [key, value] of Object.entries(Records)) {
       if (value === null || !key.startsWith(taskTable.folder)) continue;

@@ -1,25 +1,28 @@
 import assert from "node:assert/strict";
 import { RecordChanges } from "../../../../src/cluster/protocol.ts";
-import type { TaskRecord } from "../../../../src/services/records.ts";
+import type { TaskRecord, TaskTemplate } from "../../../../src/services/records.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { readSecret, secretPrefix } from "./ordered-service.ts";
 import type { Scene } from "./scene.ts";
 
 /**
- * The invariant that a task's variables reach only one node, and only one that fulfils the constraints that the schedule gave.
+ * The invariant that a task's variables reach only nodes with such a task, which fulfil the constraints that the schedule gave.
  * It reads everything that the managers answer, the hosts' stores, and their containers.
  */
 export class Secrets {
   readonly #scene: Scene;
   /** The host that was the first to see each task. */
   readonly #hosts = new Map<string, MemoryHost>();
+  /** The templates of the tasks that each host has got, by its name and their ids. */
+  readonly #templates = new Set<string>();
   readonly #leaks: string[] = [];
 
   constructor(scene: Scene) {
     this.#scene = scene;
     scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
       const values =
-        operation === "GET /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+        operation === "POST /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+      for (const value of values) this.#noteTask(caller, value);
       for (const value of values) this.#inspect(caller, value, "an answer of a manager");
     });
   }
@@ -34,7 +37,7 @@ export class Secrets {
     for (const host of this.#scene.hosts) {
       const isManager = this.#scene.managers.includes(host);
       for (const { key, value } of host.store.range(""))
-        if (!isManager || !key.startsWith("manager/")) this.#inspect(host, value, `its record ${key}`);
+        if (!isManager || !key.startsWith("manager")) this.#inspect(host, value, `its record ${key}`);
       for (const { task, env } of host.containers.history) this.#see(host, task, env, "a container");
     }
     this.check();
@@ -42,10 +45,16 @@ export class Secrets {
 
   #inspect(host: MemoryHost, value: unknown, where: string): void {
     if (JSON.stringify(value)?.includes(secretPrefix) !== true) return;
-    const { id, node, sandbox } = value as Partial<TaskRecord>; // the next line finds out whether it is one
-    if (id === undefined || sandbox === undefined || node !== this.#scene.idOf(host))
-      this.#leaks.push(`${host.name} has a secret in ${where}, and that is no task of its own`);
-    else this.#see(host, id, sandbox.Command.Env, where);
+    const { id, sandbox } = value as Partial<TaskTemplate>; // the next line finds out whether it is one
+    if (sandbox === undefined || !this.#templates.has(`${host.name} ${id}`))
+      this.#leaks.push(`${host.name} has a secret in ${where}, and that is no template of its own tasks`);
+    else this.#see(host, `${host.name} ${id}`, sandbox.Command.Env, where);
+  }
+
+  #noteTask(host: MemoryHost, value: unknown): void {
+    const { node, template } = (value ?? {}) as Partial<TaskRecord>; // the next line finds out whether it is one
+    if (template !== undefined && node === this.#scene.idOf(host))
+      this.#templates.add(`${host.name} ${template}`);
   }
 
   #see(host: MemoryHost, task: string, env: readonly string[], where: string): void {

@@ -1,13 +1,16 @@
-import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
-import type { NodeRecord } from "../../cluster/index.ts";
-import { checkHostname } from "../../cnm/index.ts";
-import { type Id, isDiscoverySocket, shortId, stackLabel, WeftError } from "../../core/index.ts";
-import { type ServiceRecord, type TaskRecord, taskLabel, taskName } from "../records.ts";
+import type { ServiceSpec, TaskSandbox } from "../api/index.ts";
+import type { NodeRecord } from "../cluster/index.ts";
+import { checkHostname } from "../cnm/index.ts";
+import { type Id, isDiscoverySocket, shortId, stackLabel, WeftError } from "../core/index.ts";
+import { serviceNameOf, type TaskRecord, type TaskTemplate, taskLabel, taskName } from "./records.ts";
+
+/** A task with all that its node needs to run it. Its sandbox has no placeholders. */
+export type FilledTask = TaskRecord & Pick<TaskTemplate, "sandbox" | "ports" | "secrets" | "health">;
 
 /** A task that has got its node. */
 interface PlacedTask {
-  readonly service: Pick<ServiceRecord, "id" | "spec">;
-  readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "sandbox">;
+  readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "service">;
+  readonly template: Pick<TaskTemplate, "sandbox" | "labels">;
   readonly node: Pick<NodeRecord, "id" | "hostname" | "machine">;
 }
 
@@ -16,8 +19,8 @@ interface PlacedTask {
  * listings, because a whole id fills a host name.
  */
 const values = new Map<string, (placed: PlacedTask) => string>([
-  [".Service.ID", ({ service }) => shortId(service.id)],
-  [".Service.Name", ({ service }) => service.spec.Name],
+  [".Service.ID", ({ task }) => shortId(task.service)],
+  [".Service.Name", ({ task }) => serviceNameOf(task)],
   [".Node.ID", ({ node }) => shortId(node.id)],
   [".Node.Hostname", ({ node }) => node.hostname],
   [".Node.Platform.OS", () => "linux"],
@@ -37,7 +40,7 @@ export const dockerStackLabel = "com.docker.stack.namespace";
 function valueFor(expression: string, placed: PlacedTask): string | undefined {
   const [isLabel, quoted, plain = ""] = labelPlaceholder.exec(expression.trim()) ?? [];
   if (isLabel === undefined) return values.get(expression.trim())?.(placed);
-  return new Map(Object.entries(placed.service.spec.Labels)).get(quoted ?? plain) ?? "";
+  return new Map(Object.entries(placed.template.labels)).get(quoted ?? plain) ?? "";
 }
 
 /**
@@ -47,8 +50,12 @@ function valueFor(expression: string, placed: PlacedTask): string | undefined {
 export function exampleSandbox(spec: ServiceSpec, hostname = "n"): TaskSandbox {
   const id = "0".repeat(64) as Id; // only its length matters
   const slot = spec.Mode === "global" ? 0 : spec.Replicas;
-  const task = { id, slot, name: taskName(spec.Name, slot, id), sandbox: spec.Sandbox };
-  const sandbox = filledSandbox({ service: { id, spec }, task, node: { id, hostname } });
+  const task = { id, slot, name: taskName(spec.Name, slot, id), service: id };
+  const sandbox = filledSandbox({
+    task,
+    template: { sandbox: spec.Sandbox, labels: spec.Labels },
+    node: { id, hostname },
+  });
   const left = (text: string) => text.match(placeholder) ?? [];
   const [unknown] = [
     ...[sandbox.Hostname, ...sandbox.Command.Mounts.map(({ Source }) => Source)].flatMap(left),
@@ -67,10 +74,38 @@ export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRe
   checkHostname("hostname", exampleSandbox(spec, shortest).Hostname);
 }
 
+/** Returns the labels of a service that its placeholders name. Its nodes need no others. */
+export function namedLabels({ Labels, Sandbox: { Hostname, Command } }: ServiceSpec): Record<string, string> {
+  const ofMounts = Command.Mounts.flatMap(({ Source, Volume }) => [
+    Source,
+    ...Object.values(Volume?.Options ?? {}),
+  ]);
+  const keys = [Hostname, ...Command.Env, ...ofMounts]
+    .flatMap((text) => [...text.matchAll(placeholder)])
+    .flatMap(([, expression = ""]) => labelPlaceholder.exec(expression.trim())?.slice(1) ?? []);
+  return Object.fromEntries(Object.entries(Labels).filter(([key]) => keys.includes(key)));
+}
+
+/** Returns a task as it runs on `node`. Without a node, the sandbox keeps its placeholders. */
+export function fillTask(
+  task: TaskRecord,
+  template: TaskTemplate,
+  node: PlacedTask["node"] | undefined,
+): FilledTask {
+  const { sandbox, ports, secrets, health } = template;
+  return {
+    ...task,
+    ports,
+    secrets,
+    health,
+    sandbox: node ? filledSandbox({ task, template, node }) : sandbox,
+  };
+}
+
 /** Returns a task's sandbox with its labels, and with values for the placeholders in its host name, its variables and its mounts. */
-export function filledSandbox(placed: PlacedTask): TaskSandbox {
-  const { service, task, node } = placed;
-  const { Hostname, Labels, Command } = task.sandbox;
+function filledSandbox(placed: PlacedTask): TaskSandbox {
+  const { task, template, node } = placed;
+  const { Hostname, Labels, Command } = template.sandbox;
   const fill = (text: string) =>
     text.replace(placeholder, (whole, name: string) => valueFor(name, placed) ?? whole);
   const Mounts = Command.Mounts.map(({ Volume, ...mount }) => ({
@@ -85,16 +120,16 @@ export function filledSandbox(placed: PlacedTask): TaskSandbox {
     }),
   }));
   return {
-    ...task.sandbox,
+    ...template.sandbox,
     Hostname: fill(Hostname),
     Labels: {
       ...Labels,
-      "weft.service": service.spec.Name,
+      "weft.service": serviceNameOf(task),
       [taskLabel]: task.id,
       // Dashboards and log collectors find a swarm's containers by these.
       ...(Labels[stackLabel] !== undefined && { [dockerStackLabel]: Labels[stackLabel] }),
-      "com.docker.swarm.service.name": service.spec.Name,
-      "com.docker.swarm.service.id": service.id,
+      "com.docker.swarm.service.name": serviceNameOf(task),
+      "com.docker.swarm.service.id": task.service,
       "com.docker.swarm.task.name": task.name,
       "com.docker.swarm.task.id": task.id,
       "com.docker.swarm.node.id": node.id,

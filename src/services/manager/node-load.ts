@@ -1,0 +1,82 @@
+import type { ServicePort } from "../../api/index.ts";
+import type { Id } from "../../core/index.ts";
+import { hasEnded, mayReturn, type TaskCounts, type TaskRecord, type TaskTemplate } from "../records.ts";
+
+/** Counts what the tasks take of each node. */
+export class NodeLoad {
+  readonly #base: NodeLoad | undefined;
+  /** The amounts by what they count, and by node. */
+  readonly #amounts = new Map<string, Map<Id, number>>();
+
+  /** With `base`, it counts changes of that load, and leaves that load as it is. */
+  constructor(base?: NodeLoad) {
+    this.#base = base;
+  }
+
+  /** Counts a task. With the sign -1, takes it back. */
+  count(task: TaskRecord, template: TaskTemplate, sign: 1 | -1): void {
+    const { node, desiredState } = task;
+    const { ports, reserved } = template;
+    if (node === undefined || (hasEnded(task) && !mayReturn(task))) return;
+    for (const names of backendNamesOf(template).values()) this.#add(names[desiredState], node, sign);
+    if (hasEnded(task)) return;
+    if (desiredState === "running") this.#add("tasks", node, sign);
+    for (const { Published, Protocol } of ports) this.#add(`${Published}/${Protocol}`, node, sign);
+    if (reserved === undefined) return;
+    this.#add("memory", node, sign * reserved.Memory);
+    this.#add("processors", node, sign * reserved.NanoCpus);
+  }
+
+  /** Returns how many tasks of a node should run. */
+  tasks(node: Id): number {
+    return this.#amount("tasks", node);
+  }
+
+  /** Whether a task has a port of mode `host` on a node. */
+  hasPort(node: Id, { Published, Protocol }: ServicePort): boolean {
+    return this.#amount(`${Published}/${Protocol}`, node) > 0;
+  }
+
+  /** Returns the bytes, and the billionths of a processor, that a node's tasks have reserved. */
+  reserved(node: Id, what: "memory" | "processors"): number {
+    return this.#amount(what, node);
+  }
+
+  /** Returns how many backends of a template's service a node may announce on one of its networks. Undefined if it may announce none. */
+  backends(template: TaskTemplate, network: Id, node: Id): TaskCounts | undefined {
+    const { running = "", shutdown = "" } = backendNamesOf(template).get(network) ?? {};
+    const [serving, stopping] = [this.#amount(running, node), this.#amount(shutdown, node)];
+    return serving + stopping === 0 ? undefined : { serving, stopping };
+  }
+
+  #amount(what: string, node: Id): number {
+    return (this.#amounts.get(what)?.get(node) ?? 0) + (this.#base ? this.#base.#amount(what, node) : 0);
+  }
+
+  #add(what: string, node: Id, amount: number): void {
+    const amounts = this.#amounts.get(what) ?? new Map<Id, number>();
+    const sum = (amounts.get(node) ?? 0) + amount;
+    if (sum === 0) amounts.delete(node);
+    else amounts.set(node, sum);
+    if (amounts.size === 0) this.#amounts.delete(what);
+    else this.#amounts.set(what, amounts);
+  }
+}
+
+/** What the counts of a service's backends are called, by network and desired state. A Map finds a text faster that it has seen before. */
+type BackendNames = ReadonlyMap<Id, Readonly<Record<TaskRecord["desiredState"], string>>>;
+const backendNames = new WeakMap<TaskTemplate, BackendNames>();
+
+function backendNamesOf(template: TaskTemplate): BackendNames {
+  const known = backendNames.get(template);
+  if (known !== undefined) return known;
+  const { service, networks } = template;
+  const names = new Map(
+    networks.map((id) => [
+      id,
+      { running: `serving ${service} ${id}`, shutdown: `stopping ${service} ${id}` },
+    ]),
+  );
+  backendNames.set(template, names);
+  return names;
+}

@@ -1,0 +1,133 @@
+import { deepEqual, type Id } from "../../core/index.ts";
+import { type ServiceRecord, type SlotKey, type TaskRecord, taskName } from "../records.ts";
+import type { ClusterView } from "./cluster-view.ts";
+
+/** A task and its successors while the manager decides about them. Their service may have been removed. */
+export class Slot {
+  readonly cluster: ClusterView;
+  readonly serviceId: Id;
+  readonly key: SlotKey;
+  /** The tasks as the records have them. */
+  readonly stored: readonly TaskRecord[];
+  #tasks: readonly TaskRecord[];
+  #due = Number.POSITIVE_INFINITY;
+  /** The templates of the tasks that no node can take, with the reasons. Slots with the same text wait for the same thing. */
+  waitsFor = "";
+
+  constructor(cluster: ClusterView, serviceId: Id, key: SlotKey, stored: readonly TaskRecord[]) {
+    this.cluster = cluster;
+    this.serviceId = serviceId;
+    this.key = key;
+    this.stored = stored;
+    this.#tasks = stored;
+  }
+
+  /** All tasks as they are now, the oldest first. */
+  get tasks(): readonly TaskRecord[] {
+    return this.#tasks;
+  }
+
+  /** The tasks that should run, the oldest first. An ended task stays until it is replaced. Orphans are left out. */
+  get wanted(): readonly TaskRecord[] {
+    return this.#tasks.filter(isWanted);
+  }
+
+  /** When another decision is due, in ms since 1970. Infinity if only a change of the records makes one necessary. */
+  get due(): number {
+    return this.#due;
+  }
+
+  /** Asks for another decision at this time, in ms since 1970. */
+  lookAgainAt(time: number): void {
+    if (time > this.cluster.now) this.#due = Math.min(this.#due, time);
+  }
+
+  /** Changes fields of a task. */
+  change({ id }: TaskRecord, fields: Partial<TaskRecord>): void {
+    const task = this.#tasks.find((one) => one.id === id);
+    if (task === undefined) return;
+    const names = Object.keys(fields) as (keyof TaskRecord)[]; // they are the names of its fields
+    if (names.every((name) => deepEqual(fields[name], task[name]))) return;
+    const isNewState = fields.state !== undefined && fields.state !== task.state;
+    this.put(task, Object.assign({}, task, fields, isNewState && { changed: this.cluster.now })); // several times faster than a spread
+  }
+
+  stop(task: TaskRecord): void {
+    this.change(task, { desiredState: "shutdown" });
+  }
+
+  remove({ id }: TaskRecord): void {
+    const task = this.#tasks.find((one) => one.id === id);
+    if (task !== undefined) this.put(task, undefined);
+  }
+
+  /** Replaces, adds or removes a task. */
+  protected put(before: TaskRecord | undefined, after: TaskRecord | undefined): void {
+    const at = before === undefined ? this.#tasks.length : this.#tasks.indexOf(before);
+    this.#tasks = after === undefined ? this.#tasks.toSpliced(at, 1) : this.#tasks.toSpliced(at, 1, after);
+    this.cluster.noteChange({ before, after });
+  }
+}
+
+/** A slot of a service that exists. */
+export class ServiceSlot extends Slot {
+  readonly service: ServiceRecord;
+
+  constructor(cluster: ClusterView, service: ServiceRecord, key: SlotKey, stored: readonly TaskRecord[]) {
+    super(cluster, service.id, key, stored);
+    this.service = service;
+  }
+
+  /**
+   * Adds a task as the service now describes it, in the place of `former`. The failures and the delay in `more` hold only for another
+   * attempt at the same configuration. A new configuration has not failed yet, and its update has to wait for its first attempt.
+   */
+  add(former?: TaskRecord, more: Partial<TaskRecord> = {}): void {
+    const { cluster, service, key } = this;
+    const id = cluster.facts.newId();
+    const slot = typeof key === "number" ? key : 0;
+    this.put(undefined, {
+      id,
+      name: taskName(service.spec.Name, slot, id),
+      service: service.id,
+      slot,
+      onlyNode: typeof key === "number" ? undefined : key,
+      template: cluster.newTemplate(service).id,
+      version: service.taskVersion,
+      serviceVersion: service.version,
+      mustListen: former && mustListen(service, former),
+      desiredState: "running",
+      state: "pending",
+      message: "",
+      created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // after its predecessor, whatever clock that had
+      changed: cluster.now,
+      notBefore: 0,
+      failures: 0,
+      ...more,
+      ...(former?.version !== service.taskVersion && { notBefore: 0, failures: 0 }),
+    });
+  }
+
+  /** Replaces a task by one as the service now describes it. With `startFirst`, the old one runs until the new one does. */
+  replace(task: TaskRecord, { startFirst }: { readonly startFirst: boolean }): void {
+    if (!startFirst) this.stop(task);
+    this.add(task, startFirst ? {} : { after: task.node === undefined ? (task.after ?? task.id) : task.id });
+  }
+}
+
+/** Whether a task is among those of {@link Slot.wanted}. */
+export function isWanted({ desiredState, state }: TaskRecord): boolean {
+  return desiredState === "running" && state !== "orphaned";
+}
+
+/** An update must not close a port that the former task had open. A service that goes back has no such duty. */
+function mustListen(
+  { spec, update, taskVersion }: ServiceRecord,
+  former: TaskRecord,
+): TaskRecord["mustListen"] {
+  const isUpdating = update?.state === "updating" || update?.state === "paused";
+  if (spec.Ports.length === 0 || !isUpdating) return undefined;
+  if (former.version === taskVersion) return former.mustListen;
+  const except = former.state === "running" ? former.listeners?.closed : former.mustListen?.except;
+  return { except: except ?? [] };
+}

@@ -1,0 +1,121 @@
+import { Events, type Id, WeftError } from "../../core/index.ts";
+import type { Store, StoreReader } from "../../store/index.ts";
+import {
+  hasEnded,
+  mayReturn,
+  type SlotKey,
+  slotKey,
+  type TaskRecord,
+  type TaskTemplate,
+  taskTable,
+  templateTable,
+} from "../records.ts";
+import { NodeIndex } from "./node-index.ts";
+import { NodeLoad } from "./node-load.ts";
+
+/** A task's record before and after a commit. A task that gets its node has another key then, so it ends and begins. */
+export interface TaskChange {
+  readonly before: TaskRecord | undefined;
+  readonly after: TaskRecord | undefined;
+}
+
+/** The tasks of one service. */
+interface ServiceEntry {
+  /** In each slot, the oldest task comes first. */
+  readonly slots: Map<SlotKey, readonly TaskRecord[]>;
+  /** Each with the number of its tasks, and of those that run or may return. */
+  readonly templates: Map<Id, { readonly template: TaskTemplate; tasks: number; live: number }>;
+}
+
+/**
+ * The tasks of a manager's store by service and slot, and the nodes with their load. It follows each commit, so no question needs a look at
+ * all tasks. A transaction that uses it needs the option `afterWatchers`.
+ */
+export class TaskIndex {
+  readonly changes = new Events<TaskChange>();
+  readonly load = new NodeLoad();
+  readonly nodes: NodeIndex;
+  readonly #store: Store;
+  /** By the keys of their records. */
+  readonly #tasks = new Map<string, TaskRecord>();
+  readonly #services = new Map<Id, ServiceEntry>();
+
+  /** Reads all tasks. It follows them as long as the store is open. Throws STORE. */
+  constructor(store: Store) {
+    this.#store = store;
+    this.nodes = new NodeIndex(store);
+    for (const [key, task] of taskTable.entries(store)) this.#take(key, task);
+    taskTable.watch(store, (keys, values) => {
+      for (const [at, key] of keys.entries())
+        this.#take(key, values[at] === undefined ? undefined : taskTable.read(key, values[at]));
+    });
+  }
+
+  /** The services that have tasks. Some may have been removed. */
+  get services(): readonly Id[] {
+    return [...this.#services.keys()];
+  }
+
+  /** Returns a service's slots that have tasks. In each slot, the oldest task comes first. */
+  slotsOf(service: Id): ReadonlyMap<SlotKey, readonly TaskRecord[]> {
+    return this.#services.get(service)?.slots ?? new Map();
+  }
+
+  /** Returns a service's tasks, also ended ones. */
+  tasksOf(service: Id): readonly TaskRecord[] {
+    return [...this.slotsOf(service).values()].flat();
+  }
+
+  /** Returns the templates of a service's tasks. With `onlyLive`, only of those that have not ended or may return. */
+  templatesOf(service: Id, { onlyLive = false } = {}): readonly TaskTemplate[] {
+    const entries = [...(this.#services.get(service)?.templates.values() ?? [])];
+    return entries.filter(({ live }) => live > 0 || !onlyLive).map(({ template }) => template);
+  }
+
+  #take(key: string, after: TaskRecord | undefined): void {
+    const before = this.#tasks.get(key);
+    if (after === undefined) this.#tasks.delete(key);
+    else this.#tasks.set(key, after);
+    if (after !== undefined) this.#count(after, 1);
+    if (before !== undefined) this.#count(before, -1);
+    this.changes.emit({ before, after });
+  }
+
+  /** Adds a task. With the sign -1, removes it. */
+  #count(task: TaskRecord, sign: 1 | -1): void {
+    const { slots, templates }: ServiceEntry = this.#services.get(task.service) ?? {
+      slots: new Map(),
+      templates: new Map(),
+    };
+    const entry = templates.get(task.template) ?? {
+      template: templateFor(this.#store, task),
+      tasks: 0,
+      live: 0,
+    };
+    entry.tasks += sign;
+    if (!hasEnded(task) || mayReturn(task)) entry.live += sign;
+    if (entry.tasks === 0) templates.delete(task.template);
+    else templates.set(task.template, entry);
+    this.load.count(task, entry.template, sign);
+
+    const former = slots.get(slotKey(task)) ?? [];
+    const tasks = sign === 1 ? [...former, task].sort(byAge) : former.toSpliced(former.indexOf(task), 1);
+    if (tasks.length === 0) slots.delete(slotKey(task));
+    else slots.set(slotKey(task), tasks);
+    if (slots.size === 0) this.#services.delete(task.service);
+    else if (!this.#services.has(task.service)) this.#services.set(task.service, { slots, templates });
+  }
+}
+
+/** Returns a task's template from a manager's records. Throws STORE if it is missing. */
+export function templateFor(reader: StoreReader, { name, template }: TaskRecord): TaskTemplate {
+  const found = templateTable.get(reader, template);
+  if (found === undefined)
+    throw new WeftError("STORE", `the template of task ${name} is missing: restore a backup`);
+  return found;
+}
+
+/** Compares tasks so that the oldest comes first, and all managers have the same order. */
+export function byAge(a: TaskRecord, b: TaskRecord): number {
+  return a.created - b.created || a.slot - b.slot || (a.id < b.id ? -1 : Number(a.id > b.id));
+}

@@ -1,0 +1,46 @@
+import { createHash } from "node:crypto";
+import type { ServiceSpec } from "../../api/index.ts";
+import type { OverlayRecord } from "../../cluster/index.ts";
+import { canonicalJson, type Id } from "../../core/index.ts";
+import { SecretFile } from "../../secrets/index.ts";
+import { namedLabels } from "../placeholders.ts";
+import { type ServiceRecord, shortServiceId, type TaskTemplate } from "../records.ts";
+
+/** Returns the part of a configuration whose change replaces the tasks. */
+export function taskSettings({
+  Sandbox,
+  Ports,
+  Secrets,
+  Configs,
+  Health,
+  Reservations,
+  Constraints,
+}: ServiceSpec) {
+  const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
+    SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
+  );
+  return {
+    sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
+    ports: Ports.filter(({ Mode }) => Mode === "host"),
+    constraints: Constraints,
+    ...(secrets.length > 0 && { secrets }),
+    ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),
+    ...(Health && { health: Health }),
+  };
+}
+
+/** Returns the template of a service's new tasks. `overlays` has to include the service's networks. */
+export function templateOf({ id, spec }: ServiceRecord, overlays: readonly OverlayRecord[]): TaskTemplate {
+  const isUsed = ({ name }: OverlayRecord) => spec.Sandbox.Networks.some(({ Network }) => Network === name);
+  const content = {
+    ...taskSettings(spec),
+    service: id,
+    networks: overlays
+      .filter(isUsed)
+      .map((overlay) => overlay.id)
+      .sort(),
+    labels: namedLabels(spec),
+  };
+  const digest = createHash("sha256").update(canonicalJson(content)).digest("hex");
+  return { id: `${shortServiceId(id)}${digest.slice(0, 32)}` as Id, ...content }; // 64 hexadecimal digits
+}

@@ -1,0 +1,80 @@
+import { deepEqual, type Id, WeftError } from "../../core/index.ts";
+import type { Transaction } from "../../store/index.ts";
+import {
+  backendKey,
+  backendTable,
+  serviceTable,
+  shortServiceId,
+  taskKey,
+  taskTable,
+  templateTable,
+  type UpdateProgress,
+} from "../records.ts";
+import { rollBackService, type ServiceParts } from "./put-service.ts";
+import type { Slot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import { leaveUnusedNetworks } from "./used-networks.ts";
+
+/**
+ * Writes what a decision has changed. It also removes what only the tasks of earlier decisions have needed. Each change of a task leads
+ * to another decision, so nothing is left for long.
+ */
+export function writeBoard(transaction: Transaction, board: TaskBoard, parts: ServiceParts): void {
+  for (const service of board.services) {
+    forgetUnusedTemplates(transaction, board, service);
+    leaveUnusedNetworks(transaction, board.index, service);
+  }
+  for (const [service, update] of board.endedUpdates) writeUpdate(transaction, parts, service, update);
+  for (const slot of board.slots) {
+    if (slot.tasks !== slot.stored) writeTasks(transaction, slot);
+    writeBackends(transaction, slot);
+  }
+}
+
+function forgetUnusedTemplates(transaction: Transaction, { index }: TaskBoard, service: Id): void {
+  const used = new Set(index.templatesOf(service).map(({ id }) => id));
+  for (const { id } of templateTable.list(transaction, shortServiceId(service)))
+    if (!used.has(id)) templateTable.delete(transaction, id);
+}
+
+function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, update: UpdateProgress): void {
+  const service = serviceTable.get(transaction, id);
+  if (service === undefined) return;
+  try {
+    if (update.state === "rolling-back") rollBackService(transaction, parts, service, update.message);
+    else serviceTable.put(transaction, id, { ...service, update });
+  } catch (error) {
+    if (!(error instanceof WeftError)) throw error;
+    const message = `${update.message}; the service cannot go back: ${error.message}`;
+    serviceTable.put(transaction, id, { ...service, update: { ...update, state: "paused", message } });
+  }
+}
+
+function writeTasks(transaction: Transaction, { cluster, stored, tasks }: Slot): void {
+  for (const former of stored)
+    if (!tasks.some(({ id, node }) => id === former.id && node === former.node))
+      taskTable.delete(transaction, taskKey(former));
+  for (const task of tasks.filter((one) => !stored.includes(one))) {
+    if (!templateTable.has(transaction, task.template))
+      templateTable.put(transaction, task.template, cluster.templateOf(task));
+    taskTable.put(transaction, taskKey(task), task);
+  }
+}
+
+/** A node's report changes the counts too, so it looks at the slots that the decision has left as they are. */
+function writeBackends(transaction: Transaction, { cluster, stored, tasks }: Slot): void {
+  for (const task of new Set([...stored, ...tasks])) {
+    const { service, node } = task;
+    if (node === undefined) continue;
+    const template = cluster.templateOf(task);
+    for (const network of template.networks) {
+      const [key, counts] = [
+        backendKey(network, service, node),
+        cluster.load.backends(template, network, node),
+      ];
+      if (deepEqual(counts, backendTable.get(transaction, key))) continue;
+      if (counts === undefined) backendTable.delete(transaction, key);
+      else backendTable.put(transaction, key, counts);
+    }
+  }
+}

@@ -1,0 +1,75 @@
+import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
+
+/** A page with more keys is split. A new key moves the keys behind it in its page, and no others. */
+const mostKeysOfPage = 512;
+
+/** A map from keys to values that can be read in key order. */
+export class SortedEntries implements StoreReader {
+  readonly #values = new Map<StoreKey, StoreValue>();
+  /** The keys of `#values`, sorted. No page is empty. */
+  readonly #pages: StoreKey[][] = [];
+
+  get(key: StoreKey): StoreValue | undefined {
+    return this.#values.get(key);
+  }
+
+  range(prefix: string, limit = Number.POSITIVE_INFINITY): readonly StoreEntry[] {
+    const entries: StoreEntry[] = [];
+    for (let at = this.#pageOf(prefix); at < this.#pages.length; at++) {
+      const page = this.#pages[at] ?? [];
+      for (let i = positionIn(page, prefix); i < page.length; i++) {
+        const key = page[i] ?? "";
+        if (!key.startsWith(prefix) || entries.length === limit) return entries;
+        entries.push({ key, value: this.#values.get(key) });
+      }
+    }
+    return entries;
+  }
+
+  /** Sets the value of `key`, or deletes the key if `value` is undefined. */
+  set(key: StoreKey, value: StoreValue | undefined): void {
+    if (value === undefined) {
+      if (this.#values.delete(key)) this.#removeKey(key);
+      return;
+    }
+    if (!this.#values.has(key)) this.#addKey(key);
+    this.#values.set(key, value);
+  }
+
+  #addKey(key: StoreKey): void {
+    if (this.#pages.length === 0) this.#pages.push([]);
+    const at = this.#pageOf(key);
+    const page = this.#pages[at] ?? [];
+    page.splice(positionIn(page, key), 0, key);
+    if (page.length > mostKeysOfPage) this.#pages.splice(at + 1, 0, page.splice(mostKeysOfPage / 2));
+  }
+
+  #removeKey(key: StoreKey): void {
+    const at = this.#pageOf(key);
+    const page = this.#pages[at] ?? [];
+    page.splice(positionIn(page, key), 1);
+    if (page.length === 0) this.#pages.splice(at, 1);
+  }
+
+  /** Returns the position of the page that has `key`, or would get it. */
+  #pageOf(key: string): number {
+    const pages = this.#pages;
+    return firstOf(pages.length - 1, (at) => (pages[at]?.at(-1) ?? "") >= key);
+  }
+}
+
+/** Returns the position of `key` in a page, or the position where it belongs. */
+function positionIn(page: readonly StoreKey[], key: string): number {
+  return firstOf(page.length, (at) => (page[at] ?? "") >= key);
+}
+
+/** Returns the first position below `end` from which on a condition holds, or `end`. It is a binary search. */
+function firstOf(end: number, holds: (position: number) => boolean): number {
+  let [low, high] = [0, end];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(middle)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}

@@ -1,0 +1,150 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { z } from "zod";
+import { ClusterTable } from "../../../src/cluster/index.ts";
+import { digestOf, withKnown } from "../../../src/cluster/known-records.ts";
+import { RecordStreams } from "../../../src/cluster/manager/record-stream.ts";
+import { RecordChanges } from "../../../src/cluster/protocol.ts";
+import type { Id } from "../../../src/core/index.ts";
+import {
+  IdText,
+  MemoryStore,
+  type StoreEntry,
+  type StoreWrite,
+  writeInPieces,
+} from "../../../src/store/index.ts";
+import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
+import { DaemonLife } from "../node/daemon-life.ts";
+
+const schema = z.object({ n: z.number() });
+const tables = [
+  new ClusterTable({ name: "all", schema, audience: "all nodes" }),
+  new ClusterTable({ name: "own", schema: IdText, audience: "one node", topicOf: (topic) => topic }),
+  new ClusterTable({ name: "topics", schema, audience: "subscribers" }),
+  new ClusterTable({ name: "secret", schema, audience: "managers" }),
+];
+const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id;
+const [node, other] = [idOf(1), idOf(2)];
+
+/** A manager's streams, and nodes that follow them. */
+class Scene {
+  readonly store = new MemoryStore();
+  readonly time = new VirtualTime();
+  readonly streams = new RecordStreams(this.store, tables, new DaemonLife(this.time).clock);
+
+  /** Follows the records as a node does that has `known`. */
+  follow(id: Id, known: readonly StoreEntry[] = []) {
+    const cut = new AbortController();
+    const follower = {
+      copies: new Map<string, unknown>(),
+      messages: [] as RecordChanges[],
+      cut: () => cut.abort(),
+    };
+    const read = async () => {
+      for await (const sent of this.streams.open(id, known.map(digestOf).join(""), cut.signal)) {
+        const message = RecordChanges.parse(JSON.parse(JSON.stringify(sent)));
+        follower.messages.push(message);
+        for (const [key, value] of Object.entries(withKnown(message, known).Records))
+          if (value === null) follower.copies.delete(key);
+          else follower.copies.set(key, value);
+      }
+    };
+    void read();
+    return follower;
+  }
+
+  async write(...writes: readonly StoreWrite[]): Promise<void> {
+    await writeInPieces(this.store, writes);
+    await this.time.run(0);
+  }
+
+  /** Returns what a node should have, by the rules of the audiences. */
+  recordsOf(id: Id): Map<string, unknown> {
+    const all = [...this.store.range("")];
+    const own = all.filter(({ key }) => key.startsWith(`own/${id}/`));
+    const gets = ({ key }: StoreEntry) =>
+      key.startsWith("all/") || own.some(({ value }) => key.startsWith(`topics/${value}`));
+    return new Map([...own, ...all.filter(gets)].map(({ key, value }) => [key, value]));
+  }
+}
+
+// A topic may have the id of a node, and must not bring that node's records.
+const [topic, name] = [fc.constantFrom(other, idOf(7), idOf(8)), fc.constantFrom("a", "b")];
+const number = fc.option(fc.record({ n: fc.nat(2) }, { noNullPrototype: true }), { nil: undefined });
+const write: fc.Arbitrary<StoreWrite> = fc.oneof(
+  fc.record({ key: fc.constantFrom("all/a", "all/b", "secret/a"), value: number }),
+  fc.record({ key: fc.tuple(topic, name).map(([id, rest]) => `topics/${id}/${rest}`), value: number }),
+  fc.record({
+    key: fc.tuple(fc.constantFrom(node, other), name).map(([id, rest]) => `own/${id}/${rest}`),
+    value: fc.option(topic, { nil: undefined, freq: 3 }),
+  }),
+);
+
+test("a node has exactly its records after each change, and after a cut it gets only those that it lacks", async () => {
+  const steps = fc.array(fc.tuple(fc.array(write, { maxLength: 4 }), fc.boolean()), {
+    maxLength: 25,
+    size: "max",
+  });
+  const property = fc.asyncProperty(steps, async (all) => {
+    const scene = new Scene();
+    let follower = scene.follow(node);
+    for (const [writes, isCut] of all) {
+      const { copies } = follower;
+      if (isCut) follower.cut();
+      await scene.write(...writes);
+      if (isCut) {
+        follower = scene.follow(
+          node,
+          Array.from(copies, ([key, value]) => ({ key, value })),
+        );
+        await scene.time.run(0);
+        for (const [key, value] of Object.entries(follower.messages[0]?.Records ?? assert.fail()))
+          assert.notDeepEqual(value, copies.get(key));
+      }
+      assert.deepEqual(follower.copies, scene.recordsOf(node));
+    }
+  });
+  await fc.assert(property, { seed: 35, numRuns: 200 });
+});
+
+test("a commit is one message to each node that it concerns, and none to the others", async () => {
+  const scene = new Scene();
+  await scene.write(
+    { key: `own/${node}/a`, value: idOf(7) },
+    { key: `topics/${idOf(7)}/old`, value: { n: 0 } },
+  );
+  const [first, second] = [scene.follow(node), scene.follow(other)];
+  const changes = { [`topics/${idOf(7)}/a`]: { n: 1 }, [`own/${node}/b`]: idOf(7) };
+  await scene.write({ key: "secret/a", value: { n: 1 } });
+  await scene.write(...Object.entries(changes).map(([key, value]) => ({ key, value })));
+  assert.deepEqual(
+    [first.messages.slice(1), second.messages.slice(1)],
+    [[{ Complete: false, Records: changes }], []],
+  );
+  await scene.write({ key: `own/${node}/a`, value: undefined }, { key: `own/${node}/b`, value: undefined });
+  await scene.write({ key: `topics/${idOf(7)}/a`, value: { n: 2 } });
+  assert.equal(first.messages.length, 3, "the node hears of a topic that it has left");
+});
+
+test("one change reaches a thousand nodes at once, but in several turns, and a row of changes shares messages", async () => {
+  const scene = new Scene();
+  const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
+  const having = (n: number) =>
+    followers.filter(({ copies }) => JSON.stringify(copies.get("all/a")) === `{"n":${n}}`).length;
+  const settle = async () => {
+    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+  };
+  await settle();
+  await scene.write({ key: "all/a", value: { n: 0 } });
+  assert.ok(having(0) > 0 && having(0) < 500, `${having(0)} messages in one turn`);
+  await settle();
+  assert.equal(having(0), 1000);
+  for (let n = 1; n <= 20; n++) {
+    await scene.write({ key: "all/a", value: { n } });
+    await settle();
+  }
+  await scene.time.run(2100);
+  assert.equal(having(20), 1000);
+  assert.equal(Math.max(...followers.map(({ messages }) => messages.length)), 5);
+});

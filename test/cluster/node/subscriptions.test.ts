@@ -1,0 +1,64 @@
+// A node gets the records of a network, and of a service's tasks, only if it has a part in them.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { subscriptionTable } from "../../../src/cluster/manager/addresses.ts";
+import { RecordChanges } from "../../../src/cluster/protocol.ts";
+import { Services } from "../../../src/services/index.ts";
+import { front, ServiceScene } from "./service-scene.ts";
+
+const foldersOn = (scene: ServiceScene, number: number) =>
+  new Set(
+    scene
+      .host(number)
+      .node.records.entries()
+      .map(({ key }) => key.slice(0, key.indexOf("/"))),
+  );
+const ofTasks = ["tasks", "task-templates"];
+const ofNetworks = ["assigned", "backends"];
+
+test("a node without a part in a network gets none of its addresses and backends, until it looks at the network", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
+  const has = (number: number) =>
+    [...ofTasks, ...ofNetworks].filter((folder) => foldersOn(scene, number).has(folder));
+  assert.deepEqual([has(2), has(3)], [[...ofTasks, ...ofNetworks], []]);
+
+  const { id } = scene.manager.overlays()[0] ?? assert.fail();
+  const endpoints = await scene.cluster.during(scene.host(3).node.endpoints(id));
+  assert.deepEqual([endpoints.filter(({ backend }) => backend).length, has(3)], [2, ofNetworks]);
+  assert.equal(scene.host(3).node.droppedEntries, 0);
+
+  await scene.cluster.during(Services.of(scene.manager).remove("web"));
+  await scene.pass(10);
+  await scene.cluster.during(scene.host(1).node.removeNetwork(id));
+  await scene.pass(1);
+  assert.deepEqual([has(2), has(3), subscriptionTable.list(scene.manager.store)], [[], [], []]);
+});
+
+test("a node cannot subscribe to anything but a network", async () => {
+  const scene = await ServiceScene.create(2);
+  await scene.serve("web", { Constraints: ["node.hostname==host1"] });
+  const { template } = Services.of(scene.manager).tasks()[0] ?? assert.fail();
+  await assert.rejects(scene.cluster.during(scene.manager.subscribe(scene.idOf(2), template)), {
+    code: "NETWORK_NOT_FOUND",
+  });
+});
+
+test("after a cut, a node gets only what has changed", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster } = scene;
+  await scene.serve("web", { Replicas: 3 });
+  const firsts: string[][] = [];
+  cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+    if (caller !== scene.host(3) || operation !== "POST /v1/records") return;
+    const { Complete, Records } = RecordChanges.parse(answer);
+    if (Complete) firsts.push(Object.keys(Records));
+  });
+  const before = scene.host(3).node.records.entries().length;
+  scene.host(3).node.managers.reconnect();
+  const { id } = await cluster.during(scene.manager.createOverlay({ ...front, name: "back" }));
+  await scene.pass(3);
+  assert.deepEqual(firsts, [[`overlays/${id}`]]);
+  assert.equal(scene.host(3).node.records.entries().length, before + 1);
+});

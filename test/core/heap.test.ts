@@ -1,0 +1,24 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { Heap } from "../../src/core/index.ts";
+
+test("a heap gives the same items as a sorted list, in any order of pushes and pops", () => {
+  const steps = fc.array(fc.option(fc.nat(20), { freq: 3 }), { maxLength: 100, size: "max" });
+  fc.assert(
+    fc.property(steps, (numbers) => {
+      const heap = new Heap<number>((a, b) => a - b);
+      const sorted: number[] = [];
+      for (const number of numbers) {
+        if (number === null) assert.equal(heap.pop(), sorted.shift());
+        else {
+          heap.push(number);
+          sorted.push(number);
+          sorted.sort((a, b) => a - b);
+        }
+        assert.equal(heap.least, sorted[0]);
+      }
+    }),
+    { seed: 1 },
+  );
+});

@@ -1,0 +1,297 @@
+// The orchestrator decides only about the slots that its agenda names. These tests compare that with a look at everything.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { nodeTable } from "../../../src/cluster/index.ts";
+import { type Id, isWeftError } from "../../../src/core/index.ts";
+import { Agenda, type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
+import { orchestrate } from "../../../src/services/manager/orchestrate.ts";
+import { TaskBoard } from "../../../src/services/manager/task-board.ts";
+import { TaskIndex } from "../../../src/services/manager/task-index.ts";
+import { writeBoard } from "../../../src/services/manager/write-board.ts";
+import {
+  backendKey,
+  backendTable,
+  hasEnded,
+  mayReturn,
+  serviceTable,
+  type TaskCounts,
+  taskTable,
+  templateTable,
+} from "../../../src/services/records.ts";
+import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
+import { ServiceWorld, worldOf } from "./service-world.ts";
+
+const everything: Slice = {
+  slots: Number.POSITIVE_INFINITY,
+  looksAtNodes: Number.POSITIVE_INFINITY,
+  retries: 1,
+};
+const machine = { architecture: "amd64", memory: 3000, cpus: 4 };
+
+const settings: fc.Arbitrary<Partial<ServiceSpecInput>> = fc.record(
+  {
+    Replicas: fc.nat(7),
+    Constraints: fc.constantFrom([], ["node.labels.zone==a"], ["node.labels.zone!=a"]),
+    MaxReplicasPerNode: fc.nat(2),
+    Reservations: fc.record({ Memory: fc.constantFrom(0, 1000, 2000) }),
+    Ports: fc.constantFrom([], [{ Target: 80, Published: 80, Mode: "host" as const }]),
+    Sandbox: fc.constantFrom("serve", "other", "fail").map((program) => ({ Command: { Args: [program] } })),
+    Update: fc.record({
+      Parallelism: fc.nat(2),
+      Order: fc.constantFrom("start-first" as const, "stop-first" as const),
+      FailureAction: fc.constantFrom("pause" as const, "continue" as const, "rollback" as const),
+    }),
+  },
+  { requiredKeys: [] },
+);
+const name = fc.constantFrom("web", "db", "agent");
+const at = fc.nat(4);
+const event = fc.oneof(
+  { weight: 4, arbitrary: fc.record({ is: fc.constant("put" as const), name, settings }) },
+  fc.record({ is: fc.constantFrom("remove" as const, "roll back" as const), name }),
+  fc.record({
+    is: fc.constant("availability" as const),
+    at,
+    to: fc.constantFrom("active" as const, "pause" as const, "drain" as const),
+  }),
+  fc.record({ is: fc.constant("zone" as const), at, to: fc.constantFrom("a", "b") }),
+  {
+    weight: 2,
+    arbitrary: fc.record({
+      is: fc.constantFrom("down" as const, "disconnected" as const, "ready" as const),
+      at,
+    }),
+  },
+  fc.record({ is: fc.constantFrom("crash" as const, "node leaves" as const, "node joins" as const), at }),
+  fc.record({ is: fc.constant("time" as const), ms: fc.constantFrom(6000, 31_000, 45_000, 1_900_000) }),
+);
+type Event = typeof event extends fc.Arbitrary<infer T> ? T : never;
+
+async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
+  const { services } = world;
+  if (event.is === "time") {
+    world.now += event.ms;
+    return;
+  }
+  if ("name" in event) {
+    const former = services.all().find(({ spec }) => spec.Name === event.name);
+    if (event.is !== "put")
+      return event.is === "remove" ? services.remove(event.name) : services.rollBack(event.name);
+    const mode = event.name === "agent" ? { Mode: "global", Replicas: 1, MaxReplicasPerNode: 0 } : {};
+    const spec = ServiceSpec.parse({
+      Name: event.name,
+      Sandbox: { Command: { Args: ["serve"] } },
+      ...former?.spec,
+      ...event.settings,
+      ...mode,
+    });
+    return former === undefined ? services.create(spec) : services.update(event.name, spec, former.version);
+  }
+  const node = world.nodes[event.at % world.nodes.length] ?? assert.fail();
+  const task = world.running[event.at];
+  switch (event.is) {
+    case "availability":
+      return world.changeNode(node, { availability: event.to });
+    case "zone":
+      return world.changeNode(node, { labels: { zone: event.to } });
+    case "down":
+      return world.silent.add(node.id);
+    case "disconnected":
+      return world.statuses.set(node.id, { state: "disconnected", reason: "no manager hears it" });
+    case "ready":
+      return [world.silent.delete(node.id), world.statuses.delete(node.id)];
+    case "crash":
+      return task && world.fail(task);
+    case "node leaves":
+      world.silent.add(node.id);
+      return world.store.transact((transaction) => nodeTable.delete(transaction, node.id));
+    case "node joins":
+      return world.addNode({ machine });
+  }
+}
+
+/** Returns what a manager would write that has just read a copy of the records, and looks at all slots in one decision. */
+async function writesOfFreshLook(world: ServiceWorld, leadsSince: number) {
+  const copy = new MemoryStore();
+  await writeInPieces(copy, [...world.store.range("")]);
+  const index = new TaskIndex(copy);
+  const due = new Agenda(copy, index, everything).take(world.now);
+  const writes: unknown[] = [];
+  copy.watch("", (change) => writes.push(...change.writes));
+  const facts = {
+    now: world.now,
+    newId: () => "f".repeat(64) as Id,
+    leadsSince,
+    mostSlots: everything.slots,
+  };
+  await copy.transact((transaction) => {
+    const board = new TaskBoard(transaction, index, due, facts);
+    orchestrate(board);
+    writeBoard(transaction, board, { ...world.parts, index });
+  });
+  return writes;
+}
+
+/** Compares the records that follow from the tasks with a count of all tasks. */
+function checkDerivedRecords({ store }: ServiceWorld): void {
+  const tasks = taskTable.list(store);
+  assert.deepEqual(
+    new Set(templateTable.entries(store).keys()),
+    new Set(tasks.map(({ template }) => template)),
+  );
+  const counts = new Map<string, TaskCounts>();
+  for (const { node, service, template, desiredState } of tasks.filter(
+    (task) => !hasEnded(task) || mayReturn(task),
+  ))
+    for (const key of (node &&
+      templateTable.get(store, template)?.networks.map((network) => backendKey(network, service, node))) ??
+      []) {
+      const { serving = 0, stopping = 0 } = counts.get(key) ?? {};
+      counts.set(
+        key,
+        desiredState === "running" ? { serving: serving + 1, stopping } : { serving, stopping: stopping + 1 },
+      );
+    }
+  assert.deepEqual(backendTable.entries(store), counts);
+}
+
+for (const [title, slice] of [
+  ["the usual slices", usualSlice],
+  ["tiny slices", { slots: 2, looksAtNodes: 1, retries: 1 }],
+] as const)
+  test(`after the decisions in ${title}, a look at everything finds nothing to change`, async () => {
+    const story = fc.array(fc.tuple(event, fc.constantFrom(0, 500, 500, 1500)), {
+      minLength: 10,
+      maxLength: 40,
+      size: "max",
+    });
+    const property = fc.asyncProperty(story, async (events) => {
+      const world = new ServiceWorld("agenda", slice);
+      const leadsSince = world.now;
+      for (let i = 0; i < 3; i++) await world.addNode({ machine });
+      world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "fail" ? "it has failed" : undefined);
+      world.faultState = events.length % 2 === 0 ? "failed" : "rejected";
+      for (const [one, pauseMs] of events) {
+        await happen(world, one).catch((error: unknown) =>
+          assert.ok(isWeftError(error) && error.kind !== "Internal", String(error)),
+        );
+        await world.run(pauseMs);
+        await world.decide();
+        assert.deepEqual(await writesOfFreshLook(world, leadsSince), []);
+        checkDerivedRecords(world);
+      }
+    });
+    await fc.assert(property, {
+      seed: 35,
+      numRuns: 30,
+    });
+  });
+
+test("slices give each task the node that one decision about everything gives it", async () => {
+  const placesWith = async (slice: Slice) => {
+    const world = new ServiceWorld("slices", slice);
+    for (let i = 0; i < 7; i++) await world.addNode({ machine });
+    await world.put({ Replicas: 30, Reservations: { Memory: 1000 } });
+    await world.run(1000);
+    await world.changeNode(world.nodes[2] ?? assert.fail(), { machine: { ...machine, memory: 8000 } });
+    await world.run(1000);
+    return world.services
+      .tasks()
+      .map(({ slot, node, state }) => `${slot} ${node} ${state}`)
+      .sort();
+  };
+  assert.deepEqual(
+    await placesWith({ slots: 4, looksAtNodes: 1, retries: 2 }),
+    await placesWith({ ...everything, retries: 100 }),
+  );
+});
+
+/** Returns a world with two services of 20 tasks on four nodes, and an agenda on which nothing is due. */
+async function atRest() {
+  const world = await worldOf(4);
+  await world.put({ Replicas: 20 });
+  await world.services.create(ServiceSpec.parse({ ...world.services.find("web").spec, Name: "db" }));
+  await world.run(1000);
+  const agenda = new Agenda(world.store, world.services.index, usualSlice);
+  agenda.take(world.now);
+  const due = () =>
+    agenda
+      .take(world.now)
+      .map(({ service, keys }) => [serviceTable.get(world.store, service)?.spec.Name, keys.length])
+      .sort();
+  return { world, due };
+}
+
+test("a report concerns one slot, a node's change the slots of its tasks, and a service's change its own slots", async () => {
+  const { world, due } = await atRest();
+  await world.fail(world.running.find(({ name }) => name.startsWith("db.")) ?? assert.fail());
+  assert.deepEqual(due(), [["db", 1]]);
+  await world.changeNode(world.nodes[1] ?? assert.fail(), {});
+  assert.deepEqual(due(), []);
+  await world.changeNode(world.nodes[1] ?? assert.fail(), { availability: "pause" });
+  assert.deepEqual(due(), [
+    ["db", 5],
+    ["web", 5],
+  ]);
+  const { spec, version } = world.services.find("web");
+  await world.services.update("web", { ...spec, Replicas: 25 }, version);
+  assert.deepEqual(due(), [["web", 26]]);
+});
+
+test("a large service is placed in slices, and a small one does not wait for its end", async () => {
+  const world = await worldOf(3);
+  await world.put({ Replicas: 1000 });
+  await world.services.create(
+    ServiceSpec.parse({ ...world.services.find("web").spec, Name: "db", Replicas: 1 }),
+  );
+  const commits: number[] = [];
+  let smallIn = 0;
+  taskTable.watch(world.store, (keys) => {
+    commits.push(keys.length);
+    if (keys.some((key) => taskTable.get(world.store, key)?.name.startsWith("db."))) smallIn = commits.length;
+  });
+  await world.decide();
+  assert.deepEqual(
+    [Math.max(...commits), smallIn, world.services.tasks().length],
+    [usualSlice.slots, 2, 1001],
+  );
+});
+
+test("the slots of a decision that the store has refused stay due", async (t) => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2 });
+  const transact = world.store.transact.bind(world.store);
+  const refuse: typeof transact = (work) =>
+    transact((transaction) => {
+      work(transaction);
+      return assert.fail("the disk is full");
+    });
+  t.mock.method(world.store, "transact", refuse, { times: 1 });
+  await assert.rejects(world.decide(), /the disk is full/);
+  await world.run(1000);
+  assert.equal(world.running.length, 2);
+});
+
+test("tasks that no node can take do not keep those of another configuration from their next try", async () => {
+  const world = new ServiceWorld("two kinds", { ...usualSlice, retries: 1 });
+  const node = await world.addNode({ machine: { ...machine, memory: 1000 } });
+  await world.put({ Replicas: 3, Reservations: { Memory: 9000 } });
+  await world.run(1000);
+  // A paused update leaves the waiting tasks of the first configuration as they are.
+  const service = world.services.find("web");
+  const spec = { ...service.spec, Replicas: 4, Reservations: { Memory: 2000, NanoCpus: 0 } };
+  const update = { state: "paused", message: "", since: 2, changed: world.now } as const;
+  await world.store.transact((transaction) =>
+    serviceTable.put(transaction, service.id, { ...service, version: 2, taskVersion: 2, spec, update }),
+  );
+  await world.run(1000);
+  await world.changeNode(node, { machine });
+  await world.run(1000);
+  assert.deepEqual(
+    world.running.map(({ slot }) => slot),
+    [4],
+  );
+});
