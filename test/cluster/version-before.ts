@@ -7,7 +7,7 @@ import { npmEnvironment } from "../npm-environment.ts";
 import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 
 /** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
-const commit = "a13568cc6fabb6c3f5ef305e94f88de45a2de8bb";
+const commit = "16060ee96e8376191efe6ca46f4482d11ee281f1";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
