@@ -92,7 +92,7 @@ export function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
 }
 
 /** Returns the processor time that a process has used, in ms: proc_pid_stat(5). */
-function busyOf(pid: number): number {
+export function busyOf(pid: number): number {
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8")
     .replace(/^.*\) /, "")
     .split(" ");

@@ -23,6 +23,9 @@ import { dockerNetworks, dockerNetworksPart } from "./docker-networks.ts";
 import { gossipBench, gossipPart, gossipTable } from "./gossip.ts";
 import { gossipDb, gossipDbPart, gossipDbTable } from "./gossip-db.ts";
 import { images, imagesPart } from "./images.ts";
+import { largeCluster, largeClusterParts } from "./large-cluster/large-cluster.ts";
+import { placement, placementPart } from "./large-cluster/placement.ts";
+import { taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { overlay, overlayPart } from "./overlay/overlay.ts";
@@ -57,6 +60,9 @@ const allParts = [
   manyNodesPart,
   manyNetworksPart,
   managersPart,
+  placementPart,
+  taskRacePart,
+  ...Object.values(largeClusterParts),
   tracePart,
 ];
 
@@ -137,6 +143,10 @@ const large: ClusterScaleFigures = {
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
   ...(parts.has(tracePart) && (await traces())),
   ...(parts.has(managersPart) && (await severalManagers())),
+  ...(parts.has(placementPart) && (await placement())),
+  ...(parts.has(taskRacePart) && (await taskRace(rounds))),
+  ...(parts.has(largeClusterParts[1]) && (await largeCluster(1))),
+  ...(parts.has(largeClusterParts[3]) && (await largeCluster(3))),
 };
 if (!values.json) for (const line of clusterScaleTable(large)) console.log(line);
 if (values.json) {

@@ -17,6 +17,7 @@ interface TimedCommand {
   readonly what: string;
   readonly argv: readonly [string, ...string[]];
   readonly env?: Readonly<Record<string, string>>;
+  readonly input?: string;
   readonly aim?: number;
   readonly after?: () => Promise<unknown>;
 }
@@ -25,7 +26,7 @@ interface TimedCommand {
 export async function commandLine(rounds: number): Promise<readonly DaemonFigure[]> {
   const figures: DaemonFigure[] = [];
   await withDaemon(async (daemon) => {
-    await withNetns(["host"], ({ host }) =>
+    await withNetns(["host", "container"], ({ host, container }) =>
       withDockerd(host.path, {}, async (dockerd) => {
         const docker = [newestDockerClient(), "-H", `unix://${dockerd.socketPath}`] as const;
         await dockerd.importBusybox();
@@ -35,9 +36,12 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
         figures.push(
           ...(await byTurns(rounds * 4, [
             ...weftCommands(daemon),
+            cniAdd(daemon, container.path),
             ...dockerCommands(docker),
             { what: "node -e 0, which every weft command begins with", argv: [process.execPath, "-e", "0"] },
           ])),
+          await ownWork(daemon, "sandboxes"),
+          await ownWork(daemon, "attachContainer"),
         );
       }),
     );
@@ -67,6 +71,28 @@ function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
     },
     { what: "weft exec", argv: [...weft, "exec", "leadership", "true"], env },
   ];
+}
+
+function cniAdd(daemon: TestDaemon, netns: string): TimedCommand {
+  const env = {
+    WEFT_HOST: daemon.socketPath,
+    CNI_COMMAND: "ADD",
+    CNI_CONTAINERID: "timed",
+    CNI_IFNAME: "eth0",
+    CNI_NETNS: netns,
+  };
+  const input = JSON.stringify({ cniVersion: "1.0.0", name: "bridge", type: "weft-cni" });
+  const add: TimedCommand = { what: "a CNI ADD", argv: [process.execPath, weftProgram, "cni"], env, input };
+  return { ...add, after: async () => timeOf({ ...add, env: { ...env, CNI_COMMAND: "DEL" } }) };
+}
+
+/** Returns the mean time that the daemon has taken for an operation, by its own metrics. */
+async function ownWork(daemon: TestDaemon, operation: string): Promise<DaemonFigure> {
+  const metrics = await daemon.ok("metrics");
+  const [sum = 0, count = 0] = ["sum", "count"].map((part) =>
+    Number(new RegExp(`_seconds_${part}\\{operation="${operation}".*\\} (.*)`).exec(metrics)?.[1]),
+  );
+  return { what: `the daemon's own work for ${operation}, mean`, unit: "ms", figure: (1000 * sum) / count };
 }
 
 function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedCommand[] {
@@ -106,10 +132,11 @@ async function byTurns(rounds: number, commands: readonly TimedCommand[]): Promi
   }));
 }
 
-function timeOf({ what, argv: [program, ...args], env }: TimedCommand): number {
+function timeOf({ what, argv: [program, ...args], env, input = "" }: TimedCommand): number {
   const start = performance.now();
   const { status, stderr } = spawnSync(program, args, {
     env: { PATH: process.env.PATH, ...env },
+    input,
     encoding: "utf8",
     cwd: "/",
   });

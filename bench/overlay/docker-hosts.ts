@@ -14,7 +14,7 @@ export async function withDockerHosts(
   plugHost(wires, two, first + 1);
   await withDockerd(one.path, {}, (manager) =>
     withDockerd(two.path, {}, async (worker) => {
-      await formSwarm(manager, worker, first);
+      await formSwarm(manager, [worker], first);
       const overlay = { Name: network, Driver: "overlay", Attachable: true };
       await manager.engine.api.post("/networks/create", overlay);
       await work(await runContainers(manager, worker));
@@ -22,7 +22,8 @@ export async function withDockerHosts(
   );
 }
 
-async function formSwarm(manager: Dockerd, worker: Dockerd, first: number): Promise<void> {
+/** Makes one swarm of Docker Engines whose hosts have the numbers from `first` on. */
+export async function formSwarm(manager: Dockerd, workers: readonly Dockerd[], first: number): Promise<void> {
   const placeOf = (number: number) => {
     const { ipv4 } = underlayOf(number);
     return { ListenAddr: `${ipv4}:2377`, AdvertiseAddr: ipv4 };
@@ -31,7 +32,8 @@ async function formSwarm(manager: Dockerd, worker: Dockerd, first: number): Prom
   await manager.engine.api.post("/swarm/init", place);
   const { JoinTokens } = await manager.engine.api.get<SwarmInspect>("/swarm");
   const join = { RemoteAddrs: [place.ListenAddr], JoinToken: JoinTokens.Worker };
-  await worker.engine.api.post("/swarm/join", { ...placeOf(first + 1), ...join });
+  for (const [at, worker] of workers.entries())
+    await worker.engine.api.post("/swarm/join", { ...placeOf(first + 1 + at), ...join });
 }
 
 interface SwarmInspect {

@@ -1,0 +1,174 @@
+// Thousands of nodes in one process. Each has its own address, key and connections, and speaks the real protocol over TLS. Its tasks only
+// pretend to run. The bench sends orders as messages of the child process, and each is answered when it is fulfilled.
+
+import { setTimeout } from "node:timers/promises";
+import { digestOf } from "../../src/cluster/known-records.ts";
+import { fabricTable, settingsKey } from "../../src/cluster/manager/cluster-records.ts";
+import { heartbeatsPerTimeout } from "../../src/cluster/manager/node-status.ts";
+import { managerRoutes } from "../../src/cluster/manager/routes.ts";
+import { joinCluster, ManagerClient } from "../../src/cluster/node/manager-client.ts";
+import type { Admission } from "../../src/cluster/node/member-record.ts";
+import type { RecordChanges } from "../../src/cluster/protocol.ts";
+import { ConcurrencyLimit, newId, systemClock, systemRandom } from "../../src/core/index.ts";
+import { hasEnded, taskTable, templateTable, virtualTable } from "../../src/services/index.ts";
+import { mostReports, type TaskReport } from "../../src/services/protocol.ts";
+import { reportTasks } from "../../src/services/routes.ts";
+import type { StoreEntry } from "../../src/store/index.ts";
+import { addressOf, type CrowdOrder, heartbeatTimeout, managerAddressFor } from "./crowd.ts";
+
+const never = new AbortController().signal;
+/** The records that all nodes get. With a copy for each node, this process would need gigabytes. */
+const common = new Map<string, StoreEntry>();
+const nodes: PretendNode[] = [];
+/** The nodes share one thread. If all reported at once, their own work would make them miss their time limits. */
+const reporters = new ConcurrencyLimit(8);
+let managerCount = 1;
+let receivedRecords = 0;
+
+class PretendNode {
+  readonly #number: number;
+  readonly #admission: Admission;
+  readonly #daemon = newId(systemRandom);
+  readonly #own = new Map<string, StoreEntry>();
+  readonly #unsent = new Map<string, TaskReport>();
+  readonly #clients = new Map<number, ManagerClient>();
+  #manager: number;
+  #isReporting = false;
+  /** The name of the last service of which it has heard. */
+  lastService = "";
+  isFollowing = false;
+
+  constructor(number: number, admission: Admission) {
+    this.#number = number;
+    this.#admission = admission;
+    this.#manager = number % managerCount;
+    void this.#follow();
+  }
+
+  get #client(): ManagerClient {
+    const address = managerAddressFor(this.#manager, this.#number);
+    const client =
+      this.#clients.get(this.#manager) ??
+      new ManagerClient(address, this.#admission.credentials, () => false, systemClock, {
+        daemon: this.#daemon,
+        heartbeatTimeout,
+      });
+    this.#clients.set(this.#manager, client);
+    return client;
+  }
+
+  async #follow(): Promise<never> {
+    for (let isFirst = true; ; await setTimeout(1000)) {
+      const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
+      try {
+        for await (const message of this.#client.records(never, known.map(digestOf).join(""))) {
+          for (const at of message.Gone ?? []) this.#own.delete(known[at]?.key ?? "");
+          known.length = 0;
+          this.#take(message);
+          if (isFirst) void this.#beat();
+          [isFirst, this.isFollowing] = [false, true];
+        }
+      } catch {
+        // The next manager gets its turn.
+      }
+      this.isFollowing = false;
+      this.#manager = (this.#manager + 1) % managerCount;
+    }
+  }
+
+  #take({ Records }: RecordChanges): void {
+    for (const [key, value] of Object.entries(Records)) {
+      receivedRecords++;
+      const isTask = key.startsWith(taskTable.folder);
+      const records = isTask || key.startsWith(templateTable.folder) ? this.#own : common;
+      if (value === null) records.delete(key);
+      else records.set(key, { key, value });
+      if (value === null) continue;
+      if (key.startsWith(virtualTable.folder)) this.lastService = virtualTable.read(key, value).name;
+      if (!isTask) continue;
+      const task = taskTable.read(key, value);
+      const State = task.desiredState === "running" ? "running" : "shutdown";
+      if (task.state !== State && !hasEnded(task))
+        this.#unsent.set(task.id, { Task: task.id, State, Message: "" });
+    }
+    if (!this.#isReporting) void this.#report();
+  }
+
+  async #report(): Promise<void> {
+    this.#isReporting = true;
+    while (this.#unsent.size > 0) {
+      try {
+        const Tasks = await reporters.run(async () => {
+          const Tasks = [...this.#unsent.values()].slice(0, mostReports);
+          await this.#client.call(reportTasks, { Tasks });
+          return Tasks;
+        });
+        for (const report of Tasks)
+          if (this.#unsent.get(report.Task) === report) this.#unsent.delete(report.Task);
+      } catch {
+        await setTimeout(1000);
+      }
+    }
+    this.#isReporting = false;
+  }
+
+  async #beat(): Promise<never> {
+    for (;;) {
+      const { keyring, cas, times } = fabricTable.read(
+        settingsKey,
+        common.get(fabricTable.folder + settingsKey)?.value,
+      );
+      const words = {
+        KeysRevision: keyring.revision,
+        CasRevision: cas.revision,
+        Released: [],
+        Hindrance: "",
+      };
+      const pause = setTimeout(times.heartbeatTimeout / heartbeatsPerTimeout);
+      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...words }).catch(() => {}); // #follow() finds another manager
+      await pause;
+    }
+  }
+}
+
+async function join(number: number, token: string): Promise<void> {
+  const Address = addressOf(number);
+  const Machine = { architecture: "amd64", memory: 2 ** 36, cpus: 16 };
+  const facts = {
+    Hostname: `n${number}`,
+    Version: "1",
+    Address,
+    DataAddress: Address,
+    Subnets: [],
+    Mtu: 1500,
+    HasEtcd: false,
+    Machine,
+  };
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const admission = await joinCluster(managerAddressFor(number % managerCount, number), token, facts);
+      return void nodes.push(new PretendNode(number, admission));
+    } catch (error) {
+      if (attempt === 20) throw error;
+      await setTimeout(500); // a manager takes only so many handshakes of strangers
+    }
+  }
+}
+
+async function untilAll(holds: (node: PretendNode) => boolean): Promise<void> {
+  while (!nodes.every(holds)) await setTimeout(10);
+}
+
+async function fulfil(order: CrowdOrder): Promise<void> {
+  if (order.to === "hear") return untilAll(({ lastService }) => lastService === order.service);
+  if (order.to === "use") managerCount = order.managers;
+  if (order.to === "join") {
+    const limit = new ConcurrencyLimit(16);
+    await Promise.all(
+      Array.from({ length: order.count }, (_, at) => limit.run(() => join(at + 1, order.token))),
+    );
+  }
+  await untilAll(({ isFollowing }) => isFollowing);
+}
+
+process.on("message", (order: CrowdOrder) => void fulfil(order).then(() => process.send?.(receivedRecords)));

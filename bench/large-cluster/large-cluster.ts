@@ -1,0 +1,188 @@
+// Real managers in a lab, and thousands of nodes that speak to them over TLS; see crowd-program.ts.
+
+import { readFileSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { TestNode } from "../../test/cluster/test-cluster.ts";
+import { byLeadership, etcdOf, killManager } from "../../test/cluster/test-managers.ts";
+import { TestLab } from "../../test/lab/test-lab.ts";
+import { busyOf, type ClusterScaleFigures, daemonsOf, memoryOf } from "../cluster-scale.ts";
+import { timed } from "../measure.ts";
+import { Crowd, heartbeatTimeout } from "./crowd.ts";
+
+/** The names of these parts of the bench: with one manager on LMDB, and with three on etcd. */
+export const largeClusterParts = { 1: "large-cluster", 3: "large-cluster-etcd" } as const;
+
+const nodeCount = Number(process.env.WEFT_BENCH_NODES ?? 2000);
+const [serviceCount, replicas] = [100, nodeCount / 2];
+const Sandbox = { Command: { Args: ["serve"], Rootfs: "/" } };
+
+/** A lab of three hosts that can be managers, and a fourth one with the crowd. */
+class LargeCluster {
+  readonly figures: Record<string, string> = {};
+  readonly #lab: TestLab;
+  readonly #hosts: readonly TestNode[];
+  readonly #crowd: Crowd;
+  #managers: readonly [TestNode, ...TestNode[]];
+  #services = 0;
+
+  constructor(lab: TestLab, hosts: readonly [TestNode, ...TestNode[]], crowd: Crowd) {
+    this.#lab = lab;
+    this.#hosts = hosts;
+    this.#managers = [hosts[0]];
+    this.#crowd = crowd;
+  }
+
+  get #leader(): TestNode {
+    return this.#managers[0];
+  }
+
+  #note(what: string, figure: string): void {
+    const name = `${nodeCount} nodes, ${this.#managers.length === 1 ? "LMDB" : "etcd"}: ${what}`;
+    this.figures[name] = figure;
+    console.error(name.padEnd(70), figure); // a run takes minutes
+  }
+
+  /** Makes the three hosts a cluster in which they take no tasks. */
+  async found(): Promise<void> {
+    const first = this.#leader;
+    await first.ok("cluster", "init", "--advertise-addr", first.ipv4);
+    await first.ok("cluster", "update", "--heartbeat-timeout", `${heartbeatTimeout}ms`);
+    const token = await first.ok("cluster", "join-token", "-q", "worker");
+    for (const host of this.#hosts.slice(1)) await host.ok("cluster", "join", "--token", token, first.ipv4);
+    for (const { name } of this.#hosts) await first.ok("node", "update", "--availability", "drain", name);
+  }
+
+  async join(): Promise<void> {
+    const token = await this.#leader.ok("cluster", "join-token", "-q", "worker");
+    this.#note(
+      "all have joined and follow after",
+      await secondsOf(() => this.#crowd.order({ to: "join", count: nodeCount, token })),
+    );
+  }
+
+  /** Promotes the next host while a service changes ten times a second. */
+  async promote(): Promise<void> {
+    const host = this.#hosts[this.#managers.length] ?? this.#leader;
+    let [isDone, longestMs] = [false, 0];
+    const change = async () => {
+      for (; !isDone; await setTimeout(100))
+        longestMs = Math.max(longestMs, (await timed(1, () => this.#createService(0), 0)).medianMs);
+    };
+    const changing = change();
+    const seconds = await secondsOf(() =>
+      this.#leader.ok("node", "promote", host.name).finally(() => {
+        isDone = true;
+      }),
+    );
+    await changing;
+    this.#managers = await byLeadership([...this.#managers, host]);
+    await this.#crowd.order({ to: "use", managers: this.#managers.length });
+    this.#note(
+      `manager ${this.#managers.length} votes after, the slowest change meanwhile`,
+      `${seconds}, ${(longestMs / 1000).toFixed(1)} s`,
+    );
+  }
+
+  async rest(when: string): Promise<void> {
+    await setTimeout(10_000);
+    const daemon = this.#daemonOf(this.#leader);
+    const before = busyOf(daemon);
+    await setTimeout(20_000);
+    const peak = Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${daemon}/status`, "utf8"))?.[1]) / 1000;
+    const etcd = etcdOf(this.#lab, this.#leader);
+    const memory = `${memoryOf(daemon).toFixed(0)} MB, ${peak.toFixed(0)} MB${etcd ? `, etcd ${memoryOf(etcd).toFixed(0)} MB` : ""}`;
+    this.#note(
+      `${when}: leader's load, memory, peak`,
+      `${((busyOf(daemon) - before) / 200).toFixed(0)} % of a core, ${memory}`,
+    );
+    const spread = async () => this.#crowd.order({ to: "hear", service: await this.#createService(0) });
+    this.#note(
+      `${when}: all know a new service after`,
+      `${(await timed(5, spread, 0)).medianMs.toFixed(0)} ms`,
+    );
+  }
+
+  async runTasks(): Promise<void> {
+    const { client } = this.#leader;
+    const daemon = this.#daemonOf(this.#leader);
+    const before = busyOf(daemon);
+    const seconds = await secondsOf(async () => {
+      for (let at = 0; at < serviceCount; at++) await this.#createService(replicas);
+      while ((await client.services()).some(({ Settled }) => !Settled)) await setTimeout(2000);
+    });
+    this.#note(
+      `${serviceCount * replicas} tasks run after, leader's processor time`,
+      `${seconds}, ${((busyOf(daemon) - before) / 1000).toFixed(0)} s`,
+    );
+  }
+
+  async backUp(): Promise<void> {
+    let bytes = 0;
+    const seconds = await secondsOf(async () => {
+      for await (const chunk of this.#leader.client.backupCluster()) bytes += chunk.length;
+    });
+    this.#note("a backup takes", `${seconds}, ${(bytes / 1e6).toFixed(0)} MB`);
+  }
+
+  async loseLeader(): Promise<void> {
+    const [lost, next = lost, ...others] = this.#managers;
+    const before = await this.#crowd.order({ to: "follow" });
+    const began = performance.now();
+    const since = () => `${((performance.now() - began) / 1000).toFixed(1)} s`;
+    killManager(this.#lab, lost);
+    this.#managers = [next, ...others];
+    const Name = await this.#createService(1);
+    while (!(await next.client.service(Name)).Settled) await setTimeout(100);
+    this.#note("leader killed: a new task runs after", since());
+    const records = (await this.#crowd.order({ to: "follow" })) - before;
+    this.#note(
+      "leader killed: all follow again after, records to each",
+      `${since()}, ${(records / nodeCount).toFixed(1)}`,
+    );
+    const moved = await next.client.clusterTasks({ filters: { "desired-state": ["shutdown"] } });
+    this.#note("tasks that have moved in the whole run", String(moved.length));
+  }
+
+  async #createService(Replicas: number): Promise<string> {
+    const Name = `s${this.#services++}`;
+    await this.#leader.client.createService({ Name, Replicas, Sandbox, EndpointMode: "dnsrr" });
+    return Name;
+  }
+
+  #daemonOf({ name }: TestNode): number {
+    return daemonsOf(this.#lab)[this.#lab.nodes.findIndex((node) => node.name === name)] ?? 0;
+  }
+}
+
+async function secondsOf(work: () => Promise<unknown>): Promise<string> {
+  return `${((await timed(1, work, 0)).medianMs / 1000).toFixed(1)} s`;
+}
+
+/** Lets the crowd join one manager or three, and runs 50 tasks on each of its nodes. One manager gets a second one in the end. */
+export async function largeCluster(managers: 1 | 3): Promise<ClusterScaleFigures> {
+  const lab = new TestLab();
+  let host: TestNode | undefined;
+  try {
+    await lab.ok("up", "--nodes", "4", "--no-cluster");
+    const [first, ...others] = lab.nodes.map((node) => new TestNode(lab, node));
+    host = others.pop();
+    if (first === undefined || host === undefined) throw new Error("the lab lacks nodes");
+    const cluster = new LargeCluster(
+      lab,
+      [first, ...others],
+      await Crowd.start(host, [first, ...others], nodeCount),
+    );
+    await cluster.found();
+    for (let count = 1; count < managers; count++) await cluster.promote();
+    await cluster.join();
+    await cluster.rest("no tasks");
+    await cluster.runTasks();
+    await cluster.rest("with tasks");
+    await cluster.backUp();
+    await (managers === 1 ? cluster.promote() : cluster.loseLeader());
+    return cluster.figures;
+  } finally {
+    await host?.end();
+    await lab.remove();
+  }
+}

@@ -1,0 +1,125 @@
+// What the manager's own work costs, in one process: the real Manager on LMDB, with nodes that are only records.
+
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { monitorEventLoopDelay } from "node:perf_hooks";
+import { setImmediate } from "node:timers/promises";
+import { ServiceSpec } from "../../src/api/index.ts";
+import { nodeTable } from "../../src/cluster/index.ts";
+import { Manager } from "../../src/cluster/manager/manager.ts";
+import { newId, parseAddress, systemClock, systemRandom } from "../../src/core/index.ts";
+import { clusterHistory } from "../../src/explain/events/cluster-changes.ts";
+import { Services, serviceFeature } from "../../src/services/index.ts";
+import type { TaskReport } from "../../src/services/protocol.ts";
+import { CachedStore, LmdbStore } from "../../src/store/index.ts";
+import type { ClusterScaleFigures } from "../cluster-scale.ts";
+import { timingOf } from "../measure.ts";
+
+/** The name of this part of the bench. */
+export const placementPart = "placement";
+
+const nodeCount = 1000;
+
+/** Returns the processor time of all threads of this process, in ms. */
+function busyMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
+}
+
+/** A manager that leads {@link nodeCount} nodes. */
+async function openManager() {
+  const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
+  const disk = await LmdbStore.open({ path: folder, schema: { version: 1, migrations: [] } });
+  const history = clusterHistory(String, { add: () => {} }, { info: () => {} });
+  const manager = new Manager(new CachedStore(disk), systemClock, systemRandom, [serviceFeature, history]);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  await manager.store.transact((transaction) => {
+    for (let number = 1; number <= nodeCount; number++) {
+      const [id, address] = [newId(systemRandom), parseAddress(`198.18.${number >> 8}.${number & 255}`)];
+      const node = { id, number, hostname: `n${number}`, version: "", address, vtep: address, joined: 0 };
+      nodeTable.put(transaction, id, {
+        ...node,
+        role: "worker",
+        availability: "active",
+        labels: {},
+        subnets: [],
+      });
+    }
+  });
+  history.watchRecords?.(manager);
+  const services = Services.of(manager);
+  const job = services.orchestratorJob(new AbortController().signal);
+  const close = async () => {
+    await disk.close();
+    rmSync(folder, { recursive: true });
+  };
+  return { services, decide: () => job.run({ runAgainIn: () => {} }), close };
+}
+
+/** Creates services on the network `ingress`, and lets the manager place their tasks. Then lets the nodes report. */
+async function measure(serviceCount: number, Replicas: number) {
+  const { services, decide, close } = await openManager();
+  const turns = monitorEventLoopDelay({ resolution: 1 });
+  try {
+    turns.enable();
+    const began = busyMs();
+    for (let at = 0; at < serviceCount; at++)
+      await services.create(
+        ServiceSpec.parse({
+          Name: `s${at}`,
+          Replicas,
+          EndpointMode: "dnsrr",
+          Sandbox: { Command: { Args: ["serve"] } },
+        }),
+      );
+    await decide();
+    const placeMs = busyMs() - began;
+    turns.disable();
+
+    const tasks = services.tasks();
+    if (tasks.filter(({ state }) => state === "assigned").length !== serviceCount * Replicas)
+      throw new Error("tasks wait");
+    const step = Math.floor(tasks.length / 100);
+    const reporters = tasks.filter((_, at) => at % step === 0).slice(0, 100);
+    await setImmediate();
+    const reportTurns = monitorEventLoopDelay({ resolution: 1 });
+    reportTurns.enable();
+    const reports: number[] = [];
+    for (const State of ["preparing", "starting", "running"] satisfies TaskReport["State"][])
+      for (const { id, node } of reporters) {
+        const before = busyMs();
+        if (node !== undefined) await services.report(node, { Tasks: [{ Task: id, State, Message: "" }] });
+        await decide();
+        reports.push(busyMs() - before);
+      }
+    reportTurns.disable();
+    return {
+      placeMs,
+      reportMs: timingOf(reports).medianMs,
+      turnMs: Math.max(turns.max, reportTurns.max) / 1e6,
+    };
+  } finally {
+    await close();
+  }
+}
+
+/** Measures the placement of tasks on 1,000 nodes, and a task's report with the decision that follows it. */
+export async function placement(): Promise<ClusterScaleFigures> {
+  await measure(2, 1000); // until the code is compiled
+  const figures: Record<string, string> = {};
+  for (const [services, replicas] of [
+    [1, 100],
+    [1, 1000],
+    [10, 1000],
+    [100, 1000],
+    [10, 10_000],
+    [1000, 100],
+  ] as const) {
+    const { placeMs, reportMs, turnMs } = await measure(services, replicas);
+    const perTask = (placeMs * 1000) / (services * replicas);
+    figures[`${services} x ${replicas} tasks: placing, per task, a report, the longest turn`] =
+      `${(placeMs / 1000).toFixed(2)} s, ${perTask.toFixed(0)} µs, ${reportMs.toFixed(2)} ms, ${turnMs.toFixed(0)} ms`;
+  }
+  return figures;
+}

@@ -1,0 +1,122 @@
+// weft and Docker's swarm each start the same service on three nodes, by turns.
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+import { TestNode } from "../../test/cluster/test-cluster.ts";
+import { TestLab } from "../../test/lab/test-lab.ts";
+import { withNetns } from "../../test/netns-fixture.ts";
+import { busyboxImage } from "../../test/peers/busybox-image.ts";
+import { newestDockerClient } from "../../test/peers/docker-releases.ts";
+import { Dockerd } from "../../test/peers/dockerd.ts";
+import { ownNetns, runProgram } from "../../test/peers/programs.ts";
+import type { ClusterScaleFigures } from "../cluster-scale.ts";
+import { timingOf } from "../measure.ts";
+import { formSwarm } from "../overlay/docker-hosts.ts";
+import { plugHost } from "../overlay/hosts.ts";
+
+/** The name of this part of the bench. */
+export const taskRacePart = "task-race";
+
+const replicas = 300;
+const network = ["network", "create", "-d", "overlay", "--subnet", "10.9.0.0/21", "app"];
+const service = [
+  ...[
+    "service",
+    "create",
+    "--detach",
+    "--no-resolve-image",
+    "--name",
+    "race",
+    "--replicas",
+    String(replicas),
+    "--network",
+    "app",
+  ],
+  ...["--endpoint-mode", "dnsrr", "--stop-signal", "KILL", "busybox", "sleep", "1000000"], // Docker's VIPs need IPVS
+];
+
+/** A cluster that takes the command lines of Docker. */
+interface Contestant {
+  readonly name: string;
+  run(words: readonly string[]): Promise<string>;
+  /** Returns how many containers its nodes have. */
+  containers(): Promise<number>;
+}
+
+/** Returns the seconds until `service ls` says that all tasks run. Then removes the service. */
+async function race({ run, containers }: Contestant): Promise<number> {
+  const began = performance.now();
+  const until = async (holds: () => Promise<boolean>) => {
+    while (!(await holds())) {
+      if (performance.now() - began > 900_000)
+        throw new Error(`the tasks take too long: ${await run(["service", "ls"])}`);
+      await setTimeout(1000);
+    }
+  };
+  await run(service);
+  await until(async () => (await run(["service", "ls"])).includes(`${replicas}/${replicas}`));
+  const seconds = (performance.now() - began) / 1000;
+  await run(["service", "rm", "race"]);
+  await until(async () => (await containers()) === 0);
+  return seconds;
+}
+
+async function weftIn(lab: TestLab, folder: string): Promise<Contestant> {
+  await lab.ok("up", "--nodes", "3");
+  const nodes = lab.nodes.map((node) => new TestNode(lab, node));
+  const image = join(folder, "busybox.tar");
+  writeFileSync(image, await busyboxImage(mkdtempSync(join(folder, "image"))));
+  for (const node of nodes) await node.ok("image", "import", image, "busybox");
+  return {
+    name: "weft",
+    run: async (words) => (await nodes[0]?.ok(...words)) ?? "",
+    containers: async () =>
+      (await Promise.all(nodes.map(({ client }) => client.sandboxes({ all: true })))).flat().length,
+  };
+}
+
+async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Contestant> {
+  if (manager === undefined) throw new Error("the swarm lacks nodes");
+  const all = [manager, ...workers];
+  const docker = ({ socketPath }: Dockerd, words: readonly string[]) =>
+    runProgram(ownNetns, newestDockerClient(), ["-H", `unix://${socketPath}`, ...words]);
+  for (const one of all) await one.importBusybox();
+  await formSwarm(manager, workers, 1);
+  return {
+    name: `Docker ${await manager.engine.version()}`,
+    run: (words) => docker(manager, words),
+    containers: async () =>
+      (await Promise.all(all.map((one) => docker(one, ["ps", "-aq"])))).join("").match(/\w+/g)?.length ?? 0,
+  };
+}
+
+/** Measures how soon 300 tasks run on an overlay network of three nodes. */
+export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
+  return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {
+    const [lab, folder] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];
+    const engines: Dockerd[] = [];
+    try {
+      wires.exec("ip", "link", "add", "sw0", "up", "type", "bridge");
+      for (const host of Object.values(hosts)) {
+        plugHost(wires, host, engines.length + 1);
+        engines.push(await Dockerd.start(host.path));
+      }
+      const times = new Map(
+        [await weftIn(lab, folder), await swarmOf(engines)].map((one) => [one, [] as number[]]),
+      );
+      for (const { run } of times.keys()) await run(network);
+      for (let round = 0; round < rounds; round++)
+        for (const [one, seconds] of times) seconds.push(await race(one));
+      const rows = Array.from(times, ([{ name }, seconds]) => [
+        `${replicas} tasks run on three nodes: ${name}`,
+        `${timingOf(seconds).medianMs.toFixed(0)} s`,
+      ]);
+      return Object.fromEntries(rows);
+    } finally {
+      await Promise.all([lab.remove(), ...engines.map((one) => one.stop())]);
+      rmSync(folder, { recursive: true });
+    }
+  });
+}
