@@ -2,7 +2,17 @@ import { setSysctl } from "../../test/e2e/uplink.ts";
 import type { TestNetns } from "../../test/netns-fixture.ts";
 
 /** The namespaces that a bench beside a peer needs; `withNetns` makes them. */
-export const lanNames = ["switch", "client", "docker", "weft", "router", "left", "right"] as const;
+export const lanNames = [
+  "switch",
+  "client",
+  "docker",
+  "weft",
+  "router",
+  "left",
+  "right",
+  "nat",
+  "behind",
+] as const;
 
 /** Those namespaces by name. */
 export type LanNamespaces = Readonly<Record<(typeof lanNames)[number], TestNetns>>;
@@ -19,6 +29,7 @@ export const lanAddresses = {
   docker: "192.0.2.2",
   weft: "192.0.2.3",
   router: "192.0.2.4",
+  nat: "192.0.2.5",
 };
 
 /**
@@ -29,7 +40,7 @@ export function layLan(namespaces: LanNamespaces): void {
   for (const one of Object.values(namespaces)) one.exec("ip", "link", "set", "lo", "up");
   const { switch: middle } = namespaces;
   addBridge(middle, "lan0");
-  for (const name of ["client", "docker", "weft", "router"] as const) {
+  for (const name of ["client", "docker", "weft", "router", "nat"] as const) {
     addVeth(middle, name, namespaces[name], "eth0", `${lanAddresses[name]}/24`);
     middle.exec("ip", "link", "set", name, "master", "lan0");
   }
@@ -46,14 +57,29 @@ export function layWire({ left, right }: LanNamespaces): Path {
 
 /** The kernel's share of a published port: the same hops by a host that only routes, without a rule. */
 export function layRoute({ client, router, right }: LanNamespaces): Path {
-  addBridge(router, "inner0");
-  router.exec("ip", "address", "add", "10.251.0.1/24", "dev", "inner0");
-  addVeth(router, "inner1", right, "inner0", "10.251.0.2/24");
-  router.exec("ip", "link", "set", "inner1", "master", "inner0");
-  setSysctl(router, "net/ipv4/ip_forward", "1");
+  putBehind(router, right);
   client.exec("ip", "route", "add", "10.251.0.0/24", "via", lanAddresses.router);
-  right.exec("ip", "route", "add", "192.0.2.0/24", "via", "10.251.0.1");
   return { client: client.path, address: "10.251.0.2" };
+}
+
+/** The least that a published port needs: the same hops, connection tracking, and one rule that changes the destination. */
+export function layNat({ client, nat, behind }: LanNamespaces): Path {
+  putBehind(nat, behind);
+  nat.exec(
+    "nft",
+    "add table ip t; add chain ip t c { type nat hook prerouting priority dstnat; }; add rule ip t c iifname eth0 dnat to 10.251.0.2",
+  );
+  return { client: client.path, address: lanAddresses.nat };
+}
+
+/** Gives a server the address 10.251.0.2, behind a bridge of a host that routes. */
+function putBehind(host: TestNetns, server: TestNetns): void {
+  addBridge(host, "inner0");
+  host.exec("ip", "address", "add", "10.251.0.1/24", "dev", "inner0");
+  addVeth(host, "inner1", server, "inner0", "10.251.0.2/24");
+  host.exec("ip", "link", "set", "inner1", "master", "inner0");
+  setSysctl(host, "net/ipv4/ip_forward", "1");
+  server.exec("ip", "route", "add", "192.0.2.0/24", "via", "10.251.0.1");
 }
 
 function addBridge(where: TestNetns, name: string): void {

@@ -1,5 +1,5 @@
 import type { RunningProgram } from "../../test/peers/programs.ts";
-import { type LanNamespaces, layRoute, layWire, type Path } from "./lan.ts";
+import { type LanNamespaces, layNat, layRoute, layWire, type Path } from "./lan.ts";
 import type { Host } from "./peer.ts";
 import { type BesideRow, type Contestant, Samples } from "./row.ts";
 import { requestRate, startServers, streamPort, streamRate, webPort } from "./traffic.ts";
@@ -7,7 +7,7 @@ import { requestRate, startServers, streamPort, streamRate, webPort } from "./tr
 /** The way of one contestant's packets. */
 interface Ways {
   /** From one container to another on one bridge; for the kernel, over a veth pair. */
-  readonly direct: Path;
+  readonly direct?: Path;
   /** From a neighbour host through a published port; for the kernel, over a host that routes. */
   readonly published: Path;
 }
@@ -20,7 +20,9 @@ export class Traffic {
   /** The kernel's share: the same hops without anybody's rules. */
   async addKernel(namespaces: LanNamespaces): Promise<void> {
     this.#ways.set("kernel", { direct: layWire(namespaces), published: layRoute(namespaces) });
-    this.#servers.push(...(await startServers(namespaces.right.path)));
+    this.#ways.set("bare NAT", { published: layNat(namespaces) });
+    for (const { path } of [namespaces.right, namespaces.behind])
+      this.#servers.push(...(await startServers(path)));
   }
 
   /** A server and a client on a network of the peer. */
@@ -39,7 +41,7 @@ export class Traffic {
   async streamRows(rounds: number): Promise<readonly BesideRow[]> {
     const direct = new Samples("one TCP stream, container to container on one bridge", "Gbit/s");
     const published = new Samples("one TCP stream, neighbour through a published port", "Gbit/s");
-    await this.#byTurns(rounds, direct, (ways) => streamRate(ways.direct));
+    await this.#byTurns(rounds, direct, (ways) => ways.direct && streamRate(ways.direct));
     await this.#byTurns(rounds, published, (ways) => streamRate(ways.published));
     return [direct.row(), published.row()];
   }
@@ -53,12 +55,16 @@ export class Traffic {
   }
 
   /** Every second round goes backwards, so that nobody always comes after the same one. */
-  async #byTurns(rounds: number, samples: Samples, measure: (ways: Ways) => Promise<number>): Promise<void> {
+  async #byTurns(
+    rounds: number,
+    samples: Samples,
+    measure: (ways: Ways) => Promise<number> | undefined,
+  ): Promise<void> {
     const order = [...this.#ways];
     for (let round = 0; round <= rounds; round++) {
       for (const [who, ways] of order) {
         const rate = await measure(ways);
-        if (round > 0) samples.add(who, rate);
+        if (round > 0 && rate !== undefined) samples.add(who, rate);
       }
       order.reverse();
     }
