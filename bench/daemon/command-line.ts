@@ -6,7 +6,7 @@ import { withNetns } from "../../test/netns-fixture.ts";
 import { newestDockerClient } from "../../test/peers/docker-releases.ts";
 import { withDockerd } from "../../test/peers/dockerd.ts";
 import { ownNetns, runProgram } from "../../test/peers/programs.ts";
-import { quantile } from "../measure.ts";
+import { quantile, timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
 
 /** What test/peers/busybox-image.ts makes is called. */
@@ -40,7 +40,11 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
             ...dockerCommands(docker),
             { what: "node -e 0, which every weft command begins with", argv: [process.execPath, "-e", "0"] },
           ])),
-          await ownWork(daemon, "sandboxes"),
+          {
+            what: "the daemon's answer to weft ps",
+            unit: "ms",
+            figure: (await timed(20, () => daemon.client.sandboxes())).medianMs,
+          },
           await ownWork(daemon, "attachContainer"),
         );
       }),

@@ -63,10 +63,11 @@ class LargeCluster {
   /** Promotes the next host while a service changes ten times a second. */
   async promote(): Promise<void> {
     const host = this.#hosts[this.#managers.length] ?? this.#leader;
-    let [isDone, longestMs] = [false, 0];
+    let [isDone, longestMs, failures] = [false, 0, 0];
+    const create = () => this.#createService(0).catch(() => failures++);
     const change = async () => {
       for (; !isDone; await setTimeout(100))
-        longestMs = Math.max(longestMs, (await timed(1, () => this.#createService(0), 0)).medianMs);
+        longestMs = Math.max(longestMs, (await timed(1, create, 0)).medianMs);
     };
     const changing = change();
     const seconds = await secondsOf(() =>
@@ -78,8 +79,8 @@ class LargeCluster {
     this.#managers = await byLeadership([...this.#managers, host]);
     await this.#crowd.order({ to: "use", managers: this.#managers.length });
     this.#note(
-      `manager ${this.#managers.length} votes after, the slowest change meanwhile`,
-      `${seconds}, ${(longestMs / 1000).toFixed(1)} s`,
+      `manager ${this.#managers.length} votes after, the slowest change, failed ones`,
+      `${seconds}, ${(longestMs / 1000).toFixed(1)} s, ${failures}`,
     );
   }
 

@@ -66,9 +66,11 @@ async function race({ run, containers }: Contestant): Promise<number> {
 async function weftIn(lab: TestLab, folder: string): Promise<Contestant> {
   await lab.ok("up", "--nodes", "3");
   const nodes = lab.nodes.map((node) => new TestNode(lab, node));
-  const image = join(folder, "busybox.tar");
-  writeFileSync(image, await busyboxImage(mkdtempSync(join(folder, "image"))));
-  for (const node of nodes) await node.ok("image", "import", image, "busybox");
+  const [image, Path] = [await busyboxImage(folder), "/var/lib/busybox.tar"];
+  for (const { pid, client } of nodes) {
+    writeFileSync(`/proc/${pid}/root${Path}`, image);
+    await client.importImage({ Path, Name: "busybox" });
+  }
   return {
     name: "weft",
     run: async (words) => (await nodes[0]?.ok(...words)) ?? "",
