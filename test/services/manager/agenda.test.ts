@@ -295,3 +295,20 @@ test("tasks that no node can take do not keep those of another configuration fro
     [4],
   );
 });
+
+test("a decision that runs again after a conflict with another manager has the same slots", async (t) => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2 });
+  const transact = world.store.transact.bind(world.store);
+  const runTwice: typeof transact = async (work) => {
+    const loseRace = transact((transaction) => {
+      work(transaction);
+      assert.fail("another manager was first");
+    });
+    await assert.rejects(loseRace, /another manager was first/);
+    return transact(work);
+  };
+  t.mock.method(world.store, "transact", runTwice, { times: 1 });
+  await world.decide();
+  assert.equal(world.services.tasks().length, 2);
+});
