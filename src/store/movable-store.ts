@@ -77,12 +77,10 @@ export class MovableStore implements Store {
       await deleteInPieces(target);
       for (let round = 0; round < mostRounds && uncopied.size > entriesPerPiece; round++) await copy();
       const finished = finish();
-      this.#moving = finished
-        .catch(() => {})
-        .then(() => {
-          // the caller gets the error
-          this.#moving = undefined;
-        });
+      const resume = () => {
+        this.#moving = undefined;
+      };
+      this.#moving = finished.then(resume, resume); // the next line throws the error
       await finished;
     } finally {
       unwatch();

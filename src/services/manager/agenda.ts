@@ -43,7 +43,7 @@ interface Alarm {
  * - A change of a node or of the nodes' load concerns the tasks that no node could take.
  * - A time has come that the last decision has named.
  *
- * At first all slots are due, so it needs no records of its own.
+ * A new agenda has all slots due, so the store need not keep the agenda.
  */
 export class Agenda {
   readonly #store: Store;

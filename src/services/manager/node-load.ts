@@ -8,7 +8,7 @@ export class NodeLoad {
   /** The amounts by what they count, and by node. */
   readonly #amounts = new Map<string, Map<Id, number>>();
 
-  /** With `base`, it counts changes of that load, and leaves that load as it is. */
+  /** With `base`, the counts start from those of `base`. Later counts do not change `base`. */
   constructor(base?: NodeLoad) {
     this.#base = base;
   }

@@ -44,7 +44,7 @@ const checkClockEveryMs = 5000;
 const successorsMs = 5000;
 const checkSuccessorsEveryMs = 200;
 
-/** The services of each manager. They have its index of the tasks, so all callers have to share one. */
+/** The services of each manager. Each instance indexes all tasks, so the callers of one manager share an instance. */
 const ofManagers = new WeakMap<ManagerParts, Services>();
 
 /** The services of the cluster and their tasks, as users and nodes change them. */
