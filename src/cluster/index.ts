@@ -15,7 +15,7 @@ export {
 } from "./feature.ts";
 export { assignAddresses, freeAll } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
-export { fabricTable, leaderOf, leaderTable } from "./manager/cluster-records.ts";
+export { fabricTable, leaderOf, leaderTable, settingsKey } from "./manager/cluster-records.ts";
 export { findNode } from "./manager/find-node.ts";
 export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";

@@ -1,4 +1,10 @@
-import { type NodeRecord, type NodeStatus, overlayTable } from "../../cluster/index.ts";
+import {
+  fabricTable,
+  type NodeRecord,
+  type NodeStatus,
+  overlayTable,
+  settingsKey,
+} from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import { loginTable } from "../../secrets/index.ts";
 import type { StoreReader } from "../../store/index.ts";
@@ -26,6 +32,11 @@ export class ClusterView {
   readonly index: TaskIndex;
   /** The load with the changes of this decision. */
   readonly load: NodeLoad;
+  /**
+   * How long a ready node may take to say that it has got a task, in ms. The managers of thousands of nodes are slow, and would get slower
+   * if they moved tasks for that. Such a cluster has a longer heartbeat timeout.
+   */
+  readonly assignedMs: number;
   readonly #reader: StoreReader;
   /** By the ids of the templates, and of the services whose new tasks have them. */
   readonly #templates = new Map<Id, TaskTemplate>();
@@ -35,6 +46,8 @@ export class ClusterView {
     this.facts = facts;
     this.index = index;
     this.load = new NodeLoad(index.load);
+    const heartbeatTimeout = fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
+    this.assignedMs = Math.max(30_000, 3 * heartbeatTimeout);
     this.#reader = reader;
   }
 

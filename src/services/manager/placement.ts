@@ -19,7 +19,7 @@ export function place(board: TaskBoard): void {
   const rankings = new Map<string, Ranking>();
   for (const { slot, task } of waiting.sort((a, b) => byAge(a.task, b.task))) {
     const { service } = slot;
-    const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board.now);
+    const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
     spreads.set(service.id, spread);
     const kind = `${task.template} ${task.version} ${task.onlyNode}`;
     const ranking =
@@ -51,8 +51,7 @@ export function place(board: TaskBoard): void {
 function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster, tasks } = slot;
   if (task.state !== "pending" || task.desiredState !== "running") return false;
-  const isEnding = (one: TaskRecord) =>
-    one.id === task.after && !hasEnded(one) && !isIgnored(one, cluster.now);
+  const isEnding = (one: TaskRecord) => one.id === task.after && !hasEnded(one) && !isIgnored(one, cluster);
   // A node that has just returned says in a moment whether its orphans still run.
   if (tasks.some((one) => (isEnding(one) || mayReturn(one)) && cluster.isReady(one.node))) return false;
   slot.lookAgainAt(task.notBefore);

@@ -1,5 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../records.ts";
+import type { ClusterView } from "./cluster-view.ts";
 import { isIgnored } from "./silent-nodes.ts";
 
 /** How long a node that has rejected a task comes last for the same service, in ms. */
@@ -19,11 +20,11 @@ export class ServiceSpread {
   /** Only the versions of which a task was rejected. */
   readonly #attempts = new Map<number, Attempts>();
 
-  /** `slots` has the tasks of each slot. `now` is in ms since 1970. */
-  constructor(slots: readonly (readonly TaskRecord[])[], now: number) {
+  /** `slots` has the tasks of each slot. */
+  constructor(slots: readonly (readonly TaskRecord[])[], cluster: ClusterView) {
     for (const tasks of slots)
       for (const task of tasks)
-        if ((task.state === "rejected" && now - task.changed < avoidMs) || isIgnored(task, now))
+        if ((task.state === "rejected" && cluster.now - task.changed < avoidMs) || isIgnored(task, cluster))
           this.#noteRejection(task);
     for (const tasks of slots) for (const task of tasks) this.add(task, tasks);
     for (const [version, { rejections }] of this.#attempts)

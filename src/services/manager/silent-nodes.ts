@@ -2,11 +2,10 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { wholeCheck } from "../../containers/index.ts";
 import { hasEnded, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
+import type { ClusterView } from "./cluster-view.ts";
 import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
 
-/** How long a ready node may take to say that it has got a task, in ms. */
-const assignedMs = 30_000;
 /** How long a ready node may take to start a task, besides its health check, in ms. A large image takes minutes. */
 const startingMs = 1_800_000;
 /** How long an image's own health check may take, in ms. Only the node knows the check, and it keeps the check's limit itself. */
@@ -64,6 +63,7 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
   const { state, reason } = cluster.statusOf(node.id);
   if (state !== "ready") return `is ${state}: ${reason}`;
   if (task.state !== "assigned") return undefined;
+  const { assignedMs } = cluster;
   const due = Math.max(task.changed, cluster.facts.leadsSince) + assignedMs;
   slot.lookAgainAt(due);
   return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
@@ -109,7 +109,7 @@ export function endUnstopped(slot: Slot): void {
     const { StopTimeout } = cluster.templateOf(task).sandbox;
     const due = (stopAsked ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stoppingMs;
     slot.lookAgainAt(due);
-    if (task.state === "assigned") slot.lookAgainAt(task.changed + assignedMs); // see isIgnored()
+    if (task.state === "assigned") slot.lookAgainAt(task.changed + cluster.assignedMs); // see isIgnored()
     if (cluster.now >= due)
       slot.change(task, { state: "orphaned", message: "its node has not stopped it in time" });
     else if (stopAsked !== task.stopAsked) slot.change(task, { stopAsked });
@@ -117,6 +117,7 @@ export function endUnstopped(slot: Slot): void {
 }
 
 /** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */
-export function isIgnored({ state, desiredState, changed }: TaskRecord, now: number): boolean {
+export function isIgnored(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
+  const { state, desiredState, changed } = task;
   return state === "assigned" && desiredState === "shutdown" && now >= changed + assignedMs;
 }

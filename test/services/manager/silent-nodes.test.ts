@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fabricTable, settingsKey } from "../../../src/cluster/index.ts";
+import { newKeyring } from "../../../src/cluster/manager/keyring.ts";
 import type { TaskRecord } from "../../../src/services/records.ts";
 import { backendTable } from "../../../src/services/records.ts";
 import { ServiceWorld } from "./service-world.ts";
@@ -86,6 +88,21 @@ test("a task that a ready node does not take goes elsewhere after 30 s, with the
   assert.ok(
     world.services.tasks().some(({ message }) => message === "node host1 has not taken the task within 30 s"),
   );
+});
+
+test("a node has three heartbeat timeouts to take a task, if that is more than 30 s", async () => {
+  const { world, first } = await oneTask(false);
+  const keyring = newKeyring("key", 0);
+  const times = { heartbeatTimeout: 20_000, restartGrace: 300_000 };
+  await world.store.transact((transaction) =>
+    fabricTable.put(transaction, settingsKey, { dataPort: 1, gossipPort: 2, keyring, cas: keyring, times }),
+  );
+  world.statuses.set(first.id, { state: "ready", reason: "" }); // it does nothing
+  await world.put({ Replicas: 2 });
+  await world.run(59_000);
+  assert.equal(world.running.length, 1);
+  await world.run(3000);
+  assert.equal(world.running.length, 2);
 });
 
 test("a ready node that does not stop a task loses its backend at once, and holds the update up for 40 s", async () => {
