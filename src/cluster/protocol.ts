@@ -137,6 +137,9 @@ export const ManagerStatus = z.object({
 });
 export type ManagerStatus = z.infer<typeof ManagerStatus>;
 
+/** How far a new manager's etcd has copied the records, as a revision of the managers' store. */
+export const CopyProgress = z.object({ Revision: z.int().min(0) });
+
 /** A PKCS #10 signing request, in PEM. One of createSigningRequest() has about 400 characters. */
 const SigningRequest = z.string().max(600);
 

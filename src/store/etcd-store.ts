@@ -53,6 +53,12 @@ export class EtcdStore extends BatchingStore {
     return store;
   }
 
+  /** Returns the revision that this host's etcd has applied. A member without a vote answers too. Throws STORE. */
+  static async localRevision(client: EtcdClient): Promise<number> {
+    const { kvs = [] } = await client.call("kv/range", { key: commitKey, serializable: true });
+    return Number(kvs[0]?.version ?? 0);
+  }
+
   override async close(): Promise<void> {
     await super.close();
     this.#closing.abort();

@@ -61,7 +61,24 @@ export async function keepMembers(
     const { member } = await etcd.call("cluster/member/add", { peerURLs: [urlOf(next)], isLearner: true });
     return record(next, { state: "learner", member: member.ID });
   }
+  if (next.membership?.state === "learner" && !next.membership.hasCopied) return;
   if (members.some(({ ID, isLearner }) => ID === learner && isLearner))
     await etcd.call("cluster/member/promote", { ID: learner });
   await record(next, { state: "voter", member: learner });
+}
+
+/** A learner that lacks more commits does not get its vote. etcd applies so many in well under a second. */
+const mostMissingCommits = 20;
+
+/**
+ * Records that a learner has copied the records, if its etcd has nearly reached the store's revision. etcd itself only checks that the
+ * learner has received the commits. Its vote would then hold all changes up until it has applied them. Throws the store's errors.
+ */
+export async function noteCopy(store: Store, id: Id, revision: number): Promise<void> {
+  if (store.revision - revision > mostMissingCommits) return;
+  await store.transact((transaction) => {
+    const node = nodeOf(transaction, id);
+    if (node.membership?.state === "learner" && !node.membership.hasCopied)
+      nodeTable.put(transaction, id, { ...node, membership: { ...node.membership, hasCopied: true } });
+  });
 }

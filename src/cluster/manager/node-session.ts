@@ -1,5 +1,6 @@
 import type { RequestHead } from "../../api/index.ts";
 import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import { noteCopy } from "../etcd/members.ts";
 import type { NodeRequest } from "../feature.ts";
 import type { Peer } from "../identity/index.ts";
 import type {
@@ -184,6 +185,10 @@ export class NodeSession {
     const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
     this.#connection.peer(fabricIn(manager.store).cas.keys[0]);
     return certified;
+  }
+
+  copyProgress(revision: number): Promise<void> {
+    return this.#inTurn(() => noteCopy(this.manager.store, this.#node, revision));
   }
 
   status(): ManagerStatus {

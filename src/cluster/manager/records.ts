@@ -21,8 +21,8 @@ export type Availability = z.infer<typeof Availability>;
 const Membership = z.discriminatedUnion("state", [
   /** The first manager decides alone, until a second manager comes and the records move to etcd. */
   recordOf({ state: z.literal("sole") }),
-  /** A member of etcd that still copies the records. */
-  recordOf({ state: z.literal("learner"), member: z.string() }),
+  /** A member of etcd without a vote. `hasCopied` is set when its etcd has all but the last commits. */
+  recordOf({ state: z.literal("learner"), member: z.string(), hasCopied: z.literal(true).optional() }),
   recordOf({ state: z.literal("voter"), member: z.string() }),
 ]);
 

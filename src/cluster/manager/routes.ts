@@ -2,6 +2,7 @@ import type { ManagerRoute } from "../manager-route.ts";
 import {
   Addresses,
   AddressesRequest,
+  CopyProgress,
   Goodbye,
   goodbyeBytes,
   HeardNodes,
@@ -51,6 +52,15 @@ export const managerRoutes = {
     body: RenewRequest,
     answer: Renewed,
     run: (session, { SigningRequest }) => session.certifyEtcd(SigningRequest),
+  }),
+  /** Takes a new manager's word on how far its etcd is. */
+  copyProgress: route({
+    method: "POST",
+    path: "/v1/etcd/progress",
+    isFrequent: true,
+    admit: (session, head) => session.admitManager(head),
+    body: CopyProgress,
+    run: (session, { Revision }) => session.copyProgress(Revision),
   }),
   /** Says how this manager is. */
   status: route({

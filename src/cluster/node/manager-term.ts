@@ -115,6 +115,7 @@ export class ManagerTerm {
     const end = clock.monotonic() + etcdStartMs;
     for (;;) {
       try {
+        await this.#tellProgress();
         return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
       } catch (cause) {
         if (clock.monotonic() > end)
@@ -124,6 +125,14 @@ export class ManagerTerm {
       }
       await clock.sleep(askEtcdEveryMs, this.#end.signal);
     }
+  }
+
+  /** Tells a manager how far this host's etcd is, while its vote waits for that. Throws STORE, and the errors of Managers.call(). */
+  async #tellProgress(): Promise<void> {
+    const { records, etcd, managers } = this.#init;
+    const membership = records.own?.membership;
+    if (membership?.state !== "learner" || membership.hasCopied) return;
+    await managers.call(managerRoutes.copyProgress, { Revision: await EtcdStore.localRevision(etcd.client) });
   }
 
   async #joinElection(): Promise<void> {

@@ -6,6 +6,8 @@ import type { EtcdAnswers, EtcdEntry } from "../../../src/store/etcd-client.ts";
 export interface KeyRange {
   readonly key: string;
   readonly range_end?: string;
+  /** Set if the member may answer from its own data. */
+  readonly serializable?: boolean;
 }
 
 type Write =

@@ -56,6 +56,7 @@ export class MemoryEtcdClient extends EtcdClient {
     try {
       await this.#clock.sleep(wayMs);
       this.#etcd.findCluster();
+      if ("serializable" in body) return handlers[path](this.#applied(), body as Body, this.#etcd); // as below
       const data = this.#voter();
       if (!this.#etcd.hasQuorum) return await this.#timeOut(deadline);
       const answer = handlers[path](data, body as Body, this.#etcd); // weft sends the fields that the path needs
@@ -81,9 +82,18 @@ export class MemoryEtcdClient extends EtcdClient {
     }
   }
 
-  #voter(): EtcdData {
+  #running(): EtcdData {
     const data = this.#etcd.running;
     if (data === undefined) throw new Error("connect ECONNREFUSED");
+    return data;
+  }
+
+  #applied(): EtcdData {
+    return { ...this.#running(), ...(this.#etcd.backlog && { history: this.#etcd.backlog }) };
+  }
+
+  #voter(): EtcdData {
+    const data = this.#running();
     if (data.members.get(data.id)?.isLearner) throw new Error("rpc not supported for learner");
     return data;
   }

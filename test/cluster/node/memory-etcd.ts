@@ -18,6 +18,8 @@ export interface EtcdData {
  * majority of the voters. So there are no elections in etcd, and leases also expire while no member has a quorum.
  */
 export class MemoryEtcd {
+  /** Set while a learner has received the commits, but has applied only these. */
+  backlog: EtcdHistory | undefined;
   readonly #time: Timers;
   readonly #neighbours: () => readonly MemoryEtcd[];
   #data: EtcdData | undefined;

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { EtcdHistory } from "./etcd-history.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
 /** Returns a cluster with three managers and a worker. The first manager leads. */
@@ -146,4 +147,21 @@ test("no node is promoted while a manager is silent, although the others have a 
     cluster.during(one.node.setRole(idOf(worker), "manager")),
     /manager host3 does not answer/,
   );
+});
+
+test("a new manager gets its vote only when its etcd has applied the records", async () => {
+  const cluster = new MemoryCluster("a slow learner");
+  const [one, two] = [await cluster.add(), await cluster.add()];
+  const voters = () => one.etcd.running?.members.all().filter(({ isLearner }) => !isLearner).length;
+  await cluster.during(one.node.manager.updateNode(idOf(two), { role: "manager" }));
+  await two.kill();
+  await cluster.time.run(2000);
+  for (let count = 0; count < 21; count++) await createNetwork(cluster, one, `network${count}`);
+  two.etcd.backlog = new EtcdHistory(cluster.time);
+  await cluster.during(two.start());
+  await cluster.time.run(10_000);
+  assert.deepEqual([one.etcd.running?.members.all().length, voters()], [2, 1]);
+  two.etcd.backlog = undefined;
+  await cluster.time.run(3000);
+  assert.deepEqual([voters(), await leaderships(cluster, [one, two])], [2, ["follower", "leader"]]);
 });
