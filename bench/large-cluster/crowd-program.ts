@@ -21,7 +21,7 @@ const never = new AbortController().signal;
 const common = new Map<string, StoreEntry>();
 const nodes: PretendNode[] = [];
 /** The nodes share one thread. If all reported at once, their own work would make them miss their time limits. */
-const reporters = new ConcurrencyLimit(8);
+const reporters = new ConcurrencyLimit(64);
 let managerCount = 1;
 let receivedRecords = 0;
 

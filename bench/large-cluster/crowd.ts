@@ -52,10 +52,10 @@ export class Crowd {
     );
   }
 
-  /** Resolves when the order is fulfilled, with the number of records that all nodes have got so far. Throws after ten minutes. */
+  /** Resolves when the order is fulfilled, with the number of records that all nodes have got so far. Throws after half an hour. */
   async order(order: CrowdOrder): Promise<number> {
     this.#program.send(order);
-    const [records] = await once(this.#program, "message", { signal: AbortSignal.timeout(600_000) });
+    const [records] = await once(this.#program, "message", { signal: AbortSignal.timeout(1_800_000) });
     return Number(records);
   }
 }

@@ -13,7 +13,8 @@ import { Crowd, heartbeatTimeout } from "./crowd.ts";
 export const largeClusterParts = { 1: "large-cluster", 3: "large-cluster-etcd" } as const;
 
 const nodeCount = Number(process.env.WEFT_BENCH_NODES ?? 2000);
-const [serviceCount, replicas] = [100, nodeCount / 2];
+const serviceCount = 100;
+const replicas = Number(process.env.WEFT_BENCH_TASKS ?? 50 * nodeCount) / serviceCount;
 const Sandbox = { Command: { Args: ["serve"], Rootfs: "/" } };
 
 /** A lab of three hosts that can be managers, and a fourth one with the crowd. */
@@ -89,11 +90,13 @@ class LargeCluster {
     const daemon = this.#daemonOf(this.#leader);
     const before = busyOf(daemon);
     await setTimeout(20_000);
-    const peak = Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${daemon}/status`, "utf8"))?.[1]) / 1000;
+    const status = readFileSync(`/proc/${daemon}/status`, "utf8");
+    const megabytes = (field: string) =>
+      `${(Number(new RegExp(`^${field}:\\s+(\\d+)`, "m").exec(status)?.[1]) / 1000).toFixed(0)} MB`;
     const etcd = etcdOf(this.#lab, this.#leader);
-    const memory = `${memoryOf(daemon).toFixed(0)} MB, ${peak.toFixed(0)} MB${etcd ? `, etcd ${memoryOf(etcd).toFixed(0)} MB` : ""}`;
+    const memory = `${["VmRSS", "RssAnon", "VmHWM"].map(megabytes).join(", ")}${etcd ? `, etcd ${memoryOf(etcd).toFixed(0)} MB` : ""}`;
     this.#note(
-      `${when}: leader's load, memory, peak`,
+      `${when}: leader's load, memory, heaps, peak`,
       `${((busyOf(daemon) - before) / 200).toFixed(0)} % of a core, ${memory}`,
     );
     const spread = async () => this.#crowd.order({ to: "hear", service: await this.#createService(0) });

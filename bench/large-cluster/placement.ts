@@ -32,7 +32,9 @@ async function openManager() {
   const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
   const disk = await LmdbStore.open({ path: folder, schema: { version: 1, migrations: [] } });
   const history = clusterHistory(String, { add: () => {} }, { info: () => {} });
-  const manager = new Manager(new CachedStore(disk), systemClock, systemRandom, [serviceFeature, history]);
+  const now = systemClock.now();
+  const clock = { ...systemClock, now: () => now }; // otherwise the manager would move the tasks of which no node reports
+  const manager = new Manager(new CachedStore(disk), clock, systemRandom, [serviceFeature, history]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   await manager.store.transact((transaction) => {
     for (let number = 1; number <= nodeCount; number++) {
@@ -97,7 +99,7 @@ async function measure(serviceCount: number, Replicas: number) {
     return {
       placeMs,
       reportMs: timingOf(reports).medianMs,
-      turnMs: Math.max(turns.max, reportTurns.max) / 1e6,
+      turnsMs: [reportTurns.max / 1e6, turns.max / 1e6],
     };
   } finally {
     await close();
@@ -116,10 +118,12 @@ export async function placement(): Promise<ClusterScaleFigures> {
     [10, 10_000],
     [1000, 100],
   ] as const) {
-    const { placeMs, reportMs, turnMs } = await measure(services, replicas);
+    const { placeMs, reportMs, turnsMs } = await measure(services, replicas);
     const perTask = (placeMs * 1000) / (services * replicas);
-    figures[`${services} x ${replicas} tasks: placing, per task, a report, the longest turn`] =
-      `${(placeMs / 1000).toFixed(2)} s, ${perTask.toFixed(0)} µs, ${reportMs.toFixed(2)} ms, ${turnMs.toFixed(0)} ms`;
+    figures[
+      `${services} x ${replicas} tasks: placing, per task, a report, the longest turn among reports and in placing`
+    ] =
+      `${(placeMs / 1000).toFixed(2)} s, ${perTask.toFixed(0)} µs, ${reportMs.toFixed(2)} ms, ${turnsMs.map((ms) => `${ms.toFixed(0)} ms`).join(", ")}`;
   }
   return figures;
 }
