@@ -251,7 +251,7 @@ function driftOf({ places }: Scene, { advice }: Failure): readonly string[] {
     .filter(({ name }) => !advice.includes(`--repair\` on ${name}`))
     .flatMap(({ name, drift }) => {
       if (drift === undefined)
-        return `${name} may differ from weft's plan: the comparison has not ended in time. \`weft drift\` there shows it.`;
+        return `${name} may differ from weft's plan: the comparison has failed or taken too long. \`weft drift\` there shows it.`;
       const more = drift.length > mostDrift ? ", and more" : "";
       return drift.length === 0
         ? []
