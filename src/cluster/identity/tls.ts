@@ -1,6 +1,13 @@
 import { constants, type KeyObject, X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from "node:tls";
+import {
+  type ConnectionOptions,
+  createSecureContext,
+  type PeerCertificate,
+  type SecureContext,
+  type TLSSocket,
+  type TlsOptions,
+} from "node:tls";
 import { connectTls, filteredTls } from "../../api/index.ts";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
 import { keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
@@ -33,6 +40,9 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
   };
 }
 
+/** OpenSSL's copies of a node's credentials. To make one takes longer than a handshake. */
+const contexts = new WeakMap<object, SecureContext>();
+
 /**
  * Returns the options of a connection to a manager, for connectTls(). The other end has to prove
  * that it is a manager of the CA's cluster; its host name does not matter. A joining node has only `ca`, from
@@ -40,13 +50,17 @@ export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions
  * `isRemoved` must not throw: Node calls it where nobody can catch an error.
  */
 export function clientTls(
-  { certificate, key, ca }: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
+  credentials: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
   isRemoved: (id: Id) => boolean,
 ): ConnectionOptions {
   return {
-    ...(certificate === undefined ? {} : { cert: certificate, key }),
-    ca,
-    minVersion,
+    // A getter, so that a damaged key fails a request, and nothing before it.
+    get secureContext() {
+      const { certificate: cert, key, ca } = credentials;
+      const context = contexts.get(credentials) ?? createSecureContext({ cert, key, ca, ...filteredTls });
+      contexts.set(credentials, context);
+      return context;
+    },
     rejectUnauthorized: true, // also if NODE_TLS_REJECT_UNAUTHORIZED is 0
     checkServerIdentity: (_host, peer) => {
       const { id, role } = identityIn(peer);

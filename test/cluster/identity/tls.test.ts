@@ -180,3 +180,10 @@ test("a server accepts only TLS 1.3 with the fastest key exchange, and resumes n
   await once(second, "secureConnect");
   assert.equal(second.isSessionReused(), false);
 });
+
+test("all connections with the same credentials share OpenSSL's context", async () => {
+  const [one, other] = [await newNode(ca, "worker"), await newNode(ca, "worker")];
+  const contextOf = (credentials: typeof one) => clientTls(credentials, () => false).secureContext;
+  assert.equal(contextOf(one), contextOf(one));
+  assert.notEqual(contextOf(one), contextOf(other));
+});
