@@ -58,7 +58,9 @@ class PretendNode {
   }
 
   async #follow(): Promise<never> {
-    for (let isFirst = true; ; await setTimeout(1000)) {
+    // The pauses grow as those of a daemon's jobs.
+    const pauseMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
+    for (let [isFirst, failures] = [true, 0]; ; await setTimeout(pauseMs(++failures))) {
       const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
       try {
         for await (const message of this.#client.records(never, known.map(digestOf).join(""))) {
@@ -66,7 +68,7 @@ class PretendNode {
           known.length = 0;
           this.#take(message);
           if (isFirst) void this.#beat();
-          [isFirst, this.isFollowing] = [false, true];
+          [isFirst, failures, this.isFollowing] = [false, 0, true];
         }
       } catch {
         // The next manager gets its turn.

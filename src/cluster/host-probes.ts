@@ -20,6 +20,7 @@ const probeTimeoutMs = 2000;
 
 const never = Number.NEGATIVE_INFINITY;
 const notYet = Number.POSITIVE_INFINITY;
+const noSigns: HostSigns = { answered: never, accepted: never, refusedSince: notYet };
 
 /**
  * Asks the kernels of silent nodes whether they answer. A probe is a TCP connection to the port of the gossip. Firewalls between
@@ -35,14 +36,14 @@ export class HostProbes {
     this.#send = send;
   }
 
+  /** Returns what the probes of a name have found. */
+  signsOf(name: string): HostSigns {
+    return this.#hosts.get(name) ?? noSigns;
+  }
+
   /** Sends a probe, unless the target has just got one. Does not wait: returns what earlier probes of this name have found. */
   probe(name: string, to: SocketAddress): HostSigns {
-    const host = this.#hosts.get(name) ?? {
-      sent: never,
-      answered: never,
-      accepted: never,
-      refusedSince: notYet,
-    };
+    const host = this.#hosts.get(name) ?? { sent: never, ...noSigns };
     this.#hosts.set(name, host);
     const now = this.#clock.monotonic();
     if (now - host.sent >= probeEveryMs * 0.8) {

@@ -2,8 +2,8 @@ import type { Server } from "node:net";
 import { type IpAddress, isIpv4, leastMtu, WeftError } from "../../core/index.ts";
 import { isKernelError, socketAddress, sys } from "../../kernel/index.ts";
 
-/** The most new connections that wait. The kernel limits the number to net.core.somaxconn. */
-const backlog = 4096;
+/** The most new connections that wait. It is Node's own number, which server.listen() sets again. In a longer queue, nodes would give up. */
+const backlog = 511;
 const ipv6HeaderBytes = 40;
 const tcpHeaderBytes = 20;
 

@@ -1,6 +1,6 @@
 import { type Clock, deepEqual, type Id } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
-import type { HostSigns } from "../host-probes.ts";
+import type { HostProbes, HostSigns } from "../host-probes.ts";
 import type { HeardNodes } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
 import {
@@ -20,13 +20,11 @@ export interface WatchFacts {
   readonly hasQuorum: boolean;
   /** Only the leader records what it finds. The others look too, so that a new leader need not begin anew. */
   readonly leads: boolean;
-  /** See HostProbes.probe(). */
-  readonly probe: (node: NodeRecord) => HostSigns;
+  readonly probes: Pick<HostProbes, "probe" | "signsOf">;
 }
 
 /** A node without recent heartbeats. Times are in ms of the monotonic clock. */
-interface SilentNode extends HostSigns {
-  readonly id: Id;
+interface SilentNode extends HostSigns, Pick<NodeRecord, "id" | "number" | "address"> {
   readonly heard: number;
   /** Whether its daemon has said goodbye. */
   readonly isAway: boolean;
@@ -38,6 +36,8 @@ interface SilentNode extends HostSigns {
 export const watchEveryMs = 500;
 /** After a longer time between two looks, in ms, this manager itself has stood still. */
 const stalledMs = 2500;
+/** How many hosts one look probes, in about 50 ms. With thousands of probes, a manager would have no time to hear their nodes again. */
+const probesPerLook = 100;
 
 /** Knows when a manager last heard each node, and decides which nodes are disconnected or down. */
 export class NodeWatch {
@@ -53,6 +53,7 @@ export class NodeWatch {
   /** The heartbeat timeout at the last look, in ms. */
   #timeout = 0;
   #lastLook = Number.NEGATIVE_INFINITY;
+  #looks = 0;
   /** When this manager could last hear others. */
   #lastHearing = Number.NEGATIVE_INFINITY;
 
@@ -103,15 +104,14 @@ export class NodeWatch {
   }
 
   /** Returns the status of each node that is silent, and undefined for each that is heard. Nodes that are down stay so until then. */
-  #judgeAll({ own, hasQuorum, probe }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
+  #judgeAll({ own, hasQuorum, probes }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
     const now = this.#clock.monotonic();
     const { times } = fabricIn(this.#store);
     const nodes = nodeTable.list(this.#store).filter(({ id }) => id !== own);
     const verdicts = new Map<Id, NodeStatus | undefined>([[own, undefined]]);
     const silent: SilentNode[] = [];
     let hearsOthers = false;
-    for (const node of nodes) {
-      const { id } = node;
+    for (const { id, number, address } of nodes) {
       const { state, reason } = statusOf(this.#store, id);
       if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
       if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
@@ -119,10 +119,12 @@ export class NodeWatch {
         hearsOthers = true;
       } else if (state !== "down") {
         const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
-        const signs = probe(node);
+        const signs = probes.signsOf(id);
         silent.push({
           ...signs,
           id,
+          number,
+          address,
           heard,
           isAway: state === "away",
           isUnheard: reason === notHeardYet.reason,
@@ -131,6 +133,7 @@ export class NodeWatch {
       }
       if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
     }
+    this.#probe(silent, probes);
 
     const hasStalled = now - this.#lastLook > stalledMs;
     this.#lastLook = now;
@@ -148,6 +151,16 @@ export class NodeWatch {
       if (status !== undefined) verdicts.set(node.id, hearsOthers ? status : { ...status, isDoubtful: true });
     }
     return verdicts;
+  }
+
+  /** Probes the hosts of silent nodes. Many hosts take turns, but each has its turn four times within the heartbeat timeout. */
+  #probe(silent: readonly SilentNode[], probes: WatchFacts["probes"]): void {
+    const { times, gossipPort: port } = fabricIn(this.#store);
+    const mostTurns = Math.floor(times.heartbeatTimeout / 4 / watchEveryMs);
+    const turns = Math.max(1, Math.min(Math.ceil(silent.length / probesPerLook), mostTurns));
+    const turn = this.#looks++ % turns;
+    for (const { id, number, address } of silent)
+      if (number % turns === turn) probes.probe(id, { address, port });
   }
 
   /** Returns a silent node's status, or undefined if it stays as it is. */

@@ -6,7 +6,6 @@ import type { ClusterFeature } from "../feature.ts";
 import type { HostProbes } from "../host-probes.ts";
 import type { NodeCredentials } from "../identity/certificates.ts";
 import { serverTls } from "../identity/tls.ts";
-import { fabricIn } from "../manager/cluster-records.ts";
 import { Manager } from "../manager/manager.ts";
 import { watchEveryMs } from "../manager/node-watch.ts";
 import { managerRoutes } from "../manager/routes.ts";
@@ -178,12 +177,12 @@ export class ManagerTerm {
     const { records, managers, probes, clock } = this.#init;
     const own = records.joined.node;
     void this.#jobs.add("nodes").repeat({ pauseMs: watchEveryMs, longestPauseMs: watchEveryMs }, () => {
-      const { gossipPort: port } = fabricIn(manager.store);
+      const { leadership } = this;
       return manager.watch.look({
         own,
-        hasQuorum: this.leadership !== "no quorum",
-        leads: this.leadership === "leader",
-        probe: ({ id, address }) => probes.probe(id, { address, port }),
+        hasQuorum: leadership !== "no quorum",
+        leads: leadership === "leader",
+        probes,
       });
     });
     void this.#jobs.add("heartbeats at other managers").repeat({ pauseMs: askManagersEveryMs }, () => {

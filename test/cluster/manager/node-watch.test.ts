@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { HostProbes } from "../../../src/cluster/host-probes.ts";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
-import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { nodeTable } from "../../../src/cluster/manager/records.ts";
+import { type Id, newId, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
@@ -30,17 +30,12 @@ async function watched() {
     ).Node;
   const [own, one, other] = [await join(1), await join(2), await join(3)];
   const results = { accepts: "accepted", refuses: "refused" } as const;
-  const probes = new Map<Id, HostProbes>();
   const doing = new Map<Id, Doing>();
-  const probe = ({ id, address }: NodeRecord) => {
-    const send = async () => {
-      const what = doing.get(id);
-      return what === "accepts" || what === "refuses" ? results[what] : "silent";
-    };
-    const own = probes.get(id) ?? new HostProbes({ monotonic: () => now }, send);
-    probes.set(id, own);
-    return own.probe(id, { address, port: 1 });
-  };
+  const probes = new HostProbes({ monotonic: () => now }, async ({ address }) => {
+    const node = manager.nodes().find((one) => one.address === address);
+    const what = node && doing.get(node.id);
+    return what === "accepts" || what === "refuses" ? results[what] : "silent";
+  });
   /** Lets seconds pass, and returns the first worker's state. */
   const pass = async (seconds: number, first: Doing, second: Doing = "beats", leadership = {}) => {
     doing.set(one, first).set(other, second);
@@ -50,7 +45,7 @@ async function watched() {
         if (what === "beats") manager.watch.hear(Node);
         if (what === "beats elsewhere") manager.watch.hearOf([{ Node, Ago: 1000 }]);
       }
-      await manager.watch.look({ own, hasQuorum: true, leads: true, probe, ...leadership });
+      await manager.watch.look({ own, hasQuorum: true, leads: true, probes, ...leadership });
     }
     const { state, isDoubtful } = manager.statusOf(one);
     return isDoubtful ? `${state}?` : state;
@@ -138,3 +133,39 @@ test("a manager that stood still, had no quorum or does not lead takes no node f
   assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
   assert.equal(await pass(0.5, "nothing"), "down", "a new leader knows how long the node has been silent");
 });
+
+for (const [heartbeatTimeout, mostOfLook, mostBetween] of [
+  [60_000, 100, 5000],
+  [8000, 250, 2000],
+] as const)
+  test(`1,000 silent hosts take turns for their probes, and none is down, with a timeout of ${heartbeatTimeout} ms`, async () => {
+    let now = 0;
+    const manager = new Manager(
+      new MemoryStore(),
+      { ...systemClock, monotonic: () => now },
+      systemRandom,
+      [],
+    );
+    await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+    await manager.update({ heartbeatTimeout });
+    await manager.authority.join(manager.authority.joinToken("worker"), { SigningRequest, Node: facts(1) });
+    const [own = assert.fail()] = manager.nodes();
+    await manager.store.transact((transaction) => {
+      for (let number = 2; number <= 1001; number++) {
+        const [id, address] = [newId(systemRandom), parseAddress(`198.18.${number >> 8}.${number & 255}`)];
+        nodeTable.put(transaction, id, { ...own, id, number, address });
+      }
+    });
+    const probed = new Map<string, number>();
+    const probes = new HostProbes({ monotonic: () => now }, async ({ address }) => {
+      probed.set(address, now);
+      return "accepted";
+    });
+    for (; now < 2 * heartbeatTimeout; now += 500) {
+      await manager.watch.look({ own: own.id, hasQuorum: true, leads: true, probes });
+      assert.equal([...probed.values()].filter((time) => time === now).length, mostOfLook);
+    }
+    assert.equal([...probed.values()].filter((time) => now - time <= mostBetween).length, 1000);
+    const states = new Set(manager.nodes().map(({ id }) => manager.statusOf(id).state));
+    assert.deepEqual([...states].sort(), ["disconnected", "ready"]);
+  });
