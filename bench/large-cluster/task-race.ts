@@ -21,32 +21,23 @@ export const taskRacePart = "task-race";
 
 const replicas = 300;
 const network = ["network", "create", "-d", "overlay", "--subnet", "10.9.0.0/21", "app"];
-const service = [
-  ...[
-    "service",
-    "create",
-    "--detach",
-    "--no-resolve-image",
-    "--name",
-    "race",
-    "--replicas",
-    String(replicas),
-    "--network",
-    "app",
-  ],
-  ...["--endpoint-mode", "dnsrr", "--stop-signal", "KILL", "busybox", "sleep", "1000000"], // Docker's VIPs need IPVS
-];
+const service = (endpointMode: string) =>
+  `service create --detach --no-resolve-image --name race --replicas ${replicas} --network app --endpoint-mode ${endpointMode} --stop-signal KILL busybox sleep 1000000`.split(
+    " ",
+  );
 
 /** A cluster that takes the command lines of Docker. */
 interface Contestant {
   readonly name: string;
+  /** Default: `dnsrr`, because Docker's VIPs need IPVS. */
+  readonly endpointMode?: "vip";
   run(words: readonly string[]): Promise<string>;
   /** Returns how many containers its nodes have. */
   containers(): Promise<number>;
 }
 
 /** Returns the seconds until `service ls` says that all tasks run. Then removes the service. */
-async function race({ run, containers }: Contestant): Promise<number> {
+async function race({ run, containers, endpointMode }: Contestant): Promise<number> {
   const began = performance.now();
   const until = async (holds: () => Promise<boolean>) => {
     while (!(await holds())) {
@@ -55,7 +46,7 @@ async function race({ run, containers }: Contestant): Promise<number> {
       await setTimeout(1000);
     }
   };
-  await run(service);
+  await run(service(endpointMode ?? "dnsrr"));
   await until(async () => (await run(["service", "ls"])).includes(`${replicas}/${replicas}`));
   const seconds = (performance.now() - began) / 1000;
   await run(["service", "rm", "race"]);
@@ -105,10 +96,10 @@ export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
         plugHost(wires, host, engines.length + 1);
         engines.push(await Dockerd.start(host.path));
       }
-      const times = new Map(
-        [await weftIn(lab, folder), await swarmOf(engines)].map((one) => [one, [] as number[]]),
-      );
-      for (const { run } of times.keys()) await run(network);
+      const [weft, swarm] = [await weftIn(lab, folder), await swarmOf(engines)];
+      for (const { run } of [weft, swarm]) await run(network);
+      const withVip: Contestant = { ...weft, name: "weft, with a VIP", endpointMode: "vip" };
+      const times = new Map([withVip, weft, swarm].map((one) => [one, [] as number[]]));
       for (let round = 0; round < rounds; round++)
         for (const [one, seconds] of times) seconds.push(await race(one));
       const rows = Array.from(times, ([{ name }, seconds]) => [

@@ -5,6 +5,7 @@ import {
   type InterfaceAddress,
   type IpAddress,
   isWeftError,
+  type KeyedBatches,
   type KeyedLock,
   type Random,
   WeftError,
@@ -53,6 +54,8 @@ export interface CnmContext {
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;
+  /** The changes of services' backends that the sandboxes still have to follow. An item counts the tasks that have come or gone. */
+  readonly backendChanges: KeyedBatches<number>;
   /** The addresses that wait for their endpoints, by network and address; see reserve-address.ts. */
   readonly reservations: Map<string, AddressRecord>;
 }

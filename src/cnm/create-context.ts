@@ -1,4 +1,4 @@
-import { type Events, KeyedLock } from "../core/index.ts";
+import { type Events, KeyedBatches, KeyedLock } from "../core/index.ts";
 import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
 import { type Journal, Reconciler } from "../reconciler/index.ts";
 import { StaleFlows } from "./balancing/stale-flows.ts";
@@ -74,6 +74,7 @@ export function createContext(
     hostPorts: parts.hostPorts,
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),
+    backendChanges: new KeyedBatches(),
     reservations: new Map(),
   };
 }

@@ -15,6 +15,28 @@ export class KeyedLock {
   }
 }
 
+/** Runs one batch of each key at a time. The items that come during a batch share the next one. */
+export class KeyedBatches<Item> {
+  readonly #lock = new KeyedLock();
+  readonly #next = new Map<string, { readonly items: Item[]; readonly ended: Promise<void> }>();
+
+  /** Resolves or rejects when the batch with `item` has ended. All calls with one key have to give the same kind of `work`. */
+  add(key: string, item: Item, work: (items: readonly Item[]) => Promise<void>): Promise<void> {
+    const next = this.#next.get(key);
+    next?.items.push(item);
+    if (next !== undefined) return next.ended;
+    const items = [item];
+    let hasBegun = false;
+    const ended = this.#lock.run(key, () => {
+      hasBegun = true;
+      this.#next.delete(key);
+      return work(items);
+    });
+    if (!hasBegun) this.#next.set(key, { items, ended });
+    return ended;
+  }
+}
+
 /** Limits how many tasks run at the same time. Further tasks wait in the order of their requests. */
 export class ConcurrencyLimit {
   readonly #waiting: (() => void)[] = [];

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { ConcurrencyLimit, KeyedLock } from "../../src/core/index.ts";
+import { ConcurrencyLimit, KeyedBatches, KeyedLock } from "../../src/core/index.ts";
 
 test("tasks of one key run in order, tasks of different keys at the same time", async () => {
   const lock = new KeyedLock();
@@ -79,4 +79,21 @@ test("a concurrency limit runs the other tasks in order as soon as there is room
   await new Promise(setImmediate);
   ends[3]?.();
   await Promise.all(tasks.slice(1));
+});
+
+test("the items that come during a batch share the next one, also after a failure", async () => {
+  const batches = new KeyedBatches<number>();
+  const log: string[] = [];
+  const add = (key: string, item: number) =>
+    batches.add(key, item, async (items) => {
+      log.push(`${key} ${items}`);
+      if (items.includes(1)) throw new Error("the first batch fails");
+    });
+  const results = await Promise.allSettled([add("a", 1), add("a", 2), add("b", 3), add("a", 4)]);
+  await add("a", 5);
+  assert.deepEqual(log, ["a 1", "b 3", "a 2,4", "a 5"]);
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    ["rejected", "fulfilled", "fulfilled", "fulfilled"],
+  );
 });

@@ -97,11 +97,27 @@ export function forgetMeshFlows(context: CnmContext, service: VirtualService): v
 }
 
 /**
- * Leads services to their present backends, of which `changes` have come or gone. Each sandbox has rules for each task, and any node
- * can change its tasks. So the sandboxes change in slices, and each slice is planned from the records as they are then.
+ * Leads services to their present backends, of which `changes` have come or gone. Hundreds of tasks may start in a row, so the changes
+ * that come while the sandboxes follow one share the next round.
  */
 async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   await apply(context, hostPlans(context, group));
+  const ids = group.ids.filter((id) => context.tables.services.get(id)?.vips.length !== 0); // only a VIP has rules in sandboxes
+  if (ids.length === 0) return;
+  await context.backendChanges.add(ids.join(), changes, (counts) =>
+    applyInSandboxes(
+      context,
+      { ...group, ids },
+      counts.reduce((sum, count) => sum + count),
+    ),
+  );
+}
+
+/**
+ * Each sandbox has rules for each task, and any node can change its tasks. So the sandboxes change in slices, and each slice is planned
+ * from the records as they are then.
+ */
+async function applyInSandboxes(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   const backends = backendsOn(context, group.network);
   const tasks = group.ids.reduce((sum, id) => sum + (backends.get(id)?.length ?? 0), changes);
   for await (const slice of inSlices(endpointsOn(context, group.network), Math.ceil(pairsPerSlice / tasks))) {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { serviceOwner } from "../../../src/cnm/context.ts";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, announcementType, overlayOption } from "../../../src/drivers/index.ts";
@@ -208,6 +209,30 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
     );
     assert.deepEqual([await controller.drift(), world.events], [[], []]);
   }));
+
+for (const [vips, rounds] of [
+  [[parseAddress("10.7.0.200")], 2],
+  [[], 0],
+] as const)
+  test(`tasks that come in a row change a sandbox ${rounds} times, if their service has ${vips.length} VIPs`, () =>
+    withService(async (world, network) => {
+      const { controller } = world;
+      await controller.setServices([
+        { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "client" },
+      ]);
+      const box = await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
+      const backend = { service: id(1), weight: 1 };
+      const changes = mock.method(Reconciler.prototype, "takeDown");
+      await Promise.all(
+        Array.from({ length: 10 }, (_, i) =>
+          controller.hear([told(network, 100 + i, 2, `task${i}`, { backend })]),
+        ),
+      );
+      changes.mock.restore();
+      const owner = serviceOwner(id(1), box.endpoints()[0]?.id);
+      assert.equal(changes.mock.calls.filter(({ arguments: [wanted] }) => wanted?.has(owner)).length, rounds);
+      assert.deepEqual(await controller.drift(), []);
+    }));
 
 test("the death of many tasks at once plans their service twice, not once for each task", () =>
   withService(async (world, network) => {
