@@ -10,12 +10,14 @@ const mostSlots = 10_080;
  */
 export const slotCounts = [1, 2, 3, 4, 5, 6, 60, 420, 2520, mostSlots] as const;
 
-/** With so many rounds through the targets, an incomplete last round gives no target more than 1.25 times its share. */
-const leastRounds = 4;
+/** Returns the smallest of {@link slotCounts} with room for so many slots. */
+export function slotCountFor(filled: number): number {
+  return slotCounts.find((count) => count >= filled) ?? mostSlots;
+}
 
 /**
- * Returns the targets in the order in which they get connections. The length is one of {@link slotCounts}, or 0 without targets.
- * The order of `targets` does not matter.
+ * Returns the targets in the order in which they get connections, in whole rounds. They fill more than half of one of
+ * {@link slotCounts}. The order of `targets` does not matter.
  */
 export function slotsInTurn(targets: readonly Target[]): readonly IpAddress[] {
   const unit = targets.reduce((divisor, { weight }) => greatestCommonDivisor(divisor, weight), 0);
@@ -27,9 +29,8 @@ export function slotsInTurn(targets: readonly Target[]): readonly IpAddress[] {
     .sort((a, b) => a.at - b.at || (a.address < b.address ? -1 : 1))
     .map(({ address }) => address);
   if (round.length === 0) return [];
-  const fits = (count: number) => count % round.length === 0 || count >= leastRounds * round.length;
-  const count = slotCounts.find(fits) ?? mostSlots;
-  return Array.from({ length: Math.ceil(count / round.length) }, () => round)
+  const count = slotCountFor(round.length);
+  return Array.from({ length: Math.max(1, Math.floor(count / round.length)) }, () => round)
     .flat()
     .slice(0, count);
 }

@@ -1,7 +1,7 @@
 import type { Family } from "../core/index.ts";
 import { type NftTableObject, serviceTableName } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
-import { slotCounts } from "./slots.ts";
+import { slotCountFor, slotCounts } from "./slots.ts";
 
 const {
   accept,
@@ -32,9 +32,9 @@ export type BalancerTable = NftTableObject["definition"] & {
 
 type TableFamily = "ip" | "ip6";
 
-/** Returns the name of the chain that chooses among `count` slots in turn. */
-export function chainFor(count: number): string {
-  return count === 0 ? "no-task" : `one-of-${count}`;
+/** Returns the name of the chain that chooses among `filled` slots in turn. */
+export function chainFor(filled: number): string {
+  return filled === 0 ? "no-task" : `one-of-${slotCountFor(filled)}`;
 }
 
 /** The chain of the mesh that chooses a slot by the client's address, and its number of slots. */
@@ -45,6 +45,8 @@ export const byClient = { chain: "by-client", slots: 420 } as const;
  * get the same task of each. So one in this many connections takes a random slot and is not counted.
  */
 const shiftEvery = 17;
+/** How often a connection tries a random slot of a large size. Up to half of them are empty, so at most one in 32 goes on without a task. */
+const randomTries = 4;
 /** All hosts have the same seed, so a client gets the same task through every host. */
 const clientSeed = 0x77656674;
 /** The codes for "port unreachable": RFC 792, RFC 4443 §3.1. */
@@ -120,8 +122,8 @@ function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
 }
 
 /**
- * Returns a chain for each number of slots. When a service shrinks, its last slots go a moment before it gets another chain. A
- * connection that finds no slot then takes the first slot.
+ * Returns a chain for each number of slots. A connection that finds only empty slots goes on to the chain of the next smaller size.
+ * Small sizes have empty slots only for a moment: when a service shrinks, its last slots go before it gets another chain.
  */
 function slotChains(
   family: TableFamily,
@@ -134,10 +136,13 @@ function slotChains(
         [expressionClause({ kind: "reject", with: "icmp", code: portUnreachable[family] })],
       ];
     if (count === 1) return [[translate(numgen("inc", 1))], [goTo(chainFor(0))]];
+    const smaller = slotCounts.findLast((other) => other < count) ?? 0;
     return [
       [match(numgen("inc", shiftEvery), "!=", shiftEvery - 1), translate(numgen("inc", count))],
-      [translate(numgen("random", count))],
-      [goTo(chainFor(1))],
+      ...Array.from({ length: count === smaller + 1 ? 1 : randomTries }, () => [
+        translate(numgen("random", count)),
+      ]),
+      [goTo(chainFor(smaller))],
     ];
   };
   return Object.fromEntries(

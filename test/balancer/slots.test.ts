@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import type { Target } from "../../src/balancer/index.ts";
-import { slotCounts, slotsByKey, slotsInTurn } from "../../src/balancer/slots.ts";
+import { slotCountFor, slotsByKey, slotsInTurn } from "../../src/balancer/slots.ts";
 import { addToAddress, type IpAddress, parseAddress } from "../../src/core/index.ts";
 
 const targetsWith = (weights: readonly number[]): Target[] =>
@@ -34,18 +34,24 @@ test("few tasks have one slot each, and a heavy task's turns are spread", () => 
     );
 });
 
-test("each task has about its share of the slots, in whatever order the tasks were heard", () => {
+test("each task has its share of the slots, in whatever order the tasks were heard", () => {
   const equal = fc.integer({ min: 1, max: 300 }).map((length) => Array.from({ length }, () => 1));
   fc.assert(
     fc.property(fc.oneof(weights, equal), (given) => {
       const targets = targetsWith(given);
       const slots = slotsInTurn(targets);
-      assert.ok(slotCounts.some((count) => count === slots.length));
-      for (const share of shares(slots, targets)) assert.ok(share >= 0.8 && share <= 1.25, String(share));
+      const count = slotCountFor(slots.length);
+      assert.ok(slots.length > count / 2 && slots.length <= count);
+      for (const share of shares(slots, targets)) assert.equal(share.toFixed(6), "1.000000");
       assert.deepEqual(slotsInTurn(targets.toReversed()), slots);
     }),
     { numRuns: 40 },
   );
+});
+
+test("a service takes the smallest size that has room for its tasks, because each sandbox has a copy", () => {
+  const filled = (length: number) => slotsInTurn(targetsWith(Array.from({ length }, () => 1))).length;
+  assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
 });
 
 const keys = Array.from({ length: 420 }, (_, i) => String(i));

@@ -35,6 +35,14 @@ test("a VIP spreads flows over its tasks", (t) =>
         assert.ok(found.a === 4 || found.a === 5, JSON.stringify(found));
       }
     });
+    await t.test("no flow is lost in empty slots", async () => {
+      await weigh(host, "a", 15);
+      await weigh(host, "b", 16); // they fill 31 of 60 slots
+      for (const family of families) {
+        const { a = 0, b = 0 } = await shares(client, 128, { address: vips[family] });
+        assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // each has its turns
+      }
+    });
     await t.test("by client, all flows of a client reach one task", async () => {
       await host.controller.setServices([{ ...webOn(network), balance: "client" }]);
       assert.deepEqual(Object.values(await shares(client, 10)), [10]);
