@@ -121,19 +121,24 @@ export class Endpoint {
   #change(change: (endpoint: EndpointRecord) => EndpointRecord): Promise<void> {
     const context = this.#context;
     const { operations, locks, store, tables, reconciler } = context;
-    return operations.run(() =>
-      locks.run(networkOwner(this.networkId), async () => {
-        const former = this.record();
-        const endpoint = change(former);
-        if (deepEqual(endpoint, former)) return;
-        await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
-        tables.setEndpoint(endpoint);
-        if (connectedSandbox(endpoint) === undefined) return;
-        await prepareBackend(context, endpoint);
-        await followBackends(context, [former, endpoint].map(asServing));
-        await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
-      }),
-    );
+    return operations.run(async () => {
+      let followed: Promise<void> | undefined;
+      try {
+        await locks.run(networkOwner(this.networkId), async () => {
+          const former = this.record();
+          const endpoint = change(former);
+          if (deepEqual(endpoint, former)) return;
+          await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
+          tables.setEndpoint(endpoint);
+          if (connectedSandbox(endpoint) === undefined) return;
+          await prepareBackend(context, endpoint);
+          followed = followBackends(context, [former, endpoint].map(asServing));
+          await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
+        });
+      } finally {
+        await followed; // it changes every sandbox on the network, and no other container has to wait for that
+      }
+    });
   }
 
   /** Disconnects the endpoint from its sandbox. Throws ENDPOINT_NOT_JOINED. */

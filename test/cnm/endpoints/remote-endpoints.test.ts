@@ -234,6 +234,27 @@ for (const [vips, rounds] of [
       assert.deepEqual(await controller.drift(), []);
     }));
 
+test("a container joins a network while the sandboxes there still follow a new task of this host", () =>
+  withService(async ({ controller }, network) => {
+    const run = (i: number) =>
+      controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
+    const backend = { service: id(1), weight: 1 };
+    const task = await run(0);
+    for (let i = 1; i < 40; i++) await run(i);
+    await controller.hear(
+      Array.from({ length: 100 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend })),
+    );
+    const ended: string[] = [];
+    await Promise.all([
+      task
+        .endpoints()[0]
+        ?.setBackend(backend)
+        .then(() => ended.push("task")),
+      run(40).then(() => ended.push("container")),
+    ]);
+    assert.deepEqual([ended, await controller.drift()], [["container", "task"], []]);
+  }));
+
 test("the death of many tasks at once plans their service twice, not once for each task", () =>
   withService(async (world, network) => {
     const { controller } = world;
