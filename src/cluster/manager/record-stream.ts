@@ -14,6 +14,7 @@ const recordsPerMessage = 40;
 /**
  * The messages with changes to all nodes together. A change reaches thousands of nodes at once. During a long row of changes, each stream
  * waits for its turn, and its message gets longer. A message takes about 0.3 ms, so the streams never take all of the manager's time.
+ * Messages with a node's own records have such a rate too. Otherwise a worker that keeps a network busy would delay the tasks of all nodes.
  */
 const messageRate = { perSecond: 500, burst: 2500 };
 
@@ -21,6 +22,9 @@ const messageRate = { perSecond: 500, burst: 2500 };
 interface Stream {
   /** The keys that have changed since its last message. */
   readonly changed: Set<StoreKey>;
+  /** Whether one of them is for this node alone. */
+  hasOwn: boolean;
+  /** Called for the first of these keys, and for the first own one. */
   wake: () => void;
 }
 
@@ -52,7 +56,7 @@ export class RecordStreams {
 
   /** Yields the records that a node lacks, and then each change, until `signal` fires. `known` is as in RecordsRequest. */
   async *open(node: Id, known: string, signal: AbortSignal): AsyncIterable<RecordChanges> {
-    const stream: Stream = { changed: new Set(), wake: () => {} };
+    const stream: Stream = { changed: new Set(), hasOwn: false, wake: () => {} };
     const view = new NodeView(this.#store, this.#tables, node, (address, gets) =>
       this.#listen(stream, address, gets),
     );
@@ -64,22 +68,34 @@ export class RecordStreams {
         return firstMessage(all, known);
       });
       while (!signal.aborted) {
-        if (stream.changed.size === 0)
-          await new Promise<void>((resolve) => {
-            stream.wake = resolve;
-          });
-        const waitMs = this.#messages.reserve("", 1, Number.POSITIVE_INFINITY) ?? 0;
-        if (waitMs > 0 && !signal.aborted) await this.#clock.sleep(waitMs);
+        await this.#untilTurn(stream, signal);
         if (signal.aborted) return;
         yield await this.#budget.run((spend) => {
           const changes = view.readChanges(stream.changed);
           stream.changed.clear();
+          stream.hasOwn = false;
           spend(recordsPerMessage + changes.size);
           return { Complete: false, Records: Object.fromEntries(changes) };
         });
       }
     } finally {
       view.close();
+    }
+  }
+
+  /** Resolves when a stream has changes and may send them, or when `signal` has fired. */
+  async #untilTurn(stream: Stream, signal: AbortSignal): Promise<void> {
+    if (stream.changed.size === 0)
+      await new Promise<void>((resolve) => {
+        stream.wake = resolve;
+      });
+    for (const kind of ["shared", "own"]) {
+      if (signal.aborted || stream.hasOwn !== (kind === "own")) continue;
+      const waitMs = this.#messages.reserve(kind, 1, Number.POSITIVE_INFINITY) ?? 0;
+      if (waitMs === 0) return;
+      const woken = new AbortController();
+      stream.wake = () => woken.abort();
+      await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // an own record has come, or the stream ends
     }
   }
 
@@ -96,11 +112,15 @@ export class RecordStreams {
 
   #watch(): Unsubscribe {
     return this.#store.watch("", ({ writes }) => {
-      for (const { key } of writes)
-        for (const stream of this.#listeners.get(addressOf(this.#tables, key)) ?? []) {
-          if (stream.changed.size === 0) stream.wake();
+      for (const { key } of writes) {
+        const address = addressOf(this.#tables, key);
+        const isOwn = address.startsWith("one node");
+        for (const stream of this.#listeners.get(address) ?? []) {
+          if (stream.changed.size === 0 || (isOwn && !stream.hasOwn)) stream.wake();
           stream.changed.add(key);
+          stream.hasOwn ||= isOwn;
         }
+      }
     });
   }
 }

@@ -148,3 +148,27 @@ test("one change reaches a thousand nodes at once, but in several turns, and a r
   assert.equal(having(20), 1000);
   assert.equal(Math.max(...followers.map(({ messages }) => messages.length)), 5);
 });
+
+test("a node's own record does not wait behind the news for all nodes", async () => {
+  const scene = new Scene();
+  const last = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at))).at(-1) ?? assert.fail();
+  const write = async (key: string, value: unknown) => {
+    await scene.write({ key, value });
+    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+  };
+  for (let n = 0; n <= 5; n++) await write("all/a", { n });
+  assert.notDeepEqual(last.copies, scene.recordsOf(idOf(999)));
+  await write(`own/${idOf(999)}/a`, idOf(7));
+  assert.deepEqual(last.copies, scene.recordsOf(idOf(999)));
+});
+
+test("the store has no watcher when the last stream has ended", async (t) => {
+  const scene = new Scene();
+  const unwatch = t.mock.fn();
+  t.mock.method(scene.store, "watch", () => unwatch);
+  const follower = scene.follow(node);
+  await scene.time.run(0);
+  follower.cut();
+  await scene.time.run(0);
+  assert.equal(unwatch.mock.callCount(), 1);
+});
