@@ -12,7 +12,7 @@ import { type ClusterNode, findNode, nodeTable } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { templateFor } from "./manager/task-index.ts";
-import { hasEnded, serviceNameOf, type TaskRecord } from "./records.ts";
+import { hasEnded, serviceNameOf, type TaskRecord, type TaskTemplate } from "./records.ts";
 
 /**
  * Describes the cluster's tasks that pass the filters: by service and slot, and in each slot the newest first. Throws
@@ -52,12 +52,17 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
   const slots = groups
     .sort((a, b) => nameOf(a).localeCompare(nameOf(b)))
     .flatMap((group) => group.sort(bySlot));
+  // A service may be removed between two slices.
+  const templates = new Map(
+    [...ids].flatMap((id) => services.index.templatesOf(id)).map((one) => [one.id, one]),
+  );
   const views: (readonly Task[])[] = [];
   for await (const slice of inSlices(slots))
     views.push(
       taskViews(
         node,
         slice.flatMap((slot) => slot.filter(passes).reverse()),
+        templates,
       ),
     );
   return views.flat();
@@ -88,8 +93,12 @@ export class SentTasks {
   }
 }
 
-/** Describes tasks. Throws NOT_A_MANAGER. */
-function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]): readonly Task[] {
+/** Describes tasks. It reads the templates that `known` lacks. Throws NOT_A_MANAGER. */
+function taskViews(
+  { manager }: ClusterNode,
+  tasks: readonly TaskRecord[],
+  known?: ReadonlyMap<string, TaskTemplate>,
+): readonly Task[] {
   const hostname = ({ node }: TaskRecord) =>
     node === undefined ? "" : (nodeTable.get(manager.store, node)?.hostname ?? shortId(node));
   const hindrance = (task: TaskRecord) => {
@@ -102,7 +111,7 @@ function taskViews({ manager }: ClusterNode, tasks: readonly TaskRecord[]): read
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };
   return tasks.map((task) => {
-    const { sandbox, ports } = templateFor(manager.store, task);
+    const { sandbox, ports } = known?.get(task.template) ?? templateFor(manager.store, task);
     return {
       Id: task.id,
       Name: task.name,

@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../src/api/index.ts";
 import { checkSandbox } from "../../src/services/host-services.ts";
+import { Services } from "../../src/services/index.ts";
+import { findTasks } from "../../src/services/task-list.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
 
 function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: string): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];
@@ -25,4 +28,24 @@ test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is
 test("a service cannot have both an image and a rootfs", () => {
   const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image: "box", Rootfs: "/r" } } });
   assert.throws(() => checkSandbox(spec), /both an image and a rootfs/);
+});
+
+test("a list of tasks is whole, also if a service goes between its slices", async () => {
+  const scene = await ServiceScene.create(1);
+  const services = Services.of(scene.manager);
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  for (const [Name, Replicas] of [
+    ["large", 1000],
+    ["small", 1],
+  ] as const)
+    await scene.cluster.during(
+      services.create(ServiceSpec.parse({ Name, Replicas, Constraints: ["node.labels.a==b"], Sandbox })),
+    );
+  while (services.tasks().length < 1001) await scene.pass(0.1);
+  const { template } = services.tasks().find(({ name }) => name.startsWith("small.")) ?? assert.fail();
+  const listing = findTasks(scene.host(1).node, {});
+  const { store } = scene.manager;
+  const get = store.get.bind(store);
+  store.get = (key) => (key.endsWith(template) ? undefined : get(key)); // as after the service's removal
+  assert.equal((await listing).length, 1001);
 });

@@ -1,3 +1,4 @@
+import { fabricTable } from "../../cluster/index.ts";
 import { Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import {
@@ -9,6 +10,7 @@ import {
   taskTable,
   templateTable,
 } from "../records.ts";
+import { heartbeatTimeoutIn } from "./cluster-view.ts";
 import type { Slot } from "./slot.ts";
 import { SlotMap } from "./slot-map.ts";
 import type { DueSlots } from "./task-board.ts";
@@ -41,7 +43,7 @@ interface Alarm {
  * - A service's change concerns its slots.
  * - A node's change concerns the slots of its tasks, and its slot in each service of mode `global`.
  * - A change of a node or of the nodes' load concerns the tasks that no node could take.
- * - A time has come that the last decision has named.
+ * - A time has come that the last decision has named. These times depend on the heartbeat timeout, so its change concerns all slots.
  *
  * A new agenda has all slots due, so the store need not keep the agenda.
  */
@@ -68,14 +70,17 @@ export class Agenda {
     this.#store = store;
     this.#index = index;
     this.#slice = slice;
-    const ofTemplates = templateTable.list(store).map(({ service }) => service);
-    for (const id of new Set([...serviceTable.list(store).map((service) => service.id), ...ofTemplates]))
-      this.#onService(id);
+    this.#onAll();
+    let timeout = heartbeatTimeoutIn(store);
     this.#stops = [
       index.changes.subscribe((change) => this.#onTask(change)),
       index.nodes.changes.subscribe((id) => this.#onNode(id)),
       serviceTable.watch(store, (keys) => {
         for (const id of keys.filter(isId)) this.#onService(id);
+      }),
+      fabricTable.watch(store, () => {
+        if (heartbeatTimeoutIn(store) !== timeout) this.#onAll();
+        timeout = heartbeatTimeoutIn(store);
       }),
     ];
   }
@@ -109,7 +114,7 @@ export class Agenda {
     return taken;
   }
 
-  /** Takes back the slots of a decision that was not written. */
+  /** Takes back the slots of a decision that has failed. It may have been written all the same. */
   putBack(taken: readonly DueSlots[]): void {
     for (const { service, keys } of taken) for (const key of keys) this.#due.set(service, key, true);
   }
@@ -117,9 +122,11 @@ export class Agenda {
   /** Notes what a written decision about a slot waits for. */
   note(slot: Slot): void {
     const { serviceId: service, key, due: time } = slot;
-    const hasWaited = this.#unplaced.delete(service, key);
+    const waitedFor = this.#unplaced.of(service).get(key);
+    this.#unplaced.delete(service, key);
     if (slot.waitsFor !== "") this.#unplaced.set(service, key, slot.waitsFor);
-    if (hasWaited && slot.tasks !== slot.stored) this.#retried.add(service);
+    if (waitedFor !== undefined && (waitedFor !== slot.waitsFor || slot.tasks !== slot.stored))
+      this.#retried.add(service);
     if (time === Number.POSITIVE_INFINITY) this.#alarms.delete(service, key);
     else if (time !== this.#alarms.of(service).get(key)?.time) {
       const alarm = { time, service, key };
@@ -149,6 +156,16 @@ export class Agenda {
     }
     this.#changedNodes.clear();
     this.#retried.clear();
+  }
+
+  /** Templates may be all that is left of a service. */
+  #onAll(): void {
+    const ofTemplates = templateTable.list(this.#store).map(({ service }) => service);
+    for (const id of new Set([
+      ...serviceTable.list(this.#store).map((service) => service.id),
+      ...ofTemplates,
+    ]))
+      this.#onService(id);
   }
 
   #onTask({ before, after }: TaskChange): void {

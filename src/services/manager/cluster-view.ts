@@ -24,6 +24,11 @@ export interface OrchestratorFacts {
   readonly mostSlots: number;
 }
 
+/** Returns the cluster's heartbeat timeout in ms, or 0 if the records have none. */
+export function heartbeatTimeoutIn(reader: StoreReader): number {
+  return fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
+}
+
 const removed: NodeStatus = { state: "down", reason: "it was removed" };
 
 /** What the slots of one decision share: the time, the nodes with their load, and the templates. */
@@ -46,8 +51,7 @@ export class ClusterView {
     this.facts = facts;
     this.index = index;
     this.load = new NodeLoad(index.load);
-    const heartbeatTimeout = fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
-    this.assignedMs = Math.max(30_000, 3 * heartbeatTimeout);
+    this.assignedMs = Math.max(30_000, 3 * heartbeatTimeoutIn(reader));
     this.#reader = reader;
   }
 

@@ -43,8 +43,8 @@ export class TaskIndex {
   /** Reads all tasks. It follows them as long as the store is open. Throws STORE. */
   constructor(store: Store) {
     this.#store = store;
+    for (const [key, task] of taskTable.entries(store)) this.#take(key, task); // first, so that an error leaves no watcher
     this.nodes = new NodeIndex(store);
-    for (const [key, task] of taskTable.entries(store)) this.#take(key, task);
     taskTable.watch(store, (keys, values) => {
       for (const [at, key] of keys.entries())
         this.#take(key, values[at] === undefined ? undefined : taskTable.read(key, values[at]));

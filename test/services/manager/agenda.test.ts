@@ -312,3 +312,42 @@ test("a decision that runs again after a conflict with another manager has the s
   await world.decide();
   assert.equal(world.services.tasks().length, 2);
 });
+
+test("a new leader removes the template that is left of a service", async () => {
+  const { world } = await atRest();
+  const [template = assert.fail()] = templateTable.list(world.store);
+  const id = "f".repeat(64) as Id; // 64 hexadecimal digits
+  await world.store.transact((transaction) =>
+    templateTable.put(transaction, id, { ...template, id, service: id }),
+  );
+  world.electLeader();
+  await world.decide();
+  assert.equal(templateTable.has(world.store, id), false);
+});
+
+test("decisions and changes of services run only when the index has all earlier commits", async (t) => {
+  const { world } = await atRest();
+  const { mock } = t.mock.method(world.store, "transact");
+  await world.services.remove("db");
+  await world.decide();
+  const asked = mock.calls.map(({ arguments: [, options] }) => options?.afterWatchers);
+  assert.ok(asked.length > 1 && asked.every((one) => one), String(asked));
+});
+
+test("waiting tasks go on after a commit that has failed, although it was written", async (t) => {
+  const world = new ServiceWorld("lost answer", { slots: 1, looksAtNodes: 1, retries: 1 });
+  const node = await world.addNode({ machine });
+  await world.put({ Replicas: 3, Constraints: ["node.labels.zone==a"] });
+  world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+  await world.run(1000);
+  await world.changeNode(node, { labels: { zone: "a" } });
+  const transact = world.store.transact.bind(world.store);
+  const lose: typeof transact = (work) => transact(work).then(() => assert.fail("the answer is lost"));
+  t.mock.method(world.store, "transact", lose, { times: 1 });
+  await assert.rejects(world.decide(), /the answer is lost/);
+  await world.decide();
+  assert.deepEqual(
+    world.services.tasks().map(({ message }) => /disconnected/.test(message)),
+    [true, true, true],
+  );
+});

@@ -93,13 +93,17 @@ test("a task that a ready node does not take goes elsewhere after 30 s, with the
 test("a node has three heartbeat timeouts to take a task, if that is more than 30 s", async () => {
   const { world, first } = await oneTask(false);
   const keyring = newKeyring("key", 0);
-  const times = { heartbeatTimeout: 20_000, restartGrace: 300_000 };
-  await world.store.transact((transaction) =>
-    fabricTable.put(transaction, settingsKey, { dataPort: 1, gossipPort: 2, keyring, cas: keyring, times }),
-  );
+  const setTimeoutTo = (heartbeatTimeout: number) =>
+    world.store.transact((transaction) => {
+      const times = { heartbeatTimeout, restartGrace: 300_000 };
+      fabricTable.put(transaction, settingsKey, { dataPort: 1, gossipPort: 2, keyring, cas: keyring, times });
+    });
+  await setTimeoutTo(100_000);
   world.statuses.set(first.id, { state: "ready", reason: "" }); // it does nothing
   await world.put({ Replicas: 2 });
-  await world.run(59_000);
+  await world.run(1000);
+  await setTimeoutTo(20_000);
+  await world.run(58_000);
   assert.equal(world.running.length, 1);
   await world.run(3000);
   assert.equal(world.running.length, 2);
