@@ -216,19 +216,24 @@ export class NodeOverlay implements OverlayFacts {
     }
   }
 
-  /** Without a network's records, no endpoint of another node counts. If they are late, the endpoints are compared again. */
-  async #subscribe(network: Id): Promise<void> {
+  /**
+   * Asks a manager for a network's records, unless this host gets them. Without them, no endpoint of another node counts. If they are
+   * late, the endpoints are compared again. It does nothing while no manager answers. Throws the other errors of a manager.
+   */
+  async follow(network: Id): Promise<void> {
     const { records, clock, subscribe } = this.#init;
-    await subscribe(network);
-    await waitUntil(clock, { withinMs: subscribeWithinMs, everyMs: 5 }, () => records.follows(network));
+    if (records.follows(network)) return;
+    try {
+      await subscribe(network);
+      await waitUntil(clock, { withinMs: subscribeWithinMs, everyMs: 5 }, () => records.follows(network));
+    } catch (error) {
+      // The host has to go on without a manager, also with addresses that a restored manager does not know.
+      if (!isManagerAway(error)) throw error;
+    }
   }
 
   async #hear(network: Id): Promise<void> {
-    // The host has to go on without a manager, also with addresses that a restored manager does not know.
-    if (!this.#init.records.follows(network))
-      await this.#subscribe(network).catch((error: unknown) => {
-        if (!isManagerAway(error)) throw error;
-      });
+    await this.follow(network);
     const gossip = this.#init.gossip();
     const isNew = gossip?.isOn(network) === false;
     await gossip?.joinNetwork(network);

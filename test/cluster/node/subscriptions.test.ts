@@ -62,3 +62,14 @@ test("after a cut, a node gets only what has changed", async () => {
   assert.deepEqual(firsts, [[`overlays/${id}`]]);
   assert.equal(scene.host(3).node.records.entries().length, before + 1);
 });
+
+test("without a manager, a node that has no part in a network says that it cannot list its endpoints", async () => {
+  const scene = await ServiceScene.create();
+  await scene.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
+  const { id } = scene.manager.overlays()[0] ?? assert.fail();
+  await scene.host(1).kill();
+  await scene.pass(2);
+  const endpointsOn = (number: number) => scene.cluster.during(scene.host(number).node.endpoints(id));
+  await assert.rejects(endpointsOn(3), { code: "MANAGER_UNREACHABLE" });
+  assert.equal((await endpointsOn(2)).length, 2);
+});

@@ -17,6 +17,11 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   const lookup = await lookUp(parts, sandbox, to, isIpv6);
   const { addresses } = lookup;
 
+  // Only a node that follows a network knows who has its addresses.
+  for (const { id, subnets } of node.records.overlays)
+    if (subnets.some(({ subnet }) => addresses.some((address) => contains(subnet, address))))
+      await node.overlay.follow(id);
+
   const hosts = hostsAt(parts, addresses);
   const isToHost =
     hosts.length > 0 || facts.hostAddresses().some(({ address }) => addresses.includes(address));
