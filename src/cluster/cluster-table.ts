@@ -77,5 +77,13 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
 /** A table whose records the reader does not know. */
 export type AnyTable = Pick<
   ClusterTable<unknown>,
-  "folder" | "audience" | "endsWithNode" | "isFleeting" | "readCopies" | "topicOf" | "deleteAll" | "watch"
+  | "folder"
+  | "audience"
+  | "endsWithNode"
+  | "isFleeting"
+  | "read"
+  | "readCopies"
+  | "topicOf"
+  | "deleteAll"
+  | "watch"
 >;

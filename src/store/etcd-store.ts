@@ -21,6 +21,9 @@ const commitKey = toEtcd("store/commit");
 const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
 /** How many entries one request reads. etcd 3.4 goes through the keys of all later ones too, so the pieces are not small. */
 const entriesPerRead = 2500;
+/** etcd limits no answer by its size. So reads take few entries after a failure, and more again only while the answers have few bytes. */
+const fewEntries = 20;
+const fewBytes = 2_000_000;
 /** The pause before another attempt, in ms. */
 const retryMs = 50;
 
@@ -166,14 +169,10 @@ export class EtcdStore extends BatchingStore {
     const { header, kvs: commit = [] } = await client.call("kv/range", { key: commitKey });
     const deleted = new Set(Array.from(this.range(""), ({ key }) => key));
     const writes = new Map<StoreKey, StoreValue>();
-    for (let key = toEtcd(entryFolder), isWhole = false; !isWhole; ) {
-      const piece = { ...allKeys, key, limit: entriesPerRead, revision: header.revision };
-      const { kvs = [], more = false } = await client.call("kv/range", piece);
-      for (const entry of kvs) deleted.delete(nameOf(entry));
-      const changed = kvs.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
+    for await (const piece of piecesAt(client, header.revision)) {
+      for (const entry of piece) deleted.delete(nameOf(entry));
+      const changed = piece.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
       for (const [name, value] of changed.flatMap(writeOf)) writes.set(name, value);
-      key = toEtcd(`${fromEtcd(kvs.at(-1)?.key ?? "")}\0`);
-      isWhole = !more;
     }
     for (const key of deleted) writes.set(key, undefined);
     this.#take(
@@ -191,6 +190,24 @@ export class EtcdStore extends BatchingStore {
     if (this.#pending?.revision === this.#seen.commits) this.#pending.winner = commit.value;
     this.apply({ revision: this.#seen.commits, writes });
     this.#onCommit();
+  }
+}
+
+/** Yields the entries of one of etcd's revisions. Throws STORE. */
+async function* piecesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
+  let key = toEtcd(entryFolder);
+  let limit = entriesPerRead;
+  const read = () => client.call("kv/range", { ...allKeys, key, limit, revision });
+  for (;;) {
+    const { kvs = [], more } = await read().catch(() => {
+      limit = fewEntries; // the second attempt throws the error
+      return read();
+    });
+    yield kvs;
+    if (more !== true) return;
+    key = toEtcd(`${fromEtcd(kvs.at(-1)?.key ?? "")}\0`);
+    const bytes = kvs.reduce((sum, { value = "" }) => sum + value.length, 0);
+    if (bytes < fewBytes) limit = Math.min(entriesPerRead, 2 * limit);
   }
 }
 

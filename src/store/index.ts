@@ -12,7 +12,7 @@ export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
-export { deleteInPieces, writeInPieces } from "./pieces.ts";
+export { deleteInPieces, piecesOf, writeInPieces } from "./pieces.ts";
 export * from "./record-schema.ts";
 export { formerFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";

@@ -75,6 +75,7 @@ export class MovableStore implements Store {
     };
     try {
       await deleteInPieces(target);
+      await copy();
       for (let round = 0; round < mostRounds && uncopied.size > entriesPerPiece; round++) await copy();
       const finished = finish();
       const resume = () => {

@@ -120,7 +120,7 @@ unnoticed("a second manager moves the records to etcd, and every manager answers
 
 test("etcd answers another manager's etcd, but no worker", async () => {
   const signer = new Manager(
-    await readBackup(await buffer(node(1).client.backupCluster())),
+    await readBackup(await buffer(node(1).client.backupCluster()), []),
     systemClock,
     systemRandom,
     [],

@@ -61,6 +61,9 @@ export const ClusterInit = z
 export type ClusterInit = z.infer<typeof ClusterInit>;
 export type ClusterInitInput = z.input<typeof ClusterInit>;
 
+/** The largest file of a backup, in bytes. A restore gets it as one text in base64, and a text of Node has at most 512 MB. */
+export const mostBackupBytes = 256 * 1024 * 1024;
+
 /** The body of POST /v1/cluster/restore. The addresses are for a host that is in no cluster. */
 export const ClusterRestore = ClusterInit.pick({ AdvertiseAddr: true, ListenAddr: true, DataPathAddr: true })
   .extend({ Backup: z.string().meta({ description: "The answer of GET /v1/cluster/backup, in base64." }) })

@@ -1,7 +1,9 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { z } from "zod";
+import { mostBackupBytes } from "../../api/index.ts";
 import { type Clock, type Id, inSlices, type Random, WeftError } from "../../core/index.ts";
-import { MemoryStore, type Store, type StoreReader, writeInPieces } from "../../store/index.ts";
+import { MemoryStore, piecesOf, type Store, type StoreReader, writeInPieces } from "../../store/index.ts";
+import type { AnyTable } from "../cluster-table.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
 import { restarted } from "./keyring.ts";
@@ -17,22 +19,43 @@ const Piece = z.array(z.object({ key: z.string(), value: z.unknown() }));
 /** The most bytes of a backup without its compression. */
 const mostBytes = 2 ** 30;
 
-/** Yields all records of a cluster as they are now, secrets included, compressed. Changes go on meanwhile. */
-export async function* backupOf(records: StoreReader): AsyncIterable<Uint8Array> {
+/**
+ * Yields all records of a cluster as they are now, secrets included, compressed. Changes go on meanwhile. Throws INVALID_REQUEST if a
+ * restore would refuse the file for its size.
+ */
+export async function* backupOf(
+  records: StoreReader,
+  most = { plain: mostBytes, packed: mostBackupBytes },
+): AsyncIterable<Uint8Array> {
   const entries = [...records.range("")];
-  const line = (value: unknown) => gzipSync(`${JSON.stringify(value)}\n`);
+  const left = { ...most };
+  const line = (value: unknown) => {
+    const plain = Buffer.from(`${JSON.stringify(value)}\n`);
+    const packed = gzipSync(plain);
+    left.plain -= plain.length;
+    left.packed -= packed.length;
+    if (left.plain >= 0 && left.packed >= 0) return packed;
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "the cluster's records are too large for a backup: remove large secrets and configs, or services that you do not need",
+    );
+  };
   yield line({ format: Head.shape.format.value, entries: entries.length });
-  for await (const piece of inSlices(entries)) yield line(piece);
+  for await (const piece of piecesOf(entries)) yield line(piece);
 }
 
-/** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST. */
-export async function readBackup(file: Uint8Array): Promise<Store> {
+/** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST, also if one of `tables` cannot read its record. */
+export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]): Promise<Store> {
   try {
     const store = new MemoryStore();
     const [head, ...pieces] = linesIn(gunzipSync(file, { maxOutputLength: mostBytes }));
     let missing = Head.parse(JSON.parse(String(head))).entries;
     for await (const [line] of inSlices(pieces, 1)) {
       const piece = Piece.parse(JSON.parse(String(line)));
+      for (const { key, value } of piece) {
+        const table = tables.find(({ folder }) => key.startsWith(folder));
+        table?.read(key.slice(table.folder.length), value);
+      }
       await writeInPieces(store, piece);
       missing -= piece.length;
     }

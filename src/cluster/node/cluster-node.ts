@@ -34,7 +34,7 @@ import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
-import { ownStores } from "./own-stores.ts";
+import { eraseOwnStores, ownStores } from "./own-stores.ts";
 import type { NodePath } from "./paths.ts";
 import {
   changeRole,
@@ -85,6 +85,8 @@ export class ClusterNode {
   readonly questions: Questions;
   #controller: Controller | undefined;
   #session: Session | undefined;
+  /** Resolves when {@link start} no longer erases records. */
+  #erased: Promise<unknown> | undefined;
 
   constructor(init: ClusterNodeInit) {
     const { store, log, clock, random, jobs, features } = init;
@@ -129,7 +131,13 @@ export class ClusterNode {
   /** Takes part in the cluster, if this host is a node. */
   start(controller: Controller): void {
     this.#controller = controller;
-    if (this.member === undefined) return;
+    if (this.member === undefined) {
+      // A killed restore may have left records, and they have secrets.
+      this.#erased = this.#init.jobs
+        .add("records of no cluster")
+        .attempt(() => eraseOwnStores(this.#init.store));
+      return;
+    }
     this.#session = new Session({
       ...this.#init,
       network: this.#network,
@@ -178,6 +186,7 @@ export class ClusterNode {
     const { member, entries, copies } = await restoredManager(this.#init, backup, this.#records, addresses);
     const isNew = this.member === undefined;
     await this.#session?.close();
+    await this.#erased;
     try {
       const { spare } = ownStores(this.#init.store, this.member);
       await deleteInPieces(spare);
@@ -185,7 +194,8 @@ export class ClusterNode {
       await this.#records.replace(member, copies); // a kill before this line leaves the host as it was
       if (isNew) return await this.#become(member);
     } finally {
-      if (!isNew && this.#controller !== undefined) this.start(this.#controller);
+      if ((!isNew || this.member === undefined) && this.#controller !== undefined)
+        this.start(this.#controller); // it erases the spare records
     }
     await this.#joined.update();
     for (const overlay of this.#records.overlays) await this.overlay.recall(overlay);
@@ -325,9 +335,14 @@ export class ClusterNode {
     return this.#session?.gossip?.isAlive(node) ?? node === this.member?.node;
   }
 
-  /** Returns the endpoints of an overlay network on all nodes that answer, with the nodes' host names. */
+  /** Returns the endpoints of an overlay network on all nodes that answer, with the nodes' host names. Throws MANAGER_UNREACHABLE. */
   async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
     const all = await this.overlay.whileHearing(network, () => this.#session?.remotes.all(network) ?? []);
+    if (!this.#records.follows(network) && !this.isFollowing)
+      throw new WeftError(
+        "MANAGER_UNREACHABLE",
+        "only a manager can tell this node who is on the network, and none answers: ask on a node with a container there",
+      );
     return all
       .filter(({ names }) => names.length > 0)
       .map((endpoint) => ({
@@ -435,8 +450,9 @@ export class ClusterNode {
 
   /** Erases everything that this host's store has about the cluster. */
   async #forgetCluster(): Promise<void> {
+    await this.#erased;
     await this.#records.erase();
-    for (const store of Object.values(ownStores(this.#init.store, undefined))) await deleteInPieces(store);
+    await eraseOwnStores(this.#init.store);
     await this.#etcd.erase();
   }
 }

@@ -4,6 +4,7 @@ import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
 import { nodeTable } from "../manager/records.ts";
+import { tablesWith } from "../manager/tables.ts";
 import type { RecordChanges } from "../protocol.ts";
 import { localAddressFor } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
@@ -70,7 +71,7 @@ export async function restoredManager(
   addresses: HostAddresses,
 ): Promise<Restoration> {
   const { member: former, own } = records;
-  const store = await readBackup(backup);
+  const store = await readBackup(backup, tablesWith(features));
   const manager = new Manager(store, clock, random, features);
   const { ca } = manager.authority;
   if (former === undefined) {

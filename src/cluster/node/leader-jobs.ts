@@ -23,8 +23,16 @@ const waitForDownNodeMs = 45_000;
 
 /** Runs the leader's jobs of the cluster and of its features, until `jobs` ends. */
 export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
-  const ofFeatures = manager.features.flatMap((feature) => feature.leaderJobs?.(manager, jobs.signal) ?? []);
-  for (const leaderJob of [...ofFeatures, ...ownJobs(manager, parts)]) {
+  // A record that a feature cannot read must not keep the daemon from starting, nor the other jobs from running.
+  for (const feature of manager.features)
+    void jobs
+      .add("the leader's jobs")
+      .attempt(() => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
+  run(manager, ownJobs(manager, parts), jobs);
+}
+
+function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): void {
+  for (const leaderJob of leaderJobs) {
     const job = jobs.add(leaderJob.name);
     for (const table of leaderJob.watches ?? [])
       jobs.signal.addEventListener(

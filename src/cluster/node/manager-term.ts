@@ -151,12 +151,15 @@ export class ManagerTerm {
   #use(backing: Store): void {
     const { clock, random, features } = this.#init;
     const store = new MovableStore(backing);
-    this.#open = { store, manager: new Manager(store, clock, random, features) };
-    this.#watchNodes(this.#open.manager);
-    for (const feature of features) {
-      const stop = feature.watchRecords?.(this.#open.manager);
-      if (stop !== undefined) this.#end.signal.addEventListener("abort", stop);
-    }
+    const manager = new Manager(store, clock, random, features);
+    this.#open = { store, manager };
+    this.#watchNodes(manager);
+    // A record that a feature cannot read must not keep the daemon from starting. Only the daemon can restore a backup.
+    for (const feature of features)
+      void this.#jobs.add("the manager's records").attempt(() => {
+        const stop = feature.watchRecords?.(manager);
+        if (stop !== undefined) this.#end.signal.addEventListener("abort", stop);
+      });
   }
 
   /** Begins or ends the leader's jobs, and ends the nodes' streams when the quorum is lost. */

@@ -1,4 +1,4 @@
-import { FolderStore, type Store } from "../../store/index.ts";
+import { deleteInPieces, FolderStore, type Store } from "../../store/index.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 /** Whether a host has the cluster's records in the second of its two folders. */
@@ -16,4 +16,9 @@ export function ownStores(
 ): Readonly<Record<"used" | "spare", Store>> {
   const [first, second] = [new FolderStore(store, "manager/"), new FolderStore(store, "manager-2/")];
   return usesSecondFolder(member) ? { used: second, spare: first } : { used: first, spare: second };
+}
+
+/** Deletes the records in both folders. Throws the store's errors. */
+export async function eraseOwnStores(store: Store): Promise<void> {
+  for (const folder of Object.values(ownStores(store, undefined))) await deleteInPieces(folder);
 }

@@ -6,8 +6,10 @@ import { test } from "node:test";
 import { backupOf } from "../../../src/cluster/index.ts";
 import { readBackup } from "../../../src/cluster/manager/backup.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { writeInPieces } from "../../../src/store/index.ts";
+import { taskTable } from "../../../src/services/index.ts";
+import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
+import { ServiceScene } from "../node/service-scene.ts";
 
 /** Returns a cluster whose only manager is lost, its backup, and its two workers. */
 async function withoutManager(seed: number, lostMs: number) {
@@ -124,8 +126,8 @@ test("a backup has the records of its beginning, and one that ends after a piece
   for await (const piece of backupOf(store))
     await writeInPieces(store, [{ key: "filling/999", value: -pieces.push(piece) }]);
   assert.equal(pieces.length, 4);
-  assert.deepEqual([...(await readBackup(Buffer.concat(pieces))).range("")], all);
-  await assert.rejects(readBackup(Buffer.concat(pieces.slice(0, 3))), /the file is damaged/);
+  assert.deepEqual([...(await readBackup(Buffer.concat(pieces), [])).range("")], all);
+  await assert.rejects(readBackup(Buffer.concat(pieces.slice(0, 3)), []), /the file is damaged/);
 });
 
 for (const who of ["manager", "worker"] as const)
@@ -163,3 +165,52 @@ for (const who of ["manager", "worker"] as const)
     }
     assert.equal(outcomes.size, 2);
   });
+
+test("large records make small pieces, and no backup ends well that a restore would refuse for its size", async () => {
+  const store = new MemoryStore();
+  await writeInPieces(
+    store,
+    Array.from({ length: 9 }, (_, i) => ({ key: `large/${i}`, value: "x".repeat(400_000) })),
+  );
+  assert.equal(store.revision, 3);
+  const pieces: Uint8Array[] = [];
+  for await (const piece of backupOf(store)) pieces.push(piece);
+  assert.equal(pieces.length, 4);
+  for (const most of [
+    { plain: 3e6, packed: 1e9 },
+    { plain: 1e9, packed: Buffer.concat(pieces).length - 1 },
+  ])
+    await assert.rejects(buffer(backupOf(store, most)), /too large for a backup/);
+});
+
+test("a manager with a damaged task starts, says so, refuses a backup with that task, and takes a good one", async () => {
+  const scene = await ServiceScene.create(1);
+  const { cluster } = scene;
+  const host = scene.host(1);
+  const good = await buffer(backupOf(scene.manager.store));
+  await host.kill();
+  await writeInPieces(host.store, [{ key: `manager/${taskTable.folder}waiting/damaged`, value: { id: 1 } }]);
+  await cluster.during(host.start());
+  await scene.pass(1);
+  assert.match(host.failingJobs().join(), /the manager's records/);
+  const bad = await buffer(backupOf(scene.manager.store));
+  await assert.rejects(cluster.during(host.node.restore(bad, {})), /the file is damaged/);
+  await cluster.during(host.node.restore(good, {}));
+  await scene.pass(5);
+  assert.deepEqual(host.failingJobs(), []);
+});
+
+test("a host in no cluster erases what a killed restore has left, and a restore takes no such rest", async () => {
+  const { cluster, backup, heir } = await withoutManager(1, 0);
+  const rest = [{ key: "manager-2/rest", value: "secret" }];
+  await writeInPieces(heir.store, rest);
+  await cluster.during(heir.node.restore(backup, {}));
+  const fresh = new MemoryHost(cluster, 9);
+  cluster.hosts.push(fresh);
+  await cluster.during(fresh.start());
+  await fresh.kill();
+  await writeInPieces(fresh.store, rest);
+  await cluster.during(fresh.start());
+  await cluster.time.run(100);
+  for (const { store } of [heir, fresh]) assert.equal(store.get("manager-2/rest"), undefined);
+});

@@ -159,6 +159,7 @@ test("a worker gets no certificate for etcd, and the refusal is logged", () =>
       },
     );
     assert.equal(server.log.length, 1);
+    await assert.rejects(client.call(managerRoutes.copyProgress, { Revision: 1 }), { code: "NOT_A_MANAGER" });
   }));
 
 test("settings change what comes later: the subnets of new networks and the lifetime of new certificates", () =>

@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { systemClock, systemRandom } from "../../src/core/index.ts";
+import type { EtcdAnswers, EtcdNews } from "../../src/store/etcd-client.ts";
+import { EtcdClient, EtcdStore, toEtcd } from "../../src/store/index.ts";
+import { testJobs } from "../core/job-fixture.ts";
+
+/** An etcd with 100 entries of 150 kB before 3,000 small ones. An answer of more than 10 MB does not come in time. */
+class LargeEtcd extends EtcdClient {
+  /** The limits of the reads of entries. */
+  readonly limits: number[] = [];
+  readonly #entries = Array.from({ length: 3100 }, (_, at) => ({
+    key: toEtcd(`store/entries/${String(at).padStart(4, "0")}`),
+    value: toEtcd(JSON.stringify("x".repeat(at < 100 ? 150_000 : 1))),
+    mod_revision: "2",
+  }));
+
+  override async call<Path extends keyof EtcdAnswers>(_: Path, body: object): Promise<EtcdAnswers[Path]> {
+    const { key, limit } = body as { readonly key: string; readonly limit?: number }; // the store only reads
+    const header = { revision: "2" };
+    const answer = (range: EtcdAnswers["kv/range"]) => range as EtcdAnswers[Path]; // as above
+    if (limit === undefined) return answer({ header, kvs: [{ key, version: "1", mod_revision: "2" }] });
+    this.limits.push(limit);
+    const rest = this.#entries.filter((entry) => atob(entry.key) >= atob(key));
+    const kvs = rest.slice(0, limit);
+    if (JSON.stringify(kvs).length > 10e6) throw new Error("The operation was aborted");
+    return answer({ header, kvs, more: rest.length > limit });
+  }
+
+  override async *watch(_: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
+    await once(signal, "abort");
+    yield {};
+  }
+}
+
+test("a store reads large entries in small pieces, and small ones in growing pieces", async () => {
+  const client = new LargeEtcd("/not/there");
+  const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
+  assert.equal([...store.range("")].length, 3100);
+  assert.deepEqual(client.limits, [2500, 20, 20, 20, 20, 20, 20, 40, 80, 160, 320, 640, 1280, 2500]);
+  await store.close();
+});
