@@ -37,7 +37,7 @@ export async function* backupOf(
     if (left.plain >= 0 && left.packed >= 0) return packed;
     throw new WeftError(
       "INVALID_REQUEST",
-      "the cluster's records are too large for a backup: remove large secrets and configs, or services that you do not need",
+      "the cluster's records are too large for a backup: remove the large secrets and configs that you do not need",
     );
   };
   yield line({ format: Head.shape.format.value, entries: entries.length });
