@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { Script } from "node:vm";
 
-/** What a bundle of scripts/bundle.mjs gets. Node 20 has no `import()` in a script, so the bundle calls `loadIt()` in its place. */
+/** What a bundle of scripts/bundle.mjs gets. In Node 20, `import()` in a script is experimental, so the bundle calls `loadIt()`. */
 const parameters = "module, require, __filename, loadIt";
 
 /** Returns the name of a bundle's code cache. V8 can use only a cache that the same V8 has written, on the same kind of processor. */

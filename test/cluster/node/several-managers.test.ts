@@ -165,3 +165,16 @@ test("a new manager gets its vote only when its etcd has applied the records", a
   await cluster.time.run(3000);
   assert.deepEqual([voters(), await leaderships(cluster, [one, two])], [2, ["follower", "leader"]]);
 });
+
+test("a manager with its own store erases the etcd that a killed move has left", async () => {
+  const cluster = new MemoryCluster("killed move");
+  const host = await cluster.add();
+  const { node, credentials } = host.node.records.joined;
+  await host.kill();
+  const url = "https://192.0.2.1:2378";
+  host.etcd.run({ node, credentials, listen: url, peers: new Map([[node, url]]), newCluster: node });
+  assert.notEqual(host.etcd.running, undefined);
+  await cluster.during(host.start());
+  await cluster.time.run(1000);
+  assert.equal(host.etcd.running, undefined);
+});

@@ -18,6 +18,7 @@ import {
   mayReturn,
   serviceTable,
   type TaskCounts,
+  taskKey,
   taskTable,
   templateTable,
 } from "../../../src/services/records.ts";
@@ -350,4 +351,32 @@ test("waiting tasks go on after a commit that has failed, although it was writte
     world.services.tasks().map(({ message }) => /disconnected/.test(message)),
     [true, true, true],
   );
+});
+
+test("an update waits for the last slice of its service, so it counts the tasks that the same change adds", async () => {
+  const world = new ServiceWorld("late update", { slots: 1, looksAtNodes: 1, retries: 1 });
+  await world.addNode();
+  await world.put({ Replicas: 2 });
+  await world.run(1000);
+  await world.put({ Replicas: 4, Sandbox: { Command: { Args: ["other"] } } });
+  await world.decide();
+  assert.deepEqual(
+    world.running.map(({ desiredState }) => desiredState),
+    ["running", "running"],
+  );
+});
+
+test("a successor that has no node yet lets a waiting task take its predecessor's place in the limit", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2, MaxReplicasPerNode: 1 });
+  await world.run(1000);
+  const inSlot = (number: number) =>
+    world.services.tasks().find(({ slot }) => slot === number) ?? assert.fail();
+  const waiting = inSlot(2);
+  const id = "f".repeat(64) as Id; // 64 hexadecimal digits
+  const successor = { ...waiting, id, slot: 1, serviceVersion: 2, notBefore: world.now + 60_000 };
+  assert.equal(waiting.state, "pending");
+  await world.store.transact((transaction) => taskTable.put(transaction, taskKey(successor), successor));
+  await world.decide();
+  assert.equal(inSlot(2).state, "assigned");
 });
