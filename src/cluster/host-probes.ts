@@ -6,8 +6,9 @@ import { answersEcho } from "../kernel/index.ts";
 /** What a host does with a new TCP connection. `refused`: its kernel answers, but no daemon listens. */
 export type ProbeResult = "accepted" | "refused" | "silent";
 
-/** When a host has last answered a probe, and when it has last accepted one, in ms of the monotonic clock. */
+/** When a host has last been sent a probe, answered one and accepted one, in ms of the monotonic clock. */
 export interface HostSigns {
+  readonly sent: number;
   readonly answered: number;
   readonly accepted: number;
   /** Since when it has refused every probe. Infinity if it does not refuse now. */
@@ -20,7 +21,7 @@ const probeTimeoutMs = 2000;
 
 const never = Number.NEGATIVE_INFINITY;
 const notYet = Number.POSITIVE_INFINITY;
-const noSigns: HostSigns = { answered: never, accepted: never, refusedSince: notYet };
+const noSigns: HostSigns = { sent: never, answered: never, accepted: never, refusedSince: notYet };
 
 /**
  * Asks the kernels of silent nodes whether they answer. A probe is a TCP connection to the port of the gossip. Firewalls between
@@ -29,7 +30,7 @@ const noSigns: HostSigns = { answered: never, accepted: never, refusedSince: not
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #send: (to: SocketAddress) => Promise<ProbeResult>;
-  readonly #hosts = new Map<string, { sent: number } & { -readonly [Sign in keyof HostSigns]: number }>();
+  readonly #hosts = new Map<string, { -readonly [Sign in keyof HostSigns]: number }>();
 
   constructor(clock: Pick<Clock, "monotonic">, send: (to: SocketAddress) => Promise<ProbeResult>) {
     this.#clock = clock;
@@ -41,13 +42,18 @@ export class HostProbes {
     return this.#hosts.get(name) ?? noSigns;
   }
 
+  /** Notes that a host's daemon runs, so that its earlier refusals count no more. */
+  forgetRefusals(name: string): void {
+    const host = this.#hosts.get(name);
+    if (host !== undefined) host.refusedSince = notYet;
+  }
+
   /** Sends a probe, unless the target has just got one. Does not wait: returns what earlier probes of this name have found. */
   probe(name: string, to: SocketAddress): HostSigns {
-    const host = this.#hosts.get(name) ?? { sent: never, ...noSigns };
+    const host = this.#hosts.get(name) ?? { ...noSigns };
     this.#hosts.set(name, host);
     const now = this.#clock.monotonic();
     if (now - host.sent >= probeEveryMs * 0.8) {
-      if (now - host.sent > probeTimeoutMs) host.refusedSince = notYet; // nobody knows what happened meanwhile
       host.sent = now;
       void this.#send(to).then((result) => {
         if (result !== "silent") host.answered = this.#clock.monotonic();

@@ -31,6 +31,7 @@ export {
 export type { AwaitedNode } from "./manager/rotation.ts";
 export type { OverlayRequest } from "./manager/subnets.ts";
 export { addOverlay, mtuProblemIn } from "./manager/subnets.ts";
+export { tablesWith } from "./manager/tables.ts";
 export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";

@@ -304,7 +304,7 @@ export async function takeDown(
  * removed.
  */
 export function removedAfter(
-  first: Promise<void>,
+  first: Promise<unknown>,
   takenDown: Promise<{ readonly removed: Promise<void> }>,
 ): Promise<void> {
   const removed = first.then(async () => (await takenDown).removed);

@@ -21,7 +21,7 @@ const commitKey = toEtcd("store/commit");
 const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
 /** How many entries one request reads. etcd 3.4 goes through the keys of all later ones too, so the pieces are not small. */
 const entriesPerRead = 2500;
-/** etcd limits no answer by its size. So reads take few entries after a failure, and more again only while the answers have few bytes. */
+/** etcd limits no answer by its size. So reads take few entries at first and after a failure, and more only while the answers have few bytes. */
 const fewEntries = 20;
 const fewBytes = 2_000_000;
 /** The pause before another attempt, in ms. */
@@ -196,7 +196,7 @@ export class EtcdStore extends BatchingStore {
 /** Yields the entries of one of etcd's revisions. Throws STORE. */
 async function* piecesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
   let key = toEtcd(entryFolder);
-  let limit = entriesPerRead;
+  let limit = fewEntries;
   const read = () => client.call("kv/range", { ...allKeys, key, limit, revision });
   for (;;) {
     const { kvs = [], more } = await read().catch(() => {

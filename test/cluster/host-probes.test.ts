@@ -62,10 +62,12 @@ test("refusals count only while nothing else comes between them", async () => {
     [1500, "refused", 1500],
     [2000, "accepted", Number.POSITIVE_INFINITY],
     [2500, "refused", 2500],
-    [60_000, "refused", 60_000],
+    [60_000, "refused", 2500],
   ] as const;
   for (const [time, next, expected] of steps)
     assert.equal(await refusedSince(time, next), expected, `at ${time}`);
+  probes.forgetRefusals("host");
+  assert.equal(await refusedSince(61_000, "refused"), 61_000);
 });
 
 test("a host gets two probes a second, however many ask, and only answers count", async () => {

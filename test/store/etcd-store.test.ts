@@ -6,13 +6,13 @@ import type { EtcdAnswers, EtcdNews } from "../../src/store/etcd-client.ts";
 import { EtcdClient, EtcdStore, toEtcd } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 
-/** An etcd with 100 entries of 150 kB before 3,000 small ones. An answer of more than 10 MB does not come in time. */
+/** An etcd with 300 small entries, 100 of 150 kB, and 2,700 small ones. An answer of more than 10 MB does not come in time. */
 class LargeEtcd extends EtcdClient {
   /** The limits of the reads of entries. */
   readonly limits: number[] = [];
   readonly #entries = Array.from({ length: 3100 }, (_, at) => ({
     key: toEtcd(`store/entries/${String(at).padStart(4, "0")}`),
-    value: toEtcd(JSON.stringify("x".repeat(at < 100 ? 150_000 : 1))),
+    value: toEtcd(JSON.stringify("x".repeat(at >= 300 && at < 400 ? 150_000 : 1))),
     mod_revision: "2",
   }));
 
@@ -38,6 +38,9 @@ test("a store reads large entries in small pieces, and small ones in growing pie
   const client = new LargeEtcd("/not/there");
   const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
   assert.equal([...store.range("")].length, 3100);
-  assert.deepEqual(client.limits, [2500, 20, 20, 20, 20, 20, 20, 40, 80, 160, 320, 640, 1280, 2500]);
+  assert.deepEqual(
+    client.limits,
+    [20, 40, 80, 160, 320, 20, 20, 20, 20, 20, 20, 40, 80, 160, 320, 640, 1280, 2500],
+  );
   await store.close();
 });

@@ -2,7 +2,14 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import { z } from "zod";
 import { mostBackupBytes } from "../../api/index.ts";
 import { type Clock, type Id, inSlices, type Random, WeftError } from "../../core/index.ts";
-import { MemoryStore, piecesOf, type Store, type StoreReader, writeInPieces } from "../../store/index.ts";
+import {
+  MemoryStore,
+  piecesOf,
+  type Store,
+  type StoreEntry,
+  type StoreReader,
+  writeInPieces,
+} from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
@@ -20,13 +27,14 @@ const Piece = z.array(z.object({ key: z.string(), value: z.unknown() }));
 const mostBytes = 2 ** 30;
 
 /**
- * Yields all records of a cluster as they are now, secrets included, compressed. Changes go on meanwhile. Throws INVALID_REQUEST if a
- * restore would refuse the file for its size.
+ * Returns all records of a cluster as they are now, secrets included, in compressed pieces. Changes go on meanwhile. Throws INVALID_REQUEST
+ * if a restore would refuse the file for its size, and STORE if one of `tables` cannot read its record.
  */
-export async function* backupOf(
+export async function backupOf(
   records: StoreReader,
+  tables: readonly AnyTable[],
   most = { plain: mostBytes, packed: mostBackupBytes },
-): AsyncIterable<Uint8Array> {
+): Promise<readonly Uint8Array[]> {
   const entries = [...records.range("")];
   const left = { ...most };
   const line = (value: unknown) => {
@@ -40,8 +48,19 @@ export async function* backupOf(
       "the cluster's records are too large for a backup: remove the large secrets and configs that you do not need",
     );
   };
-  yield line({ format: Head.shape.format.value, entries: entries.length });
-  for await (const piece of piecesOf(entries)) yield line(piece);
+  const lines = [line({ format: Head.shape.format.value, entries: entries.length })];
+  for await (const piece of piecesOf(entries)) {
+    checkRecords(piece, tables);
+    lines.push(line(piece));
+  }
+  return lines;
+}
+
+function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[]): void {
+  for (const { key, value } of entries) {
+    const table = tables.find(({ folder }) => key.startsWith(folder));
+    table?.read(key.slice(table.folder.length), value);
+  }
 }
 
 /** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST, also if one of `tables` cannot read its record. */
@@ -52,10 +71,7 @@ export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]):
     let missing = Head.parse(JSON.parse(String(head))).entries;
     for await (const [line] of inSlices(pieces, 1)) {
       const piece = Piece.parse(JSON.parse(String(line)));
-      for (const { key, value } of piece) {
-        const table = tables.find(({ folder }) => key.startsWith(folder));
-        table?.read(key.slice(table.folder.length), value);
-      }
+      checkRecords(piece, tables);
       await writeInPieces(store, piece);
       missing -= piece.length;
     }

@@ -20,11 +20,11 @@ export interface WatchFacts {
   readonly hasQuorum: boolean;
   /** Only the leader records what it finds. The others look too, so that a new leader need not begin anew. */
   readonly leads: boolean;
-  readonly probes: Pick<HostProbes, "probe" | "signsOf">;
+  readonly probes: HostProbes;
 }
 
 /** A node without recent heartbeats. Times are in ms of the monotonic clock. */
-interface SilentNode extends HostSigns, Pick<NodeRecord, "id" | "number" | "address"> {
+interface SilentNode extends HostSigns, Pick<NodeRecord, "id" | "address"> {
   readonly heard: number;
   /** Whether its daemon has said goodbye. */
   readonly isAway: boolean;
@@ -53,7 +53,6 @@ export class NodeWatch {
   /** The heartbeat timeout at the last look, in ms. */
   #timeout = 0;
   #lastLook = Number.NEGATIVE_INFINITY;
-  #looks = 0;
   /** When this manager could last hear others. */
   #lastHearing = Number.NEGATIVE_INFINITY;
 
@@ -111,11 +110,12 @@ export class NodeWatch {
     const verdicts = new Map<Id, NodeStatus | undefined>([[own, undefined]]);
     const silent: SilentNode[] = [];
     let hearsOthers = false;
-    for (const { id, number, address } of nodes) {
+    for (const { id, address } of nodes) {
       const { state, reason } = statusOf(this.#store, id);
       if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
       if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
         verdicts.set(id, undefined);
+        probes.forgetRefusals(id);
         hearsOthers = true;
       } else if (state !== "down") {
         const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
@@ -123,7 +123,6 @@ export class NodeWatch {
         silent.push({
           ...signs,
           id,
-          number,
           address,
           heard,
           isAway: state === "away",
@@ -133,9 +132,9 @@ export class NodeWatch {
       }
       if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
     }
-    this.#probe(silent, probes);
 
     const hasStalled = now - this.#lastLook > stalledMs;
+    this.#probe(silent, probes, hasStalled ? watchEveryMs : now - this.#lastLook);
     this.#lastLook = now;
     if (hearsOthers || hasStalled) this.#lastHearing = now;
     // If several nodes fall silent at once and nobody is left, this manager is more likely cut off than they are dead.
@@ -153,14 +152,16 @@ export class NodeWatch {
     return verdicts;
   }
 
-  /** Probes the hosts of silent nodes. Many hosts take turns, but each has its turn four times within the heartbeat timeout. */
-  #probe(silent: readonly SilentNode[], probes: WatchFacts["probes"]): void {
+  /**
+   * Probes the hosts of silent nodes. Many hosts take turns, and the one that has waited longest comes first. A late look probes more of
+   * them, so that each has its turn about four times within the heartbeat timeout.
+   */
+  #probe(silent: readonly SilentNode[], probes: HostProbes, sinceLastLookMs: number): void {
     const { times, gossipPort: port } = fabricIn(this.#store);
-    const mostTurns = Math.floor(times.heartbeatTimeout / 4 / watchEveryMs);
-    const turns = Math.max(1, Math.min(Math.ceil(silent.length / probesPerLook), mostTurns));
-    const turn = this.#looks++ % turns;
-    for (const { id, number, address } of silent)
-      if (number % turns === turn) probes.probe(id, { address, port });
+    const share = sinceLastLookMs / (times.heartbeatTimeout / 4);
+    const count = Math.max(probesPerLook, Math.ceil(share * silent.length));
+    for (const { id, address } of silent.toSorted((a, b) => a.sent - b.sent).slice(0, count))
+      probes.probe(id, { address, port });
   }
 
   /** Returns a silent node's status, or undefined if it stays as it is. */
@@ -170,14 +171,16 @@ export class NodeWatch {
     now: number,
     doubtsItself: boolean,
   ): NodeStatus | undefined {
-    const { id, heard, isAway, isUnheard, answered, accepted, refusedSince } = node;
+    const { id, heard, isAway, isUnheard, sent, answered, accepted, refusedSince } = node;
     const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
     if (!isOverdue()) return undefined;
     if (doubtsItself)
       return { state: "disconnected", reason: "the manager hears no node, and may be cut off itself" };
     const excused = isAway ? this.#deaf : Math.max(this.#deaf, this.#excused.get(id) ?? this.#deaf);
     if (!isOverdue(excused)) return undefined;
-    if (isOverdue(answered)) return { state: "down", reason: "its host does not answer" };
+    const hasMissedProbe = sent > Math.max(heard, answered);
+    if (isOverdue(answered))
+      return hasMissedProbe ? { state: "down", reason: "its host does not answer" } : undefined;
     // Nobody has started a crashed daemon again, so nobody will look after its tasks.
     // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
     // The time counts from the first refusal: the daemon may have run until then, behind a cut.

@@ -26,6 +26,8 @@ interface Stream {
   hasOwn: boolean;
   /** Called for the first of these keys, and for the first own one. */
   wake: () => void;
+  /** The turn for shared changes that it has reserved and not used, in ms of the monotonic clock. */
+  sharedTurn?: number | undefined;
 }
 
 /**
@@ -89,14 +91,23 @@ export class RecordStreams {
       await new Promise<void>((resolve) => {
         stream.wake = resolve;
       });
-    for (const kind of ["shared", "own"]) {
-      if (signal.aborted || stream.hasOwn !== (kind === "own")) continue;
-      const waitMs = this.#messages.reserve(kind, 1, Number.POSITIVE_INFINITY) ?? 0;
-      if (waitMs === 0) return;
-      const woken = new AbortController();
-      stream.wake = () => woken.abort();
-      await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // an own record has come, or the stream ends
+    const reserve = (kind: "shared" | "own") =>
+      this.#clock.monotonic() + (this.#messages.reserve(kind, 1, Number.POSITIVE_INFINITY) ?? 0);
+    if (!signal.aborted && !stream.hasOwn) {
+      stream.sharedTurn ??= reserve("shared");
+      await this.#sleepUntil(stream.sharedTurn, stream);
+      if (!stream.hasOwn) stream.sharedTurn = undefined;
     }
+    if (!signal.aborted && stream.hasOwn) await this.#sleepUntil(reserve("own"), stream);
+  }
+
+  /** Resolves at a time of the monotonic clock, or when the stream is woken. */
+  async #sleepUntil(time: number, stream: Stream): Promise<void> {
+    const waitMs = time - this.#clock.monotonic();
+    if (waitMs <= 0) return;
+    const woken = new AbortController();
+    stream.wake = () => woken.abort();
+    await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // an own record has come, or the stream ends
   }
 
   #listen(stream: Stream, address: Address, listens: boolean): void {

@@ -27,7 +27,7 @@ export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
   for (const feature of manager.features)
     void jobs
       .add("the leader's jobs")
-      .attempt(() => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
+      .retry({ pauseMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
   run(manager, ownJobs(manager, parts), jobs);
 }
 

@@ -156,7 +156,7 @@ export class ManagerTerm {
     this.#watchNodes(manager);
     // A record that a feature cannot read must not keep the daemon from starting. Only the daemon can restore a backup.
     for (const feature of features)
-      void this.#jobs.add("the manager's records").attempt(() => {
+      void this.#jobs.add("the manager's records").retry({ pauseMs: 1000 }, () => {
         const stop = feature.watchRecords?.(manager);
         if (stop !== undefined) this.#end.signal.addEventListener("abort", stop);
       });

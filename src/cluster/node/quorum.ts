@@ -1,4 +1,5 @@
 import { type Clock, type Id, type Jobs, messageOf, WeftError, waitUntil } from "../../core/index.ts";
+import { piecesOf, type StoreReader } from "../../store/index.ts";
 import type { Leadership } from "../etcd/election.ts";
 import type { Role } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
@@ -29,8 +30,8 @@ export interface QuorumParts {
 
 /** How long a new role may take, and how often it is looked at, in ms. */
 const roleTimeoutMs = 60_000;
-/** A new manager has so much more time for each record that it has to copy, in ms. */
-const copyRecordMs = 2;
+/** A new manager has so much more time for each piece of the records, in ms. A piece has 1,000 records or a megabyte. */
+const copyPieceMs = 2000;
 const checkRoleEveryMs = 200;
 /** How long a node that has just returned may take to be heard, in ms. */
 const returnMs = 5000;
@@ -70,13 +71,21 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
   // etcd takes a new member only while all members answer.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
+  const withinMs = await roleTimeoutWith(manager.store);
   await manager.updateNode(id, { role });
   try {
-    await untilRoleTaken(parts, id, role, roleTimeoutMs + [...manager.store.range("")].length * copyRecordMs);
+    await untilRoleTaken(parts, id, role, withinMs);
   } catch (error) {
     if (role === "manager") await manager.updateNode(id, { role: "worker" });
     throw error;
   }
+}
+
+/** Returns how long a new role may take in a cluster with these records, in ms. */
+export async function roleTimeoutWith(records: StoreReader): Promise<number> {
+  let pieces = 0;
+  for await (const _ of piecesOf([...records.range("")])) pieces++;
+  return roleTimeoutMs + (pieces - 1) * copyPieceMs;
 }
 
 function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<boolean> {

@@ -42,7 +42,7 @@ export async function disconnect(
 ): Promise<void> {
   const { join } = endpointOf(context, endpoint.id);
   if (join === undefined || join.leaving === true) throw notJoined(endpoint.id);
-  await withLocks(context, endpoint.network, join.sandbox, async () => {
+  const { followed } = await withLocks(context, endpoint.network, join.sandbox, async () => {
     const record = endpointOf(context, endpoint.id);
     if (record.join === undefined || record.join.leaving === true) throw notJoined(endpoint.id);
     const sandbox = sandboxOf(context, record.join.sandbox);
@@ -81,9 +81,13 @@ export async function disconnect(
       .catch((error: unknown) =>
         context.events.emit({ event: "removal-failed", what: endpointOwner(record.id), error }),
       );
-    finishEndpointLater(context, record.id, removedAfter(withdrawn, takenDown));
-    await Promise.all([withdrawn, followBackends(context, [asServing(leaving)])]);
+    // No other endpoint may get a task's address while a sandbox still leads connections there.
+    const followed = followBackends(context, [asServing(leaving)]);
+    finishEndpointLater(context, record.id, removedAfter(Promise.all([withdrawn, followed]), takenDown));
+    await withdrawn;
+    return { followed };
   });
+  await followed; // it changes every sandbox on the network, and no other container has to wait for that
 }
 
 /**

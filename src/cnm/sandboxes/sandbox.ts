@@ -158,8 +158,12 @@ export interface DeletionOptions {
  * the background. Once the deletion is recorded it always completes, if necessary at the next start. Throws
  * SANDBOX_NOT_FOUND.
  */
-export function deleteSandbox(context: CnmContext, id: Id, options: DeletionOptions = {}): Promise<void> {
-  return withAllLocks(context, id, async (endpoints) => {
+export async function deleteSandbox(
+  context: CnmContext,
+  id: Id,
+  options: DeletionOptions = {},
+): Promise<void> {
+  const { followed } = await withAllLocks(context, id, async (endpoints) => {
     const former = inGatewayOrder(attachmentsOf(context, id));
     const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints, options);
     const networks = [...new Set(leaving.map(({ network }) => network))];
@@ -175,9 +179,13 @@ export function deleteSandbox(context: CnmContext, id: Id, options: DeletionOpti
       .then(() => moveGateway(context, former, []))
       .catch((error: unknown) => reportRemovalFailure(context, id, error));
     const ids = leaving.map((endpoint) => endpoint.id);
-    finishSandboxLater(context, id, ids, removedAfter(withdrawn, takenDown));
-    await Promise.all([withdrawn, followBackends(context, leaving.map(asServing))]);
+    // No other endpoint may get a task's address while a sandbox still leads connections there.
+    const followed = followBackends(context, leaving.map(asServing));
+    finishSandboxLater(context, id, ids, removedAfter(Promise.all([withdrawn, followed]), takenDown));
+    await withdrawn;
+    return { followed };
   });
+  await followed; // it changes every sandbox on the networks, and no other container has to wait for that
 }
 
 /**

@@ -23,6 +23,7 @@ import {
   managerPort,
   type NodeRecord,
   narrowOverlays,
+  tablesWith,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import {
@@ -83,7 +84,9 @@ export class HostCluster implements ClusterOperations {
   }
 
   async *backupCluster(): AsyncIterable<Uint8Array> {
-    yield* backupOf(this.#node.manager.store);
+    // An error can reach the user only before the first piece.
+    const { store, features } = this.#node.manager;
+    yield* await backupOf(store, tablesWith(features));
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {

@@ -1,22 +1,26 @@
 // A cluster in memory is restored from a backup.
 
 import assert from "node:assert/strict";
-import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { backupOf } from "../../../src/cluster/index.ts";
 import { readBackup } from "../../../src/cluster/manager/backup.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { taskTable } from "../../../src/services/index.ts";
-import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
+import { MemoryStore, type Store, writeInPieces } from "../../../src/store/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import { ServiceScene } from "../node/service-scene.ts";
+
+/** Returns a backup whose records were not checked. */
+async function fileOf(store: Store): Promise<Buffer> {
+  return Buffer.concat(await backupOf(store, []));
+}
 
 /** Returns a cluster whose only manager is lost, its backup, and its two workers. */
 async function withoutManager(seed: number, lostMs: number) {
   const cluster = new MemoryCluster(seed);
   const [lost, heir, worker] = [await cluster.add(), await cluster.add(), await cluster.add()];
   await cluster.time.run(2000);
-  const backup = await buffer(backupOf(lost.node.manager.store));
+  const backup = await fileOf(lost.node.manager.store);
   await lost.kill();
   await cluster.time.run(lostMs);
   return { cluster, backup, lost, heir, worker };
@@ -92,7 +96,7 @@ test("a node that was down in the backup stays down, and one that is not heard k
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
   await off.stop("shutdown");
   cluster.block(blocked);
-  await cluster.during(manager.node.restore(await buffer(backupOf(manager.node.manager.store)), {}));
+  await cluster.during(manager.node.restore(await fileOf(manager.node.manager.store), {}));
   assert.deepEqual(manager.node.manager.statusOf(offId), { state: "down", reason: "its host has shut down" });
   await cluster.time.run(20_000);
   assert.match(manager.node.manager.statusOf(blockedId).reason, /restored the cluster/);
@@ -122,9 +126,10 @@ async function withManyRecords() {
 test("a backup has the records of its beginning, and one that ends after a piece is refused", async () => {
   const { store } = (await withManyRecords()).manager.node.manager;
   const all = [...store.range("")];
-  const pieces: Uint8Array[] = [];
-  for await (const piece of backupOf(store))
-    await writeInPieces(store, [{ key: "filling/999", value: -pieces.push(piece) }]);
+  const [pieces] = await Promise.all([
+    backupOf(store, []),
+    writeInPieces(store, [{ key: "filling/999", value: -1 }]),
+  ]);
   assert.equal(pieces.length, 4);
   assert.deepEqual([...(await readBackup(Buffer.concat(pieces), [])).range("")], all);
   await assert.rejects(readBackup(Buffer.concat(pieces.slice(0, 3)), []), /the file is damaged/);
@@ -136,7 +141,7 @@ for (const who of ["manager", "worker"] as const)
     for (let commits = 1; commits <= 6; commits++) {
       const scene = await withManyRecords();
       const { cluster, manager, [who]: host } = scene;
-      const backup = await buffer(backupOf(manager.node.manager.store));
+      const backup = await fileOf(manager.node.manager.store);
       await cluster.during(writeInPieces(manager.node.manager.store, [{ key: "filling/later", value: 1 }]));
       if (host !== manager) await manager.kill();
       const killed = new Promise((resolve) => {
@@ -173,29 +178,43 @@ test("large records make small pieces, and no backup ends well that a restore wo
     Array.from({ length: 9 }, (_, i) => ({ key: `large/${i}`, value: "x".repeat(400_000) })),
   );
   assert.equal(store.revision, 3);
-  const pieces: Uint8Array[] = [];
-  for await (const piece of backupOf(store)) pieces.push(piece);
+  const pieces = await backupOf(store, []);
   assert.equal(pieces.length, 4);
   for (const most of [
     { plain: 3e6, packed: 1e9 },
     { plain: 1e9, packed: Buffer.concat(pieces).length - 1 },
   ])
-    await assert.rejects(buffer(backupOf(store, most)), /too large for a backup/);
+    await assert.rejects(backupOf(store, [], most), /too large for a backup/);
 });
 
 test("a manager with a damaged task starts, says so, refuses a backup with that task, and takes a good one", async () => {
   const scene = await ServiceScene.create(1);
   const { cluster } = scene;
   const host = scene.host(1);
-  const good = await buffer(backupOf(scene.manager.store));
+  const good = await fileOf(scene.manager.store);
   await host.kill();
   await writeInPieces(host.store, [{ key: `manager/${taskTable.folder}waiting/damaged`, value: { id: 1 } }]);
   await cluster.during(host.start());
   await scene.pass(1);
   assert.match(host.failingJobs().join(), /the manager's records/);
-  const bad = await buffer(backupOf(scene.manager.store));
+  await assert.rejects(backupOf(scene.manager.store, [taskTable]), /waiting\/damaged/);
+  const bad = await fileOf(scene.manager.store);
   await assert.rejects(cluster.during(host.node.restore(bad, {})), /the file is damaged/);
   await cluster.during(host.node.restore(good, {}));
+  await scene.pass(5);
+  assert.deepEqual(host.failingJobs(), []);
+});
+
+test("the leader's jobs begin when a damaged task has gone", async () => {
+  const scene = await ServiceScene.create(1);
+  const host = scene.host(1);
+  const key = `${taskTable.folder}waiting/damaged`;
+  await host.kill();
+  await writeInPieces(host.store, [{ key: `manager/${key}`, value: { id: 1 } }]);
+  await scene.cluster.during(host.start());
+  await scene.pass(1);
+  assert.match(host.failingJobs().join(), /the leader's jobs/);
+  await scene.cluster.during(writeInPieces(scene.manager.store, [{ key, value: undefined }]));
   await scene.pass(5);
   assert.deepEqual(host.failingJobs(), []);
 });

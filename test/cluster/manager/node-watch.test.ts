@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HostProbes } from "../../../src/cluster/host-probes.ts";
+import { HostProbes, type ProbeResult } from "../../../src/cluster/host-probes.ts";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { nodeTable } from "../../../src/cluster/manager/records.ts";
@@ -134,38 +134,66 @@ test("a manager that stood still, had no quorum or does not lead takes no node f
   assert.equal(await pass(0.5, "nothing"), "down", "a new leader knows how long the node has been silent");
 });
 
-for (const [heartbeatTimeout, mostOfLook, mostBetween] of [
-  [60_000, 100, 5000],
-  [8000, 250, 2000],
-] as const)
-  test(`1,000 silent hosts take turns for their probes, and none is down, with a timeout of ${heartbeatTimeout} ms`, async () => {
-    let now = 0;
-    const manager = new Manager(
-      new MemoryStore(),
-      { ...systemClock, monotonic: () => now },
-      systemRandom,
-      [],
-    );
-    await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
-    await manager.update({ heartbeatTimeout });
-    await manager.authority.join(manager.authority.joinToken("worker"), { SigningRequest, Node: facts(1) });
-    const [own = assert.fail()] = manager.nodes();
-    await manager.store.transact((transaction) => {
-      for (let number = 2; number <= 1001; number++) {
-        const [id, address] = [newId(systemRandom), parseAddress(`198.18.${number >> 8}.${number & 255}`)];
-        nodeTable.put(transaction, id, { ...own, id, number, address });
-      }
-    });
-    const probed = new Map<string, number>();
-    const probes = new HostProbes({ monotonic: () => now }, async ({ address }) => {
-      probed.set(address, now);
-      return "accepted";
-    });
-    for (; now < 2 * heartbeatTimeout; now += 500) {
-      await manager.watch.look({ own: own.id, hasQuorum: true, leads: true, probes });
-      assert.equal([...probed.values()].filter((time) => time === now).length, mostOfLook);
-    }
-    assert.equal([...probed.values()].filter((time) => now - time <= mostBetween).length, 1000);
-    const states = new Set(manager.nodes().map(({ id }) => manager.statusOf(id).state));
-    assert.deepEqual([...states].sort(), ["disconnected", "ready"]);
+test("the refusals of an earlier silence do not count", async () => {
+  const { pass } = await watched();
+  await pass(7, "refuses");
+  await pass(20, "beats");
+  assert.equal(await pass(9, "refuses"), "disconnected");
+});
+
+/** Returns a manager with one worker that it hears, and 1,000 whose hosts give `result` to each probe. */
+async function crowded(heartbeatTimeout: number, result: ProbeResult) {
+  let now = 0;
+  const clock = { ...systemClock, monotonic: () => now };
+  const manager = new Manager(new MemoryStore(), clock, systemRandom, []);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  await manager.update({ heartbeatTimeout });
+  for (const Node of [facts(1), facts(2)])
+    await manager.authority.join(manager.authority.joinToken("worker"), { SigningRequest, Node });
+  const [own = assert.fail(), heard = assert.fail()] = manager.nodes();
+  const crowd = Array.from({ length: 1000 }, (_, at) => {
+    const address = parseAddress(`198.18.${at >> 8}.${at & 255}`);
+    return { ...own, id: newId(systemRandom), number: at + 3, address };
   });
+  await manager.store.transact((transaction) => {
+    for (const node of crowd) nodeTable.put(transaction, node.id, node);
+  });
+  let sent = 0;
+  const probes = new HostProbes(clock, async () => {
+    sent++;
+    return result;
+  });
+  return {
+    /** Looks at the nodes after so many ms. Returns the number of probes. */
+    look: async (ms: number, { hearsAll = false } = {}) => {
+      [now, sent] = [now + ms, 0];
+      for (const { id } of hearsAll ? manager.nodes() : [heard]) manager.watch.hear(id);
+      await manager.watch.look({ own: own.id, hasQuorum: true, leads: true, probes });
+      return sent;
+    },
+    states: () => [...new Set(crowd.map(({ id }) => manager.statusOf(id).state))].sort(),
+  };
+}
+
+for (const [timeout, lookMs, probesOfLook, result, state] of [
+  [60_000, 500, 100, "accepted", "disconnected"],
+  [60_000, 2250, 150, "accepted", "disconnected"],
+  [8000, 500, 250, "accepted", "disconnected"],
+  [8000, 1500, 750, "accepted", "disconnected"],
+  [8000, 500, 250, "refused", "down"],
+  [8000, 500, 250, "silent", "down"],
+] as const)
+  test(`1,000 hosts take turns for probes that are ${result}, with a timeout of ${timeout} ms and a look each ${lookMs} ms`, async () => {
+    const { look, states } = await crowded(timeout, result);
+    for (const ms of [0, 500]) await look(ms, { hearsAll: true }); // at its first look, a manager counts as stalled
+    const counts: number[] = [];
+    for (let passed = 0; passed < 2 * timeout; passed += lookMs) counts.push(await look(lookMs));
+    assert.deepEqual([Math.max(...counts), states()], [probesOfLook, [state]]);
+  });
+
+test("no host is down before it has had its turn for a probe", async () => {
+  const { look, states } = await crowded(3000, "accepted");
+  await look(0, { hearsAll: true });
+  for (const ms of [1400, 2000]) await look(ms);
+  assert.deepEqual(states(), ["ready"]);
+});

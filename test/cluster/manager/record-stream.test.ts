@@ -162,6 +162,26 @@ test("a node's own record does not wait behind the news for all nodes", async ()
   assert.deepEqual(last.copies, scene.recordsOf(idOf(999)));
 });
 
+test("a node with many own records does not use up the turns of the other nodes", async () => {
+  const scene = new Scene();
+  const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
+  const write = async (writes: readonly StoreWrite[]) => {
+    await scene.write(...writes);
+    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+  };
+  for (let n = 0; n <= 20; n++) {
+    await write([{ key: "all/a", value: { n } }]);
+    await write(Array.from({ length: 100 }, (_, at) => ({ key: `own/${idOf(at)}/${n}`, value: idOf(7) })));
+  }
+  await scene.time.run(2100);
+  await write([{ key: "all/a", value: { n: 21 } }]);
+  await scene.time.run(2100);
+  assert.equal(
+    followers.filter(({ copies }) => JSON.stringify(copies.get("all/a")) !== '{"n":21}').length,
+    0,
+  );
+});
+
 test("the store has no watcher when the last stream has ended", async (t) => {
   const scene = new Scene();
   const unwatch = t.mock.fn();

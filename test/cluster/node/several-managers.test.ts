@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { roleTimeoutWith } from "../../../src/cluster/node/quorum.ts";
+import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
 import { EtcdHistory } from "./etcd-history.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
@@ -177,4 +179,19 @@ test("a manager with its own store erases the etcd that a killed move has left",
   await cluster.during(host.start());
   await cluster.time.run(1000);
   assert.equal(host.etcd.running, undefined);
+});
+
+test("a new manager gets more time for many records, and for large ones", async () => {
+  for (const [count, size, seconds] of [
+    [10, 1, 60],
+    [3000, 1, 64],
+    [5, 1_000_000, 68],
+  ] as const) {
+    const store = new MemoryStore();
+    await writeInPieces(
+      store,
+      Array.from({ length: count }, (_, at) => ({ key: `record/${at}`, value: "x".repeat(size) })),
+    );
+    assert.equal(await roleTimeoutWith(store), seconds * 1000);
+  }
 });

@@ -3,7 +3,7 @@ import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { serviceOwner } from "../../../src/cnm/context.ts";
 import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
-import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
+import { addressPart, type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, announcementType, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns, takenPortsTableName } from "../../../src/kernel/index.ts";
 import { Reconciler } from "../../../src/reconciler/index.ts";
@@ -234,26 +234,42 @@ for (const [vips, rounds] of [
       assert.deepEqual(await controller.drift(), []);
     }));
 
-test("a container joins a network while the sandboxes there still follow a new task of this host", () =>
-  withService(async ({ controller }, network) => {
-    const run = (i: number) =>
-      controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
-    const backend = { service: id(1), weight: 1 };
-    const task = await run(0);
-    for (let i = 1; i < 40; i++) await run(i);
-    await controller.hear(
-      Array.from({ length: 100 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend })),
-    );
-    const ended: string[] = [];
-    await Promise.all([
-      task
-        .endpoints()[0]
-        ?.setBackend(backend)
-        .then(() => ended.push("task")),
-      run(40).then(() => ended.push("container")),
-    ]);
-    assert.deepEqual([ended, await controller.drift()], [["container", "task"], []]);
-  }));
+for (const change of ["comes", "leaves", "is deleted"] as const)
+  test(`a container joins a network while the sandboxes there still follow a task that ${change}, but not with its address`, () =>
+    withService(async ({ controller }, network) => {
+      const run = (i: number) =>
+        controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
+      const backend = { service: id(1), weight: 1 };
+      const task = await run(0);
+      const [endpoint = assert.fail()] = task.endpoints();
+      if (change !== "comes") await endpoint.setBackend(backend);
+      for (let i = 1; i < 40; i++) await run(i);
+      await controller.hear(
+        Array.from({ length: 100 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend })),
+      );
+      const changes = {
+        comes: () => endpoint.setBackend(backend),
+        leaves: () => endpoint.leave(),
+        "is deleted": () => task.delete(),
+      };
+      const ipv4Address = addressPart(endpoint.record().addresses[0]?.address ?? assert.fail());
+      const ended: string[] = [];
+      const changed = changes[change]().then(() => ended.push("task"));
+      await setImmediate(); // the change has the network's lock
+      await run(40);
+      ended.push("container");
+      if (change === "leaves") await endpoint.delete();
+      const heir = controller.createSandbox("heir", {
+        endpoints: [{ network: { id: network }, ipv4Address }],
+      });
+      await heir.then(
+        () => ended.push("heir"),
+        (error: unknown) => assert.match(String(error), /in use|already/),
+      );
+      await changed;
+      await controller.idle();
+      assert.deepEqual([ended.slice(0, 2), await controller.drift()], [["container", "task"], []]);
+    }));
 
 test("the death of many tasks at once plans their service twice, not once for each task", () =>
   withService(async (world, network) => {
