@@ -184,7 +184,7 @@ export interface SecretOperations {
 /** The operations on the cluster and its nodes. All but `init` and `join` throw NOT_IN_CLUSTER on a host without one. */
 export interface ClusterOperations {
   /** Yields a file with all records and secrets of the cluster. It works without a quorum too. */
-  backupCluster(): AsyncIterable<Uint8Array>;
+  backupCluster(): Promise<AsyncIterable<Uint8Array>>;
   /** Makes this host the only manager of the cluster in a backup. */
   restoreCluster(request: ClusterRestore): Promise<ClusterMembership>;
   /** Creates a cluster with this host as its first manager. */

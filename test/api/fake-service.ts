@@ -1,3 +1,4 @@
+import { Readable } from "node:stream";
 import {
   type Cluster,
   type ClusterOperations,
@@ -388,9 +389,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     rotateCa: async () => {},
     nodes: async () => [sampleNode],
     node: async () => sampleNode,
-    async *backupCluster() {
-      yield Buffer.from("records");
-    },
+    backupCluster: async () => Readable.from([Buffer.from("records")]),
     restoreCluster: async () => ({ ClusterId: id, NodeId: id }),
     updateNode: async () => {},
     removeNode: async () => {},

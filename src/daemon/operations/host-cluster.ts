@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { Readable } from "node:stream";
 import type {
   Cluster,
   ClusterInit,
@@ -83,10 +84,10 @@ export class HostCluster implements ClusterOperations {
     return this.#membership.run("", () => this.#node.leave(options));
   }
 
-  async *backupCluster(): AsyncIterable<Uint8Array> {
-    // An error can reach the user only before the first piece.
+  async backupCluster(): Promise<AsyncIterable<Uint8Array>> {
+    // An error reaches the user only before the stream begins, so the file is complete by then.
     const { store, features } = this.#node.manager;
-    yield* await backupOf(store, tablesWith(features));
+    return Readable.from(await backupOf(store, tablesWith(features)));
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
