@@ -63,6 +63,9 @@ clusterTest(
         await two.client.repair();
         await scene.lab.ok("kill", two.name);
         await scene.lab.ok("start", two.name);
+        // New keys wait only 45 s for a node that is down, and an emulated daemon can take longer to return.
+        const isReady = async () => (await one.ok("node", "ls", "--format", "{{.Status}}")).split("\n").every((state) => /^ready$/i.test(state));
+        await until("the manager hears all nodes again", isReady);
         await rotateKeys(one);
       });
       assert.ok(!wire.heard().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
