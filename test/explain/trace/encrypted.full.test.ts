@@ -31,13 +31,13 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
       ),
     );
   const wrong: string[] = [];
-  // In an emulator, a node may answer too late. The trace says so, and then it is tried again.
+  // In an emulator, an answer or a heartbeat may come too late. The trace says so, and then it is tried again.
   const expect = async (pattern: RegExp, more = {}) => {
     let words = "";
     await until("both nodes answer in time", async () => {
       const found = await trace(more);
       words = `${wordsOf(found)} ${found.Hops.map(({ Place, Step }) => `${Place} ${Step}`).join(", ")}`;
-      return !words.includes("has not answered within");
+      return !/has not answered within|no manager hears it/.test(words);
     });
     if (!pattern.test(words)) wrong.push(words);
   };
