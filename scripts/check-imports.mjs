@@ -23,6 +23,7 @@ const order = [
   "runtime",
   "cnm",
   "drivers",
+  "policy",
   "balancer",
   "ports",
   "dns",

@@ -1,8 +1,9 @@
 // Writes docs/reference/config.schema.json and the table of keys in docs/guides/daemon.md from the schema that checks the daemon's
-// configuration, after a build; with --check tells whether they are up to date.
+// configuration, and docs/reference/policy.schema.json, after a build; with --check tells whether they are up to date.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../dist/src/daemon/config.js";
+import { Policy } from "../dist/src/policy/policy.js";
 
 const schemaFile = new URL("../docs/reference/config.schema.json", import.meta.url);
 const page = new URL("../docs/guides/daemon.md", import.meta.url);
@@ -21,12 +22,20 @@ if (after === undefined) throw new Error(`docs/guides/daemon.md has no ${begin.t
 let stale = false;
 hold(schemaFile, `${JSON.stringify(schema, null, 2)}\n`);
 hold(page, before + begin + table + end + after);
+const policyFile = {
+  title: "weft's network policies",
+  ...z.toJSONSchema(z.union([Policy, z.array(Policy)]), { io: "input" }),
+};
+hold(
+  new URL("../docs/reference/policy.schema.json", import.meta.url),
+  `${JSON.stringify(policyFile, null, 2)}\n`,
+);
 if (stale) process.exit(1);
 
 function hold(file, text) {
   if (!process.argv.includes("--check")) writeFileSync(file, text);
   else if (!existsSync(file) || readFileSync(file, "utf8") !== text) {
-    console.error(`${file.pathname} is not what src/daemon/config.ts says: run npm run config-docs`);
+    console.error(`${file.pathname} is not what the schema in src/ says: run npm run config-docs`);
     stale = true;
   }
 }

@@ -31,17 +31,18 @@ export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]
   });
 }
 
-interface Way {
+export interface Way {
   readonly client: string;
   readonly address: string;
 }
 
-interface Load {
+export interface Load {
   readonly rate: number;
   readonly p99Ms: number;
 }
 
-async function load({ client, address }: Way, connection: "keep-alive" | "close"): Promise<Load> {
+/** Sends requests for a second. */
+export async function load({ client, address }: Way, connection: "keep-alive" | "close"): Promise<Load> {
   const options = ["--threads", "1", "--connections", "32", "--duration", "1s", "--latency"];
   const request = ["--header", `Connection: ${connection}`, `http://${address}:${webPort}/`];
   const report = await runProgram(client, "wrk", [...options, ...request]);

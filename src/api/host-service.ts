@@ -18,6 +18,7 @@ import type {
   ExecCreate,
   Filters,
   Finding,
+  FlowReport,
   Image,
   ImageImport,
   ImageLoad,
@@ -37,6 +38,10 @@ import type {
   NodeUpdate,
   Plan,
   PlanRequest,
+  PolicyApply,
+  PolicyInfo,
+  PolicyMatrix,
+  PolicyReport,
   PruneReport,
   PullProgress,
   RepairReport,
@@ -84,6 +89,21 @@ export interface CaptureQuery {
   readonly signal: AbortSignal;
 }
 
+/** Selects flows. */
+export interface FlowQuery {
+  /** Go on until `signal` fires. */
+  readonly follow: boolean;
+  /** Only those that are denied, or that an audited policy would deny. */
+  readonly denied: boolean;
+  readonly network?: string | undefined;
+  /** The name of a container, a service, a node or an outside server, or an address or a subnet. */
+  readonly from?: string | undefined;
+  readonly to?: string | undefined;
+  /** As in a policy, but a port without a protocol is that of any. */
+  readonly port?: string | undefined;
+  readonly signal: AbortSignal;
+}
+
 /** Selects events. */
 export interface EventQuery {
   /** Only events after this one: an event's id, or a time as in {@link LogQuery}. Only new events when not given. */
@@ -103,6 +123,7 @@ export interface EventQuery {
  */
 export interface HostService {
   readonly networks: NetworkOperations;
+  readonly policies: PolicyOperations;
   readonly containers: ContainerOperations;
   readonly host: HostOperations;
   readonly images: ImageOperations;
@@ -129,6 +150,20 @@ export interface NetworkOperations {
   pruneNetworks(filters: Filters): Promise<PruneReport>;
   connect(network: string, request: NetworkConnect): Promise<void>;
   disconnect(network: string, request: NetworkDisconnect): Promise<void>;
+}
+
+/** The operations on network policies. Those of an overlay network need a manager. */
+export interface PolicyOperations {
+  /** Resolves when the policies hold. Throws POLICY_REFUSED. */
+  applyPolicies(request: PolicyApply): Promise<PolicyReport>;
+  /** Returns the policies by their names. The filters are `name`, `network` and `stack`. */
+  policies(filters: Filters): readonly PolicyInfo[];
+  policy(name: string): PolicyInfo;
+  /** Removes all or none. Throws POLICY_NOT_FOUND, and POLICY_REFUSED if a test of another policy would fail. */
+  removePolicies(names: readonly string[]): Promise<PolicyReport>;
+  matrix(network: string): Promise<PolicyMatrix>;
+  /** Yields the flows of this host, and on a manager those of all nodes. Throws for an invalid query before the first item. */
+  flows(query: FlowQuery): AsyncIterable<FlowReport>;
 }
 
 /** The operations that change sandboxes and their commands. */

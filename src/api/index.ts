@@ -1,6 +1,6 @@
 // The HTTP API: its schemas, its routes, its server and its client.
 // Start with http/routes/index.ts.
-// May import: ports, core.
+// May import: policy, ports, core.
 
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { connectTls } from "./client/connect-tls.ts";
@@ -14,11 +14,13 @@ export type {
   EngineOperations,
   EventQuery,
   ExplainOperations,
+  FlowQuery,
   HostOperations,
   HostService,
   ImageOperations,
   LogQuery,
   NetworkOperations,
+  PolicyOperations,
   SecretOperations,
   ServiceOperations,
   VolumeOperations,

@@ -12,6 +12,7 @@ import { driftCommand } from "./commands/drift.ts";
 import { engineCommand } from "./commands/engine.ts";
 import { eventsCommand } from "./commands/events.ts";
 import { execCommand } from "./commands/exec.ts";
+import { flowsCommand } from "./commands/flows.ts";
 import { imageCommand } from "./commands/image.ts";
 import { infoCommand, metricsCommand, versionCommand } from "./commands/info.ts";
 import { inspectCommand } from "./commands/inspect.ts";
@@ -29,6 +30,7 @@ import { logsCommand } from "./commands/logs.ts";
 import { networkCommand } from "./commands/network.ts";
 import { nodeCommand } from "./commands/node.ts";
 import { planCommand } from "./commands/plan.ts";
+import { policyCommand } from "./commands/policy.ts";
 import { portCommand } from "./commands/port.ts";
 import { psCommand } from "./commands/ps.ts";
 import { runCommand } from "./commands/run.ts";
@@ -60,7 +62,11 @@ const otherHeading = "Other:";
 
 /** All commands, by their heading in `weft --help`. */
 const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
-  "Networks:": [{ name: "network", summary: "Manage networks", configure: networkCommand }],
+  "Networks:": [
+    { name: "network", summary: "Manage networks", configure: networkCommand },
+    { name: "policy", summary: "Say which containers may reach which", configure: policyCommand },
+    { name: "flows", summary: "Show who talks to whom, and what policies deny", configure: flowsCommand },
+  ],
   "Sandboxes:": [
     { name: "run", summary: "Run an image or a command in a new sandbox", configure: runCommand },
     { name: "exec", summary: "Run a command in an existing sandbox", configure: execCommand },

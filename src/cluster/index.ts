@@ -1,6 +1,6 @@
 // Clusters: managers decide about nodes, overlay networks and addresses, and nodes follow them.
 // Start with node/cluster-node.ts, then manager/manager.ts. feature.ts says how to add to it.
-// May import: api, runtime, cnm, drivers, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
+// May import: api, runtime, cnm, drivers, policy, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
 
 export { ClusterTable } from "./cluster-table.ts";
 export { etcdPort } from "./etcd/members.ts";

@@ -20,6 +20,7 @@ import type { StaleFlows } from "./balancing/stale-flows.ts";
 import type { EngineFolders } from "./networks/engine-files.ts";
 import type { Background, Operations } from "./operations.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
+import type { PolicyState } from "./policies/policy-state.ts";
 import type { LazyStore } from "./records/lazy-store.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import type { RootPaths } from "./records/root-folder.ts";
@@ -56,6 +57,7 @@ export interface CnmContext {
   readonly staleFlows: StaleFlows;
   /** The changes of services' backends that the sandboxes still have to follow. An item counts the tasks that have come or gone. */
   readonly backendChanges: KeyedBatches<number>;
+  readonly policyState: PolicyState;
   /** The addresses that wait for their endpoints, by network and address; see reserve-address.ts. */
   readonly reservations: Map<string, AddressRecord>;
 }
@@ -156,6 +158,11 @@ export function serviceOwner(id: Id, client?: Id): OwnerId {
   return client === undefined ? `service:${id}` : `service:${id}:${client}`;
 }
 
+/** The owner of one part of the objects that enforce a network's policies, or that show its flows. */
+export function policyOwner(network: Id, part: string): OwnerId {
+  return `policy:${network}:${part}`;
+}
+
 /** The owner of a part of the objects that a driver needs for all its networks together. */
 export function driverOwner(name: string, part: HostPart): OwnerId {
   return `driver:${name}:${part}`;
@@ -169,6 +176,7 @@ export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: Owner
   const [kind, id] = owner.split(":") as [string, Id]; // an owner's id comes from its record
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
   if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;
+  if (kind === "policy") return `policies of ${tables.networks.get(id)?.name ?? "a container"}`;
   if (kind === "driver") return `driver ${id}`;
   if (kind === "sandbox") return `sandbox ${tables.sandboxes.get(id)?.containerId ?? id}`;
   if (kind === "remote") {

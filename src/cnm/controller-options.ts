@@ -1,4 +1,5 @@
 import type { Clock, IpAddress, Random } from "../core/index.ts";
+import type { NameLookup } from "../dns/index.ts";
 import type { Driver, DriverOptions, OverlayFacts } from "../drivers/index.ts";
 import type { HostFacts } from "../facts/index.ts";
 import type { AddressPoolConfig, IpamDriver } from "../ipam/index.ts";
@@ -107,6 +108,8 @@ export interface ControllerParts {
   readonly onPurge: readonly (() => unknown)[];
   /** Returns the figures of the worker threads. */
   readonly threads?: ThreadStats;
+  /** Called once with the function that hears which names restricted sandboxes look up. */
+  readonly hearLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
   /** Called once with the listener for the parts' own events. */
   readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
 }

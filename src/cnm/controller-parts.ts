@@ -118,6 +118,9 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       onClose: undo,
       onPurge: [() => unmountPrivateFolder(paths.run), () => removeRoot(paths)],
       threads: { dns: () => dns.stats(), proxies: () => proxies.stats() },
+      hearLookups: (listener) => {
+        dns.onLookup = listener;
+      },
       subscribe: (listener) => {
         dns.events.subscribe((event) => {
           const { error } = event;

@@ -20,6 +20,8 @@ import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import type { Verb } from "./operations.ts";
 import { driverPlans, removeDriverPlans } from "./plans.ts";
+import { hearLookup } from "./policies/lookups.ts";
+import { Policies } from "./policies/policies.ts";
 import { OwnRecords } from "./records/own-records.ts";
 import type { NetworkRecord, RemoteRecord } from "./records/records.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
@@ -60,6 +62,8 @@ export interface Twin {
 export class Controller {
   /** Events that no caller is waiting for, such as failures in the background. */
   readonly events = new Events<ControllerEvent>();
+  /** The policies of the networks, and their flows. */
+  readonly policies: Policies;
   readonly #context: CnmContext;
   readonly #parts: ControllerParts;
   readonly #allocator: BuiltinAllocator;
@@ -77,6 +81,8 @@ export class Controller {
     const inner = { ...parts, kernel: this.#kernel };
     this.#context = createContext(inner, this.#journal, this.#allocator, this.events);
     this.#repair = new SelfRepair(this.#context);
+    this.policies = new Policies(this.#context);
+    parts.hearLookups?.((lookup) => this.#run(() => hearLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
   }
 
   /**

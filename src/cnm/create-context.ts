@@ -1,11 +1,13 @@
 import { type Events, KeyedBatches, KeyedLock } from "../core/index.ts";
 import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
-import { type Journal, Reconciler } from "../reconciler/index.ts";
+import { type Changes, type Journal, Reconciler } from "../reconciler/index.ts";
 import { StaleFlows } from "./balancing/stale-flows.ts";
 import { type CnmContext, type ControllerEvent, nameOfOwner } from "./context.ts";
 import type { ControllerParts } from "./controller-options.ts";
 import { driversOf } from "./drivers.ts";
 import { Background, Operations } from "./operations.ts";
+import { policyChanges } from "./policies/policy-plans.ts";
+import { newPolicyState } from "./policies/policy-state.ts";
 import { LazyStore } from "./records/lazy-store.ts";
 import { RootPaths } from "./records/root-folder.ts";
 import { Tables } from "./records/tables.ts";
@@ -25,6 +27,7 @@ export function createContext(
     held: parts.held,
     netnsFolder,
     fileFolder,
+    consequences: (changes): Changes => policyChanges(context, changes),
   });
   const tables = new Tables();
   const events: CnmContext["events"] = {
@@ -41,7 +44,7 @@ export function createContext(
       events.emit({ event: "effect-failed", what: event.effect.effect, error: event.error });
     else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
   });
-  return {
+  const context: CnmContext = {
     store: new LazyStore(parts.store, parts.clock, (error) =>
       events.emit({ event: "write-failed", what: "store", error }),
     ),
@@ -75,6 +78,8 @@ export function createContext(
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),
     backendChanges: new KeyedBatches(),
+    policyState: newPolicyState(),
     reservations: new Map(),
   };
+  return context;
 }

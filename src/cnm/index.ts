@@ -1,6 +1,6 @@
 // Docker's Container Network Model: the records of networks, endpoints and sandboxes, and their operations.
 // Start with endpoints/connect.ts.
-// May import: drivers, balancer, ports, dns, ipam, plugins, facts, reconciler, kernel, store, core.
+// May import: drivers, policy, balancer, ports, dns, ipam, plugins, facts, reconciler, kernel, store, core.
 
 export type { ControllerEvent } from "./context.ts";
 export { Controller, type NewSandbox, type Twin } from "./controller.ts";
@@ -22,9 +22,15 @@ export type { NetworkOptions } from "./networks/network-options.ts";
 export type { PredefinedNetworks } from "./networks/predefined-networks.ts";
 export { type Durations, durationBounds, type Verb, verbs } from "./operations.ts";
 export { dockerPlugins } from "./plugin-drivers.ts";
+export type { Connection, Refusal, Refusals } from "./policies/connections.ts";
+export type { Gap } from "./policies/gaps.ts";
+export type { Judge, JudgedEnd, Judgement } from "./policies/judge.ts";
+export { type Member, serviceOf } from "./policies/member.ts";
+export type { Policies, ScopedPolicies } from "./policies/policies.ts";
 export type { OwnRecords } from "./records/own-records.ts";
 export type {
   BridgeSettings,
+  ContainerLabels,
   EndpointRecord,
   Handover,
   HostEntry,

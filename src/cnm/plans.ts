@@ -17,6 +17,7 @@ import {
   type Publishing,
 } from "../drivers/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../kernel/index.ts";
+import { toldDigests } from "../policy/index.ts";
 import {
   formatHostPort,
   type PortBinding,
@@ -40,6 +41,7 @@ import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
 import { handoverPlan } from "./endpoints/handover-plan.ts";
 import { namesOf, published, resolverPlan } from "./names/resolver.ts";
 import { engineFiles } from "./networks/engine-files.ts";
+import { containerOf } from "./policies/members.ts";
 import { heldPorts } from "./published-ports/port-holder.ts";
 import { isTaken, planTakenPort, takenPortsOf } from "./published-ports/taken-ports.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
@@ -118,6 +120,7 @@ function publishedNames(
   const here = { object: published(spec) };
   if (network.scope !== "global" || macAddress === undefined) return [here];
   const { names, addresses } = spec;
+  const { labels } = containerOf(sandbox);
   return [
     here,
     {
@@ -128,6 +131,7 @@ function publishedNames(
         addresses,
         macAddress,
         backend: join?.backend,
+        labels: labels === undefined ? undefined : toldDigests(labels),
         announced: join?.answer?.announced,
       }),
     },

@@ -47,6 +47,14 @@ export interface ContainerManagerInit {
   readonly onError: (what: string, error: unknown) => void;
 }
 
+/** Options of {@link ContainerManager.createSandbox}. */
+interface CreateOptions {
+  readonly start: boolean;
+  readonly handover?: HandoverOptions | undefined;
+  /** Set if an engine tells the labels later; see {@link ContainerManager.describe}. */
+  readonly awaitsLabels?: boolean;
+}
+
 /** The operations on a daemon's containers. Operations on the same container run one after the other. */
 export class ContainerManager implements ContainerOperations {
   readonly #init: ContainerManagerInit;
@@ -94,7 +102,7 @@ export class ContainerManager implements ContainerOperations {
    */
   async createSandbox(
     request: SandboxCreate,
-    { start, handover }: { readonly start: boolean; readonly handover?: HandoverOptions | undefined },
+    { start, handover, awaitsLabels }: CreateOptions,
   ): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;
     if (request.Name !== "") checkName("sandbox", request.Name);
@@ -109,7 +117,11 @@ export class ContainerManager implements ContainerOperations {
       name,
       created: clock.now(),
       config: { ...config, NetworkMode: this.#openSandboxes.recordedMode(config.NetworkMode) },
-      ...(image && { image: image.id }),
+      ...(image && {
+        image: image.id,
+        imageLabels: Object.keys(whole.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
+      }),
+      ...(awaitsLabels && { awaitsLabels }),
       // Their names, because a network may be removed and created again while the sandbox is stopped.
       networks: initialNetworks(config).map((endpoint) => ({
         ...endpoint,

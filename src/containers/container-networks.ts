@@ -1,7 +1,8 @@
 import type { EndpointConfig } from "../api/index.ts";
 import type { Controller, Endpoint } from "../cnm/index.ts";
 import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
-import type { ContainerRecord } from "./container-record.ts";
+import type { PortBinding } from "../ports/index.ts";
+import { type ContainerRecord, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
 import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
@@ -10,7 +11,12 @@ import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./ope
 export interface Description {
   /** Default: the present name. */
   readonly name?: string;
-  readonly labels: Readonly<Record<string, string>>;
+  /** Default: the present ones. */
+  readonly labels?: Readonly<Record<string, string>>;
+  /** The keys of those `labels` that the image has chosen. */
+  readonly imageLabels?: readonly string[];
+  /** The host's ports that the engine publishes by itself. They count only with `labels`. */
+  readonly engineBindings?: readonly PortBinding[];
   /** The name servers for names that weft does not know. Default: the present ones. */
   readonly dns?: readonly string[];
   /** The addresses in the container's `--dns` and `--add-host`. Default: the present ones. */
@@ -85,16 +91,26 @@ export class ContainerNetworks {
   /** Gives a container without a command what its engine says about it. Throws SANDBOX_EXISTS and INVALID_NAME. */
   async describe(
     record: ContainerRecord,
-    { name = record.name, labels, dns, machines, ports, aliases = {} }: Description,
+    {
+      name = record.name,
+      labels,
+      imageLabels = [],
+      engineBindings,
+      dns,
+      machines,
+      ports,
+      aliases = {},
+    }: Description,
   ): Promise<void> {
     const { id } = record;
     const sandbox = this.#openSandboxes.get(id);
+    const { awaitsLabels: _, ...told } = record;
     const described: ContainerRecord = {
-      ...record,
+      ...(labels === undefined ? record : { ...told, imageLabels }),
       name,
       config: {
         ...record.config,
-        Labels: { ...labels },
+        Labels: { ...(labels ?? record.config.Labels) },
         Dns: [...(dns ?? record.config.Dns)],
         Ports: [...(ports ?? record.config.Ports)],
       },
@@ -114,6 +130,9 @@ export class ContainerNetworks {
       if (machines !== undefined) await sandbox?.setMachines(machines);
       if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
+      // The labels open the container. So weft has to know each of its ways out first.
+      if (labels !== undefined && sandbox?.info().handover === true) await sandbox.followEngine();
+      if (labels !== undefined) await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), engineBindings);
       if (!deepEqual(described, record)) await this.#registry.put(described);
     } catch (error) {
       if (isRenamed) this.#registry.unclaim(name, id);

@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { EndpointConfig, SandboxCreate } from "../api/index.ts";
+import type { ContainerLabels } from "../cnm/index.ts";
 import { WeftError } from "../core/index.ts";
 import type { ProcessIdentity } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, withoutLimits } from "../store/index.ts";
@@ -44,6 +45,10 @@ export const ContainerRecord = recordOf({
   config: withoutLimits(SandboxCreate),
   /** The id of its image. `config` has the image's defaults already. */
   image: IdText.optional(),
+  /** The keys of the labels that its image has chosen. Policies trust only the other labels. */
+  imageLabels: arrayOf(z.string()).optional(),
+  /** Set while the container's engine has not told its labels. */
+  awaitsLabels: z.literal(true).optional(),
   /** The networks of the container when it is open. Connecting and disconnecting change them. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),
@@ -64,6 +69,16 @@ export type ContainerRecord = z.infer<typeof ContainerRecord>;
 /** Returns true if the container needs its sandbox in the controller. */
 export function isOpen(record: ContainerRecord): boolean {
   return record.process !== undefined || record.restarting === true || record.config.Command === undefined;
+}
+
+/** Returns a container's labels by who has chosen them. `imageLabels` are keys. */
+export function labelsByOrigin(
+  labels: Readonly<Record<string, string>>,
+  imageLabels: readonly string[] = [],
+): ContainerLabels {
+  const those = (isOfImage: boolean) =>
+    Object.fromEntries(Object.entries(labels).filter(([key]) => imageLabels.includes(key) === isOfImage));
+  return { given: those(false), ofImage: those(true) };
 }
 
 /** Returns the signal that stops a container's command. */

@@ -8,7 +8,7 @@ import type {
   NewSandbox,
 } from "../cnm/index.ts";
 import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
-import { type ContainerRecord, isOpen } from "./container-record.ts";
+import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
@@ -164,7 +164,7 @@ const unprivilegedSysctls = {
 /** Returns the controller's options for opening a sandbox. Throws INVALID_OPTION and NETWORK_NOT_FOUND. */
 function sandboxOptions(
   controller: Pick<Controller, "network">,
-  { id, name, config, networks }: ContainerRecord,
+  { id, name, config, networks, imageLabels, awaitsLabels }: ContainerRecord,
   avoidedAddresses: readonly IpAddress[] = [],
 ): NewSandbox {
   const { mode } = parseNetworkMode(config.NetworkMode);
@@ -179,6 +179,7 @@ function sandboxOptions(
     ports: config.Ports,
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
+    labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
     // weft does not change the settings of an existing namespace.
     sysctls: { ...(mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls), ...config.Sysctls },

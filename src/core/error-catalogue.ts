@@ -221,6 +221,11 @@ export const errorCatalogue = {
   VOLUME_EXISTS: entry("Conflict", "The host has a volume with this name and other options."),
   VOLUME_IN_USE: entry("Conflict", "A sandbox has this volume. Remove the sandbox first."),
   VOLUME_UNAVAILABLE: entry("Unavailable", "The kernel cannot mount the volume. Check its options."),
+  POLICY_NOT_FOUND: entry("NotFound", "Neither this host nor its cluster has a policy with this name."),
+  POLICY_REFUSED: entry(
+    "Conflict",
+    "A policy cannot hold on its network, or a change would break a test. `details.problems` lists all reasons.",
+  ),
   SECRET_NOT_FOUND: entry("NotFound", "The cluster has no secret or config with this name or id."),
   SECRET_EXISTS: entry("Conflict", "The cluster has a secret or config with this name already."),
   SECRET_IN_USE: entry("Conflict", "A service has this secret or config. Remove it from the service first."),

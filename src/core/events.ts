@@ -1,3 +1,5 @@
+import { unlessAborted } from "./clock.ts";
+
 /** Removes a listener. May be called more than once. */
 export type Unsubscribe = () => void;
 
@@ -19,6 +21,15 @@ export class Events<T> {
     const own = (event: T) => listener(event);
     this.#listeners.add(own);
     return () => this.#listeners.delete(own);
+  }
+
+  /** Resolves with the next event. Rejects if `signal` fires first. */
+  next(signal: AbortSignal): Promise<T> {
+    let unsubscribe: Unsubscribe = () => {};
+    const event = new Promise<T>((resolve) => {
+      unsubscribe = this.subscribe(resolve);
+    });
+    return unlessAborted(signal, event).finally(unsubscribe);
   }
 
   /** Calls every listener. */

@@ -9,8 +9,9 @@ export type WorkerCall<Request> = Request & { readonly call: number };
  * A message from a worker thread. An error is sent as its code and text, because its class would be lost between
  * threads.
  */
-export type WorkerReply<Result> =
+export type WorkerReply<Result, News = never> =
   | { readonly kind: "ready" }
+  | { readonly kind: "news"; readonly news: News }
   | { readonly kind: "done"; readonly call: number; readonly result: Result }
   | { readonly kind: "failed"; readonly call: number; readonly code: ErrorCode; readonly message: string };
 
@@ -21,12 +22,14 @@ export function failedCall(call: number, error: unknown): WorkerReply<never> {
 }
 
 /** Options of a {@link WorkerThread}. */
-export interface WorkerThreadInit {
+export interface WorkerThreadInit<News> {
   /** Names the thread in error messages and debuggers. */
   readonly name: string;
   readonly workerData?: unknown;
   /** Called after each message to the thread. It wakes a thread that does not wait in Node's event loop. */
   readonly wake?: () => void;
+  /** Called for each message that the thread sends unasked. */
+  readonly onNews?: (news: News) => void;
   /**
    * Called when the thread has exited. `crash` is the reason, or undefined if the thread was closed or has never been
    * ready.
@@ -47,11 +50,11 @@ interface PendingCall<Result> {
  * The thread keeps the process alive only while it starts and while calls are pending. After the thread has exited or
  * {@link close} was called, every method fails with the reason.
  */
-export class WorkerThread<Request extends object, Result, Notice extends object = never> {
+export class WorkerThread<Request extends object, Result, Notice extends object = never, News = never> {
   /** Resolves when the thread is ready. Rejects with INTERNAL if the thread cannot start. */
   readonly ready: Promise<void>;
   readonly #worker: Worker;
-  readonly #init: WorkerThreadInit;
+  readonly #init: WorkerThreadInit<News>;
   readonly #exited: Promise<void>;
   readonly #calls = new Map<number, PendingCall<Result>>();
   #outbox: (WorkerCall<Request> | Notice)[] = [];
@@ -60,7 +63,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   #over: WeftError | undefined;
 
   /** Starts the thread. Throws if the system cannot create it. */
-  constructor(program: URL, init: WorkerThreadInit) {
+  constructor(program: URL, init: WorkerThreadInit<News>) {
     this.#init = init;
     this.#worker = new Worker(program, {
       workerData: init.workerData,
@@ -122,11 +125,12 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   #listen(): Promise<void> {
     return new Promise((resolve, reject) => {
       let cause: unknown;
-      this.#worker.on("message", (reply: WorkerReply<Result>) => {
+      this.#worker.on("message", (reply: WorkerReply<Result, News>) => {
         if (reply.kind === "ready") {
           this.#isReady = true;
           resolve();
-        } else this.#settle(reply);
+        } else if (reply.kind === "news") this.#init.onNews?.(reply.news);
+        else this.#settle(reply);
         if (this.#calls.size === 0) this.#worker.unref();
       });
       this.#worker.on("error", (error) => {
@@ -142,7 +146,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     });
   }
 
-  #settle(reply: Exclude<WorkerReply<Result>, { readonly kind: "ready" }>): void {
+  #settle(reply: Exclude<WorkerReply<Result>, { readonly kind: "ready" | "news" }>): void {
     const pending = this.#calls.get(reply.call);
     this.#calls.delete(reply.call);
     if (reply.kind === "done") pending?.resolve(reply.result);

@@ -33,7 +33,7 @@ import {
   reportControllerEvent,
 } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
-import { HostNetworks } from "../networks/index.ts";
+import { HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
 import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
 import {
@@ -92,8 +92,11 @@ interface OpenHost {
 /** Functions that close the parts of a daemon. They are called in the reverse order. */
 type Undo = (() => unknown)[];
 
+/** Podman's API may be turned on at any time, so the daemon asks for missing labels so often, in ms. */
+const askForLabelsEveryMs = 3000;
+
 /** What the cluster does besides nodes and overlay networks. */
-const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, probeFeature];
+const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, policyFeature, probeFeature];
 
 /**
  * Opens all parts of a daemon except the HTTP server, and restores the stored state. Throws INVALID_CONFIG,
@@ -184,6 +187,14 @@ async function open(
   const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
   // After the cluster has heard of the shutdown, and while the commands can still look up names.
   undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
+  const following = new AbortController();
+  undo.push(() => following.abort());
+  if (options.purges === true) following.abort();
+  const follower = new PolicyFollower(
+    node.records,
+    controller.policies,
+    jobs.group(following.signal, "cluster"),
+  );
   const warnings: string[] = [];
   if (options.purges !== true) {
     warnings.push(...(await createPredefined(controller, config, jobs.group(ending.signal))));
@@ -218,6 +229,13 @@ async function open(
     clock,
     emit: (event) => events.add(event),
     overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
+  });
+  const policies = new HostPolicies({
+    controller,
+    node,
+    clock,
+    follower,
+    emit: (event) => events.add(event),
   });
   const metrics = new DaemonMetrics(async () => [
     ...(await hostMetrics({ controller, registry, node, jobs })),
@@ -274,6 +292,8 @@ async function open(
   if (options.purges !== true) {
     await engines.restore();
     agent.start();
+    const labels = jobs.group(ending.signal, "podman").add("labels of containers");
+    void labels.repeat({ pauseMs: askForLabelsEveryMs }, () => engines.askForLabels());
   }
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });
   started();
@@ -286,13 +306,14 @@ async function open(
     service: {
       host,
       networks,
+      policies,
       containers: manager,
       images,
       volumes,
       cluster: new HostCluster(node, prober),
       secrets: new HostSecrets("secret", node, servicesWith),
       configs: new HostSecrets("config", node, servicesWith),
-      services: new HostServices(node, clock, imageDigests(images, engines)),
+      services: new HostServices(node, clock, imageDigests(images, engines), policies),
       engines,
       explain,
     },

@@ -5,9 +5,10 @@ import { discardFd } from "./fd.ts";
 import { defaultForwardLimits, Forwarder, type ForwardStats } from "./forward/forwarder.ts";
 import { linuxSockets } from "./forward/linux-sockets.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
+import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.ts";
 import { NameTable, type Publication } from "./name-table.ts";
 import { createView, type NameView, type ViewConfig } from "./name-view.ts";
-import { createResponder } from "./responder.ts";
+import { createResponder, type Forward } from "./responder.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
 import { systemTimer } from "./timers.ts";
 
@@ -42,6 +43,13 @@ export class DnsHost {
     counters: this.#counters,
     limits: defaultForwardLimits,
   });
+  readonly #filters = new Map<Id, NameFilter>();
+  readonly #report: NameFilterInit["report"];
+
+  /** `report` hears of the lookups of sandboxes with {@link NameRules}. */
+  constructor(report: NameFilterInit["report"] = async () => {}) {
+    this.#report = report;
+  }
 
   /** See {@link NameTable.publish}. */
   publish(network: Id, endpoint: Id, publication: Publication): void {
@@ -61,6 +69,18 @@ export class DnsHost {
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
   forward(sandbox: Id, forwarding: Forwarding): void {
     this.#forwarder.set(sandbox, forwarding);
+  }
+
+  /** Sets which names of the outside `sandbox` may look up. Without rules it may look up all. The rules outlast {@link stop}. */
+  restrict(sandbox: Id, rules: NameRules | undefined): void {
+    const filter = this.#filters.get(sandbox);
+    filter?.set(rules ?? { patterns: [], others: "forward" });
+    if (rules === undefined) this.#filters.delete(sandbox);
+    else if (filter === undefined)
+      this.#filters.set(
+        sandbox,
+        new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
+      );
   }
 
   /** See {@link Forwarder.flushCache}. */
@@ -86,7 +106,7 @@ export class DnsHost {
       view: () => sandbox.view,
       random: (bound) => Math.floor(Math.random() * bound), // the order of addresses need not be unpredictable
       counters: this.#counters,
-      upstreams: () => this.#forwarder.upstreamsOf(id),
+      upstreams: () => this.#upstreamsOf(id),
     });
     const places = {
       take: () => this.#connections.take(id),
@@ -132,6 +152,11 @@ export class DnsHost {
       "closing the DNS servers",
       ended.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason] : [])),
     );
+  }
+
+  #upstreamsOf(id: Id): Forward | undefined {
+    const [forward, filter] = [this.#forwarder.upstreamsOf(id), this.#filters.get(id)];
+    return forward && filter ? (request) => filter.answer(request, forward) : forward;
   }
 
   #sandbox(id: Id): Sandbox {

@@ -2,10 +2,11 @@ import { Events, type Id, WeftError, WorkerThread } from "../core/index.ts";
 import type { DnsStats } from "./dns-host.ts";
 import { discardFd } from "./fd.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
+import type { NameLookup, NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
-import type { DnsChange, DnsRequest } from "./worker-messages.ts";
+import type { DnsChange, DnsNews, DnsRequest } from "./worker-messages.ts";
 
 // The compiled file is next to the worker's program. tsc does not rewrite this URL.
 const workerProgram = new URL("./dns-worker.js", import.meta.url);
@@ -25,7 +26,9 @@ export class DnsService {
    * {@link RestartingResolver} starts a new service.
    */
   readonly crashes = new Events<WeftError>();
-  readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange>;
+  /** Hears of the lookups of restricted sandboxes. An allowed name's answer waits for it. It must not reject. */
+  onLookup: (lookup: NameLookup) => Promise<void> = async () => {};
+  readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange, DnsNews>;
 
   /**
    * Starts the worker, which takes nearly 100 ms, but does not wait for it. The service can be used at once: calls are
@@ -34,6 +37,10 @@ export class DnsService {
   constructor(program = workerProgram) {
     this.#thread = new WorkerThread(program, {
       name: "weft-dns",
+      onNews: async ({ number, lookup }) => {
+        await this.onLookup(lookup);
+        if (!this.isOver) this.#thread.notify({ kind: "opened", number });
+      },
       onExit: (crash) => {
         if (crash !== undefined) this.crashes.emit(crash);
       },
@@ -92,6 +99,11 @@ export class DnsService {
       ...(ownNetns === undefined ? {} : { ownNetns }),
     };
     this.#thread.notify({ kind: "forward", sandbox, forwarding });
+  }
+
+  /** Sets which names of the outside `sandbox` may look up. Without rules it may look up all. */
+  restrict(sandbox: Id, rules: NameRules | undefined): void {
+    this.#thread.notify({ kind: "restrict", sandbox, rules });
   }
 
   /** Empties the cache of answers from upstream servers. */

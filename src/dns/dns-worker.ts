@@ -3,11 +3,20 @@ import { setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
 import { failedCall, WeftError, type WorkerCall, type WorkerReply } from "../core/index.ts";
 import { DnsHost, type DnsStats } from "./dns-host.ts";
-import type { DnsChange, DnsRequest, ToDnsWorker } from "./worker-messages.ts";
+import type { DnsChange, DnsNews, DnsRequest, ToDnsWorker } from "./worker-messages.ts";
 
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "dns-worker runs in a worker thread only");
-const host = new DnsHost();
+/** What lets each reported lookup go on, by the number of its news. */
+const reported = new Map<number, () => void>();
+let lastNews = 0;
+const host = new DnsHost(
+  (lookup) =>
+    new Promise((resolve) => {
+      reported.set(++lastNews, resolve);
+      post({ kind: "news", news: { number: lastNews, lookup } });
+    }),
+);
 
 port.on("message", (messages: readonly ToDnsWorker[]) => {
   for (const message of messages) {
@@ -30,7 +39,7 @@ function raisePriority(): void {
   }
 }
 
-function post(reply: WorkerReply<DnsStats | undefined>): void {
+function post(reply: WorkerReply<DnsStats | undefined, DnsNews>): void {
   port?.postMessage(reply);
 }
 
@@ -41,6 +50,13 @@ function change(change: DnsChange): void {
       break;
     case "forward":
       host.forward(change.sandbox, change.forwarding);
+      break;
+    case "restrict":
+      host.restrict(change.sandbox, change.rules);
+      break;
+    case "opened":
+      reported.get(change.number)?.();
+      reported.delete(change.number);
       break;
     case "flush-cache":
       host.flushCache();

@@ -2,6 +2,7 @@ import { Events, type Id, messageOf, WeftError } from "../core/index.ts";
 import type { DnsStats } from "./dns-host.ts";
 import { DnsService } from "./dns-service.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
+import type { NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
@@ -53,11 +54,14 @@ const longestDelayMs = 10_000;
  */
 export class RestartingResolver {
   readonly events = new Events<ResolverEvent>();
+  /** See {@link DnsService.onLookup}. */
+  onLookup: DnsService["onLookup"] = async () => {};
   readonly #startService: () => DnsService;
   readonly #startTimer: StartTimer;
   readonly #now: () => number;
   readonly #views = new Map<Id, ViewConfig>();
   readonly #forwardings = new Map<Id, Forwarding>();
+  readonly #rules = new Map<Id, NameRules>();
   /** By network id, then by endpoint id. */
   readonly #names = new Map<Id, Map<Id, Publication>>();
   readonly #served = new Map<Id, OpenSockets>();
@@ -112,6 +116,13 @@ export class RestartingResolver {
     if (forwarding.servers.length === 0) this.#forwardings.delete(sandbox);
     else this.#forwardings.set(sandbox, forwarding);
     this.#current()?.forward(sandbox, forwarding);
+  }
+
+  /** See {@link DnsService.restrict}. */
+  restrict(sandbox: Id, rules: NameRules | undefined): void {
+    if (rules === undefined) this.#rules.delete(sandbox);
+    else this.#rules.set(sandbox, rules);
+    this.#current()?.restrict(sandbox, rules);
   }
 
   /** See {@link DnsService.publish}. */
@@ -192,6 +203,8 @@ export class RestartingResolver {
       for (const [endpoint, publication] of endpoints) service.publish(network, endpoint, publication);
     }
     for (const [sandbox, config] of this.#views) service.view(sandbox, config);
+    service.onLookup = (lookup) => this.onLookup(lookup);
+    for (const [sandbox, rules] of this.#rules) service.restrict(sandbox, rules);
     for (const [sandbox, forwarding] of this.#forwardings) service.forward(sandbox, forwarding);
     for (const [sandbox, open] of this.#served) void this.#serveAgain(service, sandbox, open);
     for (const { resolve } of this.#waiters.splice(0)) resolve(service);

@@ -1,5 +1,6 @@
 import type { Id, WorkerCall } from "../core/index.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
+import type { NameLookup, NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
@@ -22,6 +23,9 @@ export type DnsRequest =
 export type DnsChange =
   | { readonly kind: "view"; readonly sandbox: Id; readonly config: ViewConfig }
   | { readonly kind: "forward"; readonly sandbox: Id; readonly forwarding: Forwarding }
+  | { readonly kind: "restrict"; readonly sandbox: Id; readonly rules: NameRules | undefined }
+  /** The addresses of the {@link DnsNews} with this number are open. */
+  | { readonly kind: "opened"; readonly number: number }
   | { readonly kind: "flush-cache" }
   | {
       readonly kind: "publish";
@@ -30,6 +34,12 @@ export type DnsChange =
       readonly publication: Publication;
     }
   | { readonly kind: "withdraw"; readonly network: Id; readonly endpoint: Id };
+
+/** What the DNS worker tells unasked. */
+export interface DnsNews {
+  readonly number: number;
+  readonly lookup: NameLookup;
+}
 
 /** A message to the DNS worker, see WorkerThread. */
 export type ToDnsWorker = DnsChange | WorkerCall<DnsRequest>;

@@ -1,5 +1,6 @@
 import type { Backend } from "../balancer/index.ts";
 import type { Id, IpAddress, MacAddress } from "../core/index.ts";
+import type { LabelDigests } from "../policy/index.ts";
 import type { HeldObject } from "../reconciler/index.ts";
 
 /** An endpoint of this host, or the host's own address in a network, as the other hosts of the cluster hear of it. */
@@ -12,6 +13,8 @@ export interface Announcement {
   readonly macAddress: MacAddress;
   /** Set if the endpoint belongs to a task of a service. */
   readonly backend?: Backend | undefined;
+  /** The container's labels, as policies select it. Absent while they are unknown. */
+  readonly labels?: LabelDigests | undefined;
   /** What the endpoint's driver tells the drivers on the other hosts. */
   readonly announced?: Readonly<Record<string, string>> | undefined;
 }

@@ -190,6 +190,8 @@ export interface Driver extends DriverChanges {
   readonly underlay?: DriverUnderlay | undefined;
   /** Set if weft publishes ports through the networks. */
   readonly ports?: DriverPorts | undefined;
+  /** Set if all frames of a sandbox pass a bridge of the host. Only then can a network have policies. */
+  readonly bridging?: DriverBridging | undefined;
   /** Set if weft connects the networks over the hosts of a cluster. */
   readonly cluster?: DriverCluster | undefined;
   /**
@@ -291,6 +293,14 @@ export interface DriverPorts {
   publishing(network: DriverNetwork): Publishing;
   /** Returns the objects for the ports that are published through an endpoint of the network. */
   plan(network: DriverNetwork, publication: Publication): readonly Wanted[];
+}
+
+/** The methods of a driver whose networks are bridges. All are pure. */
+export interface DriverBridging {
+  /** Returns the name of the network's bridge. An overlay's bridge also has `nodeMac`, the MAC address of this node. */
+  bridgeOf(network: DriverNetwork): { readonly name: string; readonly nodeMac?: MacAddress | undefined };
+  /** Returns the name of an endpoint's port on the bridge. */
+  portOf(endpoint: Id): string;
 }
 
 /** The methods of a driver whose networks weft connects over the hosts of a cluster. */

@@ -1,6 +1,6 @@
 // The network drivers, and the firewall that all networks share. They turn records into kernel objects.
 // Start with contract.ts, then bridge/plan.ts.
-// May import: balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
+// May import: policy, balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
 
 export { type Announcement, announced, announcementType } from "./announcement.ts";
 export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute } from "./answers.ts";
@@ -8,6 +8,7 @@ export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export * from "./contract.ts";
+export { dockerGatewayBridge } from "./firewall/filter.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
 export {
   type EtcdPeers,

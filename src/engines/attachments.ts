@@ -9,6 +9,7 @@ import type {
 } from "../containers/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { HostNetworks } from "../networks/index.ts";
+import { isPodmans } from "./podman-engine.ts";
 
 /** The parts of the daemon that {@link Attachments} uses. */
 export interface AttachmentsInit {
@@ -43,12 +44,14 @@ export class Attachments {
       if (record === undefined) {
         const Labels = { ...config.Labels, [containerLabel]: Container };
         const request = SandboxCreate.parse({ ...config, Labels, Networks: [Endpoint] });
-        record = registry.find((await manager.createSandbox(request, { start: false, handover })).Id);
+        const awaitsLabels = handover !== undefined || isPodmans(config.Netns);
+        record = registry.find(
+          (await manager.createSandbox(request, { start: false, handover, awaitsLabels })).Id,
+        );
       } else {
         const published = this.portsOf(Container);
         if (published !== undefined) refuseLatePorts(published, config.Ports);
-        else if (config.Ports.length > 0)
-          await manager.describe(record.id, { labels: record.config.Labels, ports: config.Ports });
+        else if (config.Ports.length > 0) await manager.describe(record.id, { ports: config.Ports });
         const { Network, ...options } = Endpoint;
         await networks.connect(Network, { ...options, Sandbox: record.id }, handover);
       }
@@ -81,7 +84,10 @@ export class Attachments {
    * Gives a container's sandbox what the engine has told later. If another sandbox has the name, this one gets a longer one. Does
    * nothing if the container has no sandbox.
    */
-  describe(container: string, description: Description): Promise<void> {
+  describe(
+    container: string,
+    description: Description & Required<Pick<Description, "labels">>,
+  ): Promise<void> {
     const { manager } = this.#init;
     return this.#lock.run(container, async () => {
       const record = this.#recordOf(container);
@@ -98,6 +104,11 @@ export class Attachments {
         });
       }
     });
+  }
+
+  /** Whether a container has a sandbox. */
+  has(container: string): boolean {
+    return this.#recordOf(container) !== undefined;
   }
 
   /** Returns the ports that weft publishes for a container, or undefined if none of its networks can publish ports. */

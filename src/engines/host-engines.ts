@@ -10,6 +10,7 @@ import type {
   EngineOperations,
   SandboxEndpoint,
 } from "../api/index.ts";
+import { containerLabel } from "../api/index.ts";
 import type { EngineFolders } from "../cnm/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView } from "../containers/index.ts";
@@ -55,6 +56,8 @@ export class HostEngines implements EngineOperations {
   readonly #init: HostEnginesInit;
   readonly #root: string;
   readonly #lock = new KeyedLock();
+  /** The containers of Podman of which the log has said that their labels cannot be read. */
+  readonly #undescribed = new Set<string>();
   #docker: DockerEngine | undefined;
 
   constructor(init: HostEnginesInit) {
@@ -199,16 +202,31 @@ export class HostEngines implements EngineOperations {
   }
 
   async attachContainer(request: Attach): Promise<SandboxEndpoint> {
-    const { attachments, registry, log } = this.#init;
+    const { attachments, registry } = this.#init;
     const endpoint = (await attachments.attach(request)).record();
-    // Podman answers only after the start, and the start waits for this answer.
-    describePodmanContainer(this.podmanSocket, attachments, request).catch((error: unknown) =>
-      log.warn(
-        { component: "podman", container: request.Name, err: error },
-        "cannot read a container's labels",
-      ),
-    );
+    void this.#describePodmans(request); // Podman answers only after the start, and the start waits for this answer
     return endpointView(endpoint, registry.find(endpoint.join?.sandbox ?? request.Name));
+  }
+
+  /** Never rejects. */
+  async #describePodmans(request: Pick<Attach, "Container" | "Netns" | "Dns" | "Name">): Promise<void> {
+    const { attachments, log } = this.#init;
+    try {
+      const description = await describePodmanContainer(this.podmanSocket, request);
+      if (description !== undefined) await attachments.describe(request.Container, description);
+    } catch (err) {
+      if (!this.#undescribed.has(request.Container))
+        log.warn({ component: "podman", container: request.Name, err }, "cannot read a container's labels");
+      this.#undescribed.add(request.Container);
+    }
+  }
+
+  /** Asks Podman again about the containers whose labels are unknown, because policies keep them closed. Never rejects. */
+  async askForLabels(): Promise<void> {
+    const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
+    if (awaiting.length === 0) this.#undescribed.clear();
+    for (const { name: Name, config } of awaiting)
+      await this.#describePodmans({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });
   }
 
   detachContainer({ Container, Interface }: Detach): Promise<void> {

@@ -1,6 +1,6 @@
 // Adapters for container engines: Docker's plugin, and the CNI and netavark plugins for Podman and others.
 // Start with attachments.ts, where the containers of all engines join a network.
-// May import: networks, containers, images, api, runtime, cnm, ipam, store, core.
+// May import: networks, containers, images, api, runtime, cnm, ports, ipam, store, core.
 
 export { Attachments } from "./attachments.ts";
 export { DockerImages } from "./docker/docker-images.ts";

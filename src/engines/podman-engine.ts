@@ -2,18 +2,19 @@ import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
-import { machinesIn } from "../containers/index.ts";
+import { type Description, machinesIn } from "../containers/index.ts";
 import { WeftError } from "../core/index.ts";
 import { findProgram } from "../runtime/index.ts";
-import type { Attachments } from "./attachments.ts";
 import { EngineApi } from "./engine-api.ts";
+import { imageLabelsOf, LabelledConfig } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";
 
 /** Where `podman system service` listens for root (podman-system-service(1)). */
 export const podmanSocket = "/run/podman/podman.sock";
 
 const Inspected = z.object({
-  Config: z.object({ Labels: z.record(z.string(), z.string()).nullish() }),
+  Image: z.string().default(""),
+  Config: LabelledConfig,
   HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
 
@@ -39,21 +40,23 @@ export async function findPodmanVersion(socket: string, root: string): Promise<s
 }
 
 /**
- * Gives a container's sandbox its labels, name servers and extra hosts. Podman tells them to no plugin, and its API answers only after the
- * container has started. Does nothing if Podman has no API. Throws ENGINE.
+ * Returns a container's labels, name servers and extra hosts. Podman tells them to no plugin, and its API answers only after the container
+ * has started. Undefined if Podman has no API, or if the container has ended. Throws ENGINE.
  */
 export async function describePodmanContainer(
   socket: string,
-  attachments: Pick<Attachments, "describe">,
-  { Container, Netns, Dns }: Attach,
-): Promise<void> {
-  if (!isPodmans(Netns) || !existsSync(socket)) return;
-  const inspected = await new EngineApi(socket, "Podman").find(`/containers/${Container}/json`, Inspected);
-  if (inspected === undefined) return;
+  { Container, Netns, Dns }: Pick<Attach, "Container" | "Netns" | "Dns">,
+) {
+  if (!isPodmans(Netns) || !existsSync(socket)) return undefined;
+  const api = new EngineApi(socket, "Podman");
+  const inspected = await api.find(`/containers/${Container}/json`, Inspected);
+  if (inspected === undefined) return undefined;
+  const labels = inspected.Config.Labels ?? {};
   const dns = inspected.HostConfig.Dns ?? [];
-  await attachments.describe(Container, {
-    labels: inspected.Config.Labels ?? {},
+  return {
+    labels,
+    imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     machines: machinesIn(inspected.HostConfig),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
-  });
+  } satisfies Description;
 }

@@ -1,6 +1,6 @@
 // What tells a user why something does not work: the trace, the probes between nodes, `weft doctor`, events and metrics.
 // Start with host-explain.ts, then trace/trace.ts.
-// May import: services, engines, containers, cluster, api, runtime, cnm, drivers, balancer, ports, dns, facts, kernel, store, core.
+// May import: services, engines, containers, cluster, api, runtime, cnm, drivers, policy, balancer, ports, dns, facts, kernel, store, core.
 
 export { twoAddressesFinding } from "./doctor/ca-findings.ts";
 export { diagnose } from "./doctor/doctor.ts";

@@ -1,5 +1,12 @@
 import type { Family, InterfaceAddress, IpAddress } from "../core/index.ts";
-import type { AddressGuard, AddressProbe, HeldAddress } from "../kernel/index.ts";
+import type {
+  AddressGuard,
+  AddressProbe,
+  ConnectedSocket,
+  HeldAddress,
+  NftElementObject,
+} from "../kernel/index.ts";
+import type { conntrack, nftables } from "../kernel/netlink/index.ts";
 import type { Feature, FeatureName } from "./features.ts";
 import type { ForeignChain } from "./foreign-chains.ts";
 import type { HostAddress } from "./host-addresses.ts";
@@ -7,7 +14,7 @@ import type { HostLink, WireLink } from "./host-link.ts";
 import type { HostChange } from "./host-watch.ts";
 import type { Platform } from "./platform.ts";
 import type { HostRoute, HostSubnet } from "./route-follower.ts";
-import type { SandboxLink } from "./sandbox-links.ts";
+import type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 import type { WayOut } from "./way-out.ts";
 
 /**
@@ -100,6 +107,14 @@ export interface HostFacts {
   netnsIdentity(path: string): string;
   /** Returns the links that are up in the namespace at `path`, or undefined if there is no namespace. Throws KernelError. */
   sandboxLinks(path: string): readonly SandboxLink[] | undefined;
+  /** Returns the ports on the host's bridge `bridge` that lead into the namespace at `path`. Throws KernelError. */
+  portsInto(path: string, bridge: string): readonly SandboxPort[];
+  /** Returns the open TCP connections in the namespace at `path`. Throws KernelError. */
+  connectedSockets(path: string): readonly ConnectedSocket[];
+  /** Returns what conntrack tracks in the namespace at `path`, or by default on the host. Rejects with KernelError. */
+  trackedFlows(path?: string): Promise<readonly conntrack.Flow[]>;
+  /** Returns the elements in the host's set that `member` belongs to. Returns none if there is no such set. Throws KernelError. */
+  elementsBeside(member: NftElementObject): readonly nftables.SetElement[];
   /** Whether the namespace at `path` belongs to another user namespace than the host's. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
   /**

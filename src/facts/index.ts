@@ -12,6 +12,6 @@ export { LinuxFacts } from "./linux-facts.ts";
 export { type Platform, platforms, readPlatform } from "./platform.ts";
 export { type NameServer, parseResolvConf, type ResolvConf } from "./resolv-conf.ts";
 export { type HostRoute, type HostSubnet, isSpecific, localTable, mainTable } from "./route-follower.ts";
-export type { SandboxLink } from "./sandbox-links.ts";
+export type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 export { addressPrefix, type UsedPrefixes, usedPrefixes } from "./used-prefixes.ts";
 export type { WayOut } from "./way-out.ts";

@@ -15,16 +15,27 @@ import {
   type AddressGuard,
   type AddressProbe,
   AddressProber,
+  type ConnectedSocket,
   closeFd,
   type HeldAddress,
   hasOwnUserNamespace,
   inNetns,
   inNetnsAt,
+  isKernelError,
   isOwnLink,
   lastingNetnsIdentity,
+  listConnectedSockets,
+  type NftElementObject,
   openNetns,
 } from "../kernel/index.ts";
-import { NETLINK_NETFILTER, NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
+import {
+  conntrack,
+  NETLINK_NETFILTER,
+  NETLINK_ROUTE,
+  NetlinkSocket,
+  nftables,
+  rtnetlink,
+} from "../kernel/netlink/index.ts";
 import { type Feature, type FeatureName, featureNames, probeFeatures } from "./features.ts";
 import { type ForeignChain, foreignForwardChains } from "./foreign-chains.ts";
 import { guardAddresses, heldAddresses } from "./held-addresses.ts";
@@ -35,7 +46,7 @@ import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
 import { ResolvConfFollower } from "./resolv-conf.ts";
 import { type HostRoute, type HostSubnet, RouteFollower } from "./route-follower.ts";
-import { readSandboxLinks, type SandboxLink } from "./sandbox-links.ts";
+import { readPortsInto, readSandboxLinks, type SandboxLink, type SandboxPort } from "./sandbox-links.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
 import { readDownLinks, readLinkTo, readWayOut, type WayOut } from "./way-out.ts";
@@ -238,6 +249,34 @@ export class LinuxFacts implements HostFacts {
 
   sandboxLinks(path: string): readonly SandboxLink[] | undefined {
     return readSandboxLinks(path);
+  }
+
+  portsInto(path: string, bridge: string): readonly SandboxPort[] {
+    return readPortsInto(this.#socket, path, bridge);
+  }
+
+  connectedSockets(path: string): readonly ConnectedSocket[] {
+    return listConnectedSockets(path);
+  }
+
+  async trackedFlows(path?: string): Promise<readonly conntrack.Flow[]> {
+    const open = () => NetlinkSocket.open(NETLINK_NETFILTER);
+    const socket = path === undefined ? inNetns(this.#fd, open) : inNetnsAt(path, open);
+    try {
+      return conntrack.countFlows(socket) === 0 ? [] : await conntrack.listFlowsSlowly(socket, {});
+    } finally {
+      await socket.closeSlowly();
+    }
+  }
+
+  elementsBeside(member: NftElementObject): readonly nftables.SetElement[] {
+    this.#netfilter ??= inNetns(this.#fd, () => NetlinkSocket.open(NETLINK_NETFILTER));
+    try {
+      return nftables.listElements(this.#netfilter, member, member.type);
+    } catch (error) {
+      if (isKernelError(error, "ENOENT")) return [];
+      throw error;
+    }
   }
 
   hasOwnUserNamespace(path: string): boolean {

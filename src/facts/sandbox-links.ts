@@ -1,5 +1,5 @@
-import { addressPart, type IpAddress } from "../core/index.ts";
-import { inNetnsAt, isNetns } from "../kernel/index.ts";
+import { addressPart, type IpAddress, isIpv6, isLinkLocal, type MacAddress } from "../core/index.ts";
+import { closeFd, inNetnsAt, isNetns, openNetns } from "../kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 /** A link in a sandbox that is up. */
@@ -21,5 +21,44 @@ export function readSandboxLinks(path: string): readonly SandboxLink[] | undefin
     }));
   } finally {
     socket.close();
+  }
+}
+
+/** A port of a bridge of the host, with the addresses of its other end in a sandbox. */
+export interface SandboxPort {
+  readonly link: string;
+  readonly mac: MacAddress;
+  readonly addresses: readonly IpAddress[];
+}
+
+/** Returns the ports of `bridge` whose other ends are in the namespace at `path`. `host` is a socket on the host. Throws KernelError. */
+export function readPortsInto(host: NetlinkSocket, path: string, bridge: string): readonly SandboxPort[] {
+  const master = rtnetlink.getLink(host, bridge)?.index;
+  if (master === undefined || !isNetns(path)) return [];
+  // A container can make links with any index, so only the host's end says where a pair leads.
+  const ports = rtnetlink.listLinks(host).filter((link) => link.master === master);
+  const id = idOf(host, path);
+  const own = ports.filter(({ lowerNetnsId }) => id !== undefined && lowerNetnsId === id);
+  if (own.length === 0) return [];
+  const socket = inNetnsAt(path, () => NetlinkSocket.open(NETLINK_ROUTE));
+  try {
+    return own.flatMap(({ name, lower: link = 0 }) => {
+      const mac = rtnetlink.getLink(socket, link)?.mac;
+      const addresses = rtnetlink.listAddresses(socket, { link }).map(({ address }) => addressPart(address));
+      return mac === undefined
+        ? []
+        : { link: name, mac, addresses: addresses.filter((one) => !(isIpv6(one) && isLinkLocal(one))) };
+    });
+  } finally {
+    socket.close();
+  }
+}
+
+function idOf(host: NetlinkSocket, path: string): number | undefined {
+  const fd = openNetns(path);
+  try {
+    return rtnetlink.namespaceIdOf(host, fd);
+  } finally {
+    closeFd(fd);
   }
 }

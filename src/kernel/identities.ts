@@ -77,6 +77,7 @@ export function identityOf(object: KernelObject): Identity {
       return identity("sysctl", object.netns, object.key);
     case "port":
     case "up":
+    case "bridge-netfilter":
       return identity(object.kind, object.netns, object.link);
     case "address":
       return identity("address", object.netns, object.link, object.address);
@@ -141,6 +142,7 @@ export function containersOf(object: KernelObject): readonly Identity[] {
       return [linkIdentity(object.netns, object.link), linkIdentity(object.netns, object.master)];
     case "address":
     case "up":
+    case "bridge-netfilter":
     case "route":
       return onLink(object.netns, object.link);
     case "fdb":

@@ -18,7 +18,12 @@ export * from "./marks.ts";
 export * from "./memory/memory-kernel.ts";
 export { type AddressGuard, type HeldAddress, noGuard } from "./neighbours/address-guard.ts";
 export { type AddressProbe, AddressProber } from "./neighbours/address-prober.ts";
-export { type Listener, listListeners } from "./netlink/listeners.ts";
+export {
+  type ConnectedSocket,
+  type Listener,
+  listConnectedSockets,
+  listListeners,
+} from "./netlink/listeners.ts";
 export * from "./netns.ts";
 export * from "./objects.ts";
 export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";

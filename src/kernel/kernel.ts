@@ -1,6 +1,7 @@
 import type { Family, IpAddress, MacAddress, ProtocolNumber } from "../core/index.ts";
 import type { KernelError } from "./kernel-error.ts";
-import type { KernelObject, NetnsRef } from "./objects.ts";
+import type { Flow, UnseenFlow } from "./netlink/conntrack/index.ts";
+import type { KernelObject, NetnsRef, NftElementObject } from "./objects.ts";
 
 /** One change to the host. */
 export type Operation =
@@ -20,7 +21,7 @@ export type Outcome = KernelError | "skipped" | undefined;
  * An action that follows a change, such as announcing an address. It has to be safe to repeat: it runs once after its
  * change, and again if a crash interrupted the change. A failure is reported, but the change stays.
  */
-export type Effect = AnnounceEffect | DeleteFlowsEffect;
+export type Effect = AnnounceEffect | DeleteFlowsEffect | ReplaceFlowsEffect | RenewElementsEffect;
 
 /**
  * Announces the holder of addresses to the neighbours, so that they replace the former holder's MAC address in their
@@ -55,6 +56,20 @@ export interface DeleteFlowsEffect {
   readonly originalPort?: number | undefined;
   /** Source address of the replies. Behind DNAT, this is the sandbox's address. */
   readonly replySource?: IpAddress | undefined;
+}
+
+/** Deletes conntrack entries of the host, and then tells conntrack of connections that began while it did not see them. */
+export interface ReplaceFlowsEffect {
+  readonly effect: "replace-flows";
+  readonly deleted: readonly Flow[];
+  readonly added: readonly UnseenFlow[];
+}
+
+/** Changes the host's dynamic sets, whose elements no plan has. The timeout of each renewed element begins now. */
+export interface RenewElementsEffect {
+  readonly effect: "renew-elements";
+  readonly deleted: readonly NftElementObject[];
+  readonly renewed: readonly NftElementObject[];
 }
 
 /** The result of an effect: undefined for success. */

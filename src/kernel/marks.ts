@@ -29,6 +29,9 @@ export const closedTableName = "weft-closed";
 /** Name of the host's table that only encrypted networks need. */
 export const encryptionTableName = "weft-encryption";
 
+/** Name of the host's tables that only networks with a policy need, and those whose flows somebody watches. */
+export const policyTableName = "weft-policy";
+
 /** Name of the tables that spread connections over the tasks of services: in sandboxes for VIPs, on the host for ports. */
 export const serviceTableName = "weft-services";
 /** Name of the tables by which a task answers the clients of the routing mesh. */
@@ -44,6 +47,7 @@ const ownTables = new Set([
   overlayTableName,
   closedTableName,
   encryptionTableName,
+  policyTableName,
   serviceTableName,
   meshTableName,
   takenPortsTableName,
@@ -82,3 +86,7 @@ export const sandboxMark = 0x2000000;
 export const tunnelMark = 0x4000000;
 /** Bit of the packet mark for packets between hosts that IPsec has to encrypt. */
 export const encryptedMark = 0x8000000;
+/** Bit of the packet mark for frames that only pass an overlay's bridge. With br_netfilter, they look like packets that the host routes. */
+export const bridgedMark = 0x10000000;
+/** Bit of the packet mark for packets that the policies have allowed. */
+export const allowedMark = 0x20000000;

@@ -193,6 +193,13 @@ export interface UpObject {
   readonly link: string;
 }
 
+/** The state of a bridge that passes its frames to the rules for IP. It has an effect only while the module br_netfilter is loaded. */
+export interface BridgeNetfilterObject {
+  readonly kind: "bridge-netfilter";
+  readonly netns: NetnsRef;
+  readonly link: string;
+}
+
 /** A unicast route in the main table. It carries weft's protocol number. */
 export interface RouteObject {
   readonly kind: "route";
@@ -207,12 +214,13 @@ export interface RouteObject {
 
 /**
  * The entry of a remote MAC address in a forwarding table (FDB). Each remote address needs two: one leads from the
- * bridge to the VXLAN link, and one from there to the remote host.
+ * bridge to the VXLAN link, and one from there to the remote host. On a bridge with a {@link BridgeNetfilterObject}, the port of a
+ * sandbox can have an entry too.
  */
 export interface FdbObject {
   readonly kind: "fdb";
   readonly netns: NetnsRef;
-  /** The VXLAN link. */
+  /** The VXLAN link, or the port of a sandbox. */
   readonly link: string;
   readonly mac: MacAddress;
   /**
@@ -339,6 +347,7 @@ export type KernelObject =
   | PortObject
   | AddressObject
   | UpObject
+  | BridgeNetfilterObject
   | RouteObject
   | FdbObject
   | NeighbourObject
@@ -350,3 +359,24 @@ export type KernelObject =
 
 /** The kind of a {@link KernelObject}. */
 export type ObjectKind = KernelObject["kind"];
+
+/** Returns a function that makes elements of the sets of one of the host's tables. */
+export function elementOf<Name extends string>(
+  table: string,
+  sets: Readonly<Record<Name, SetType>>,
+  family: "inet" | "bridge" = "inet",
+): (
+  name: Name,
+  key: readonly string[] | SetElement["key"],
+  more?: Omit<SetElement, "key">,
+) => NftElementObject {
+  return (set, key, more = {}) => ({
+    kind: "nft-element",
+    netns: hostNetns,
+    family,
+    table,
+    set,
+    type: sets[set],
+    element: { key, ...more },
+  });
+}

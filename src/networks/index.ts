@@ -1,5 +1,15 @@
-// The operations of `weft network`, for the networks of this host and of the cluster.
-// Start with host-networks.ts.
-// May import: containers, cluster, api, cnm, balancer, core.
+// The operations of `weft network`, `weft policy` and `weft flows`, for the networks of this host and of the cluster.
+// Start with host-networks.ts, then policies/host-policies.ts.
+// May import: containers, cluster, api, cnm, policy, balancer, store, core.
 
 export { type ClusterNetworks, HostNetworks, networkOptions, overlayRequest } from "./host-networks.ts";
+export { checkChange, networksOf, refuseAll } from "./policies/check-change.ts";
+export {
+  clusterPolicies,
+  PolicyFollower,
+  policyFeature,
+  policyTable,
+  writePolicies,
+} from "./policies/cluster-policies.ts";
+export { HostPolicies } from "./policies/host-policies.ts";
+export type { Survey } from "./policies/survey.ts";

@@ -6,6 +6,7 @@ import {
   type KernelObject,
   linkIdentity,
   type ObjectKind,
+  policyTableName,
   removedWith,
   removesContents,
 } from "../kernel/index.ts";
@@ -228,6 +229,7 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   netns: 0,
   file: 1,
   link: 2,
+  "bridge-netfilter": 2.5,
   sysctl: 3,
   port: 4,
   address: 5,
@@ -255,8 +257,13 @@ const rankOnParent = { vlan: 2.1, macvlan: 2.2, ipvlan: 2.2 } as const;
 /** A route by a gateway comes after the routes to a link: one of those may lead to the gateway. */
 const gatewayRouteRank = 7.1;
 
+/** The rules of policies come before all links, so that no container is ever on its network without them. */
+const policyRanks = { table: -2, element: -1 } as const;
+
 /** Returns the rank that decides when a kernel object is created. */
 export function rankOfObject(object: KernelObject): number {
+  if (object.kind === "nft-table" && object.definition.table === policyTableName) return policyRanks.table;
+  if (object.kind === "nft-element" && object.table === policyTableName) return policyRanks.element;
   if (object.kind === "link" && "parent" in object.spec) return rankOnParent[object.spec.type];
   if (object.kind === "route" && object.gateway !== undefined) return gatewayRouteRank;
   const opens =
@@ -274,18 +281,19 @@ const lastRank = 1.4;
 
 /**
  * Returns the rank that decides when a kernel object is deleted. It differs from {@link rankOfObject} only for objects
- * that must outlast the links.
+ * that must outlast the links, and for the elements of policies, which have to go at once.
  */
 export function deletionRankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
   const closes =
     object.kind === "ipsec-policy" ||
     (object.kind === "nft-element" && isOwnTable(object.table) && closingSets.has(object.set));
-  return closes ? closingRank : rankOfObject(object);
+  if (closes) return closingRank;
+  return object.kind === "nft-element" ? rankOfKind[object.kind] : rankOfObject(object);
 }
 
-/** Ranks of the held objects. A listener exists before the rules that lead to it. Names are published last. */
-export const heldRanks = { listener: 8, view: 12, name: 13 } as const;
+/** Ranks of the held objects. A listener exists after its filter, and before the rules that lead to it. Names are published last. */
+export const heldRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
 
 /**
  * Objects of this rank and above let traffic or names in. A deletion removes them before the caller gets its answer,

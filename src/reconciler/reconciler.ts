@@ -46,6 +46,11 @@ export interface ReconcilerInit {
   readonly netnsFolder?: string;
   /** The folder of the sandboxes' files. Everything in it belongs to weft. */
   readonly fileFolder?: string;
+  /**
+   * Returns what has to change together with `changes`, because it follows from all records and not from one. It is called for each
+   * change, when the earlier ones are done.
+   */
+  readonly consequences?: (changes: Changes) => Changes;
 }
 
 /** Options of {@link Reconciler.sync}. */
@@ -90,6 +95,7 @@ export class Reconciler {
   readonly #handlers: HeldHandlers;
   readonly #ranks: Ranks;
   readonly #folders: Pick<KernelQuery, "netnsFolder" | "fileFolder">;
+  readonly #consequences: ReconcilerInit["consequences"];
   readonly #desired = new Desired();
   readonly #belief = new Belief();
   readonly #formerValues: FormerValues;
@@ -97,7 +103,8 @@ export class Reconciler {
   readonly #removals: Removals;
   readonly #lock = new KeyedLock();
 
-  constructor({ kernel, journal, held, netnsFolder, fileFolder }: ReconcilerInit) {
+  constructor({ kernel, journal, held, netnsFolder, fileFolder, consequences }: ReconcilerInit) {
+    this.#consequences = consequences;
     this.#kernel = kernel;
     this.#handlers = new Map(held.map((handler) => [handler.type, handler]));
     this.#ranks = ranksWith(this.#handlers);
@@ -124,7 +131,7 @@ export class Reconciler {
    */
   change(changes: Changes): Promise<Applied> {
     return this.#locked(async () => {
-      const proposal = this.#desired.propose(changes);
+      const proposal = this.#propose(changes);
       await this.#formerValues.refresh(givenUpBy(proposal));
       const after = effectsAfterRemoval(proposal, this.#desired, this.#belief);
       const steps = await this.#prepare(this.#diffOf(proposal));
@@ -272,6 +279,11 @@ export class Reconciler {
     return this.#lock.run("host", task);
   }
 
+  #propose(changes: Changes): Proposal {
+    const more = this.#consequences?.(changes);
+    return this.#desired.propose(more?.size ? new Map([...changes, ...more]) : changes);
+  }
+
   #diffOf({ entries }: Proposal): StepList {
     const wantedOf = (one: Identity) =>
       entries.get(one) ?? (entries.has(one) ? undefined : this.#desired.get(one));
@@ -293,7 +305,7 @@ export class Reconciler {
   }
 
   async #takeDown(changes: Changes): Promise<Applied> {
-    const proposal = this.#desired.propose(changes);
+    const proposal = this.#propose(changes);
     await this.#formerValues.refresh(givenUpBy(proposal));
     const after = effectsAfterRemoval(proposal, this.#desired, this.#belief);
     const steps = await this.#prepare(this.#diffOf(proposal));

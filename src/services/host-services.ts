@@ -26,13 +26,14 @@ import {
   WeftError,
 } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
-import { overlayRequest } from "../networks/index.ts";
+import { clusterPolicies, type HostPolicies, networksOf, overlayRequest } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
+import { otherPolicies } from "./manager/stack-policies.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
 import { exampleSandbox } from "./placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./records.ts";
@@ -48,8 +49,15 @@ export class HostServices implements ServiceOperations {
   readonly #node: ClusterNode;
   readonly #clock: Clock;
   readonly #digestOf: DigestOf;
+  readonly #policies: Pick<HostPolicies, "survey" | "untilEnforced">;
 
-  constructor(node: ClusterNode, clock: Clock, digestOf: DigestOf) {
+  constructor(
+    node: ClusterNode,
+    clock: Clock,
+    digestOf: DigestOf,
+    policies: Pick<HostPolicies, "survey" | "untilEnforced">,
+  ) {
+    this.#policies = policies;
     this.#clock = clock;
     this.#node = node;
     this.#digestOf = digestOf;
@@ -167,7 +175,15 @@ export class HostServices implements ServiceOperations {
   }
 
   async deployStack(name: string, stack: StackSpec): Promise<readonly StackChange[]> {
-    const { Networks, Secrets, Configs, Services: specs, Registries = usualAccess, Prune } = stack;
+    const {
+      Networks,
+      Secrets,
+      Configs,
+      Policies: put,
+      Services: specs,
+      Registries = usualAccess,
+      Prune,
+    } = stack;
     const services = this.#services;
     const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkSandbox(spec)));
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
@@ -184,7 +200,12 @@ export class HostServices implements ServiceOperations {
         return pinImage(spec, service?.spec, this.#withLoginsOf(service, Registries), digestOf);
       }),
     );
+    const { store } = this.#node.manager;
+    const change = { put, remove: Prune ? otherPolicies(store, name, put) : [] };
+    const networks = networksOf(clusterPolicies(store), change);
+    const survey = await this.#policies.survey({ scope: "global", networks, change, findsCuts: false });
     const changes = await services.deploy({
+      policies: { put, survey },
       name,
       networks: Networks.map(overlayRequest),
       secrets: Secrets,
@@ -193,7 +214,13 @@ export class HostServices implements ServiceOperations {
       logins: sharedLogins(Registries),
       prune: Prune,
     });
+    const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
+    const unenforced = unreached.map(
+      ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
+    );
     return changes.map((change) => {
+      if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
+        return { ...change, Warnings: [...(change.Warnings ?? []), ...unenforced] };
       const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
       const Warnings = [...(warnings[at] ?? []), ...(pinned[at]?.warnings ?? []), ...(change.Warnings ?? [])];
       return Warnings.length === 0 ? change : { ...change, Warnings };

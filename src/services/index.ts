@@ -1,6 +1,6 @@
 // Services and stacks: the manager places their tasks, and the agent runs them on a node.
 // Start with manager/orchestrate.ts, then agent/task-life.ts.
-// May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, balancer, dns, ipam, store, core.
+// May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, policy, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { volumesOfTasks } from "./agent/executor.ts";
@@ -19,7 +19,6 @@ export {
   serviceNameOf,
   serviceTable,
   type TaskRecord,
-  taskLabel,
   taskTable,
   templateTable,
   virtualTable,

@@ -1,8 +1,16 @@
 import type { ServiceSpec, TaskSandbox } from "../api/index.ts";
 import type { NodeRecord } from "../cluster/index.ts";
 import { checkHostname } from "../cnm/index.ts";
-import { type Id, isDiscoverySocket, shortId, stackLabel, WeftError } from "../core/index.ts";
-import { serviceNameOf, type TaskRecord, type TaskTemplate, taskLabel, taskName } from "./records.ts";
+import {
+  type Id,
+  isDiscoverySocket,
+  serviceLabel,
+  shortId,
+  stackLabel,
+  taskLabel,
+  WeftError,
+} from "../core/index.ts";
+import { serviceNameOf, type TaskRecord, type TaskTemplate, taskName } from "./records.ts";
 
 /** A task with all that its node needs to run it. Its sandbox has no placeholders. */
 export type FilledTask = TaskRecord & Pick<TaskTemplate, "sandbox" | "ports" | "secrets" | "health">;
@@ -124,7 +132,7 @@ function filledSandbox(placed: PlacedTask): TaskSandbox {
     Hostname: fill(Hostname),
     Labels: {
       ...Labels,
-      "weft.service": serviceNameOf(task),
+      [serviceLabel]: serviceNameOf(task),
       [taskLabel]: task.id,
       // Dashboards and log collectors find a swarm's containers by these.
       ...(Labels[stackLabel] !== undefined && { [dockerStackLabel]: Labels[stackLabel] }),

@@ -81,9 +81,6 @@ export function shortServiceId(service: Id): string {
   return service.slice(0, 32);
 }
 
-/** The label of a task's container, with the task's id. */
-export const taskLabel = "weft.task";
-
 /** One container of a service. The records of ended tasks stay for a while, so that people see why they ended. */
 const TaskRecord = recordOf({
   id: IdText,

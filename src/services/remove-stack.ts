@@ -1,11 +1,13 @@
 import type { StackChange } from "../api/index.ts";
 import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
+import { writePolicies } from "../networks/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
+import { otherPolicies } from "./manager/stack-policies.ts";
 
 /** How often the removal of a network is tried, in ms. */
 const checkRemovalEveryMs = 100;
@@ -13,7 +15,7 @@ const checkRemovalEveryMs = 100;
 const waitForEndpointsMs = 15_000;
 
 /**
- * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs and networks. After an error, another call does the rest.
+ * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs, networks and policies. After an error, another call does the rest.
  * Throws STACK_NOT_FOUND, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
  */
 export async function removeStack(
@@ -27,8 +29,9 @@ export async function removeStack(
   const secrets = (["secret", "config"] as const)
     .flatMap((kind) => latestSecrets(node.manager.store, kind))
     .filter(({ labels }) => labels[stackLabel] === name);
+  const policies = otherPolicies(node.manager.store, name);
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
-  if (changes.length + secrets.length + networks.length === 0)
+  if (changes.length + secrets.length + networks.length + policies.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
 
   const hasEndingTasks = () => {
@@ -52,10 +55,16 @@ export async function removeStack(
   ];
   await Promise.allSettled(removals); // a part that is in use does not keep the others
   await Promise.all(removals);
+  // The policies go last. So they protect the tasks to their end, and a network that has to stay.
+  if (policies.length > 0)
+    await node.manager.store.transact((transaction) =>
+      writePolicies(transaction, { put: [], remove: policies }),
+    );
   return [
     ...changes,
     ...secrets.map(({ kind: Kind, name: Name }): StackChange => ({ Kind, Name, Action: "removed" })),
     ...networks.map(({ name: Name }): StackChange => ({ Kind: "network", Name, Action: "removed" })),
+    ...policies.map((Name): StackChange => ({ Kind: "policy", Name, Action: "removed" })),
   ];
 }
 

@@ -7,6 +7,7 @@ import {
   type Event,
   type ExecCall,
   type ExplainOperations,
+  type Flow,
   type HostOperations,
   type HostService,
   type Image,
@@ -14,6 +15,8 @@ import {
   type Network,
   type NetworkOperations,
   type Node,
+  type PolicyInfo,
+  type PolicyOperations,
   type Sandbox,
   type SandboxConsole,
   SandboxCreate,
@@ -39,6 +42,7 @@ type SecretAndConfigOperations = Record<"createSecret" | "createConfig", SecretO
 /** The operations of all parts of a {@link HostService}. */
 export type AllOperations = HostOperations &
   NetworkOperations &
+  PolicyOperations &
   ContainerOperations &
   ImageOperations &
   VolumeOperations &
@@ -47,6 +51,42 @@ export type AllOperations = HostOperations &
   ServiceOperations &
   EngineOperations &
   ExplainOperations;
+
+const noNews = { Warnings: [], Unreached: [], Cut: [] };
+
+const samplePolicy: PolicyInfo = {
+  Name: "db",
+  Scope: "swarm",
+  HasNetwork: true,
+  Spec: {
+    name: "db",
+    network: "app",
+    select: { labels: { role: "db" } },
+    ingress: [{ from: [{ service: "api" }], ports: [5432] }],
+  },
+};
+
+/** A flow that a policy has allowed. */
+export const sampleFlow: Flow = {
+  Type: "flow",
+  Time: "2026-11-21T16:07:06.123Z",
+  Node: "east",
+  From: {
+    Kind: "container",
+    Name: "api.1.0123456789ab",
+    Service: "api",
+    Address: "10.0.0.2",
+    Network: "app",
+  },
+  To: { Kind: "container", Name: "db", Address: "10.0.0.3", Network: "app" },
+  Protocol: "tcp",
+  Port: 5432,
+  Verdict: "allowed",
+  Policies: ["db"],
+  Reason: "ingress allowed by db, rule 1",
+  Count: 2,
+  Bytes: 2048,
+};
 
 /** A probe that a firewall has dropped. */
 const sampleTrace: Trace = {
@@ -426,11 +466,36 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     attachContainer: async () => sampleEndpoint,
     detachContainer: async () => {},
     trace: async () => sampleTrace,
+    applyPolicies: async ({ Policies }) => ({
+      ...noNews,
+      Changes: Policies.map(({ name }) => ({ Name: name, Action: "created" })),
+    }),
+    policies: () => [samplePolicy],
+    policy: () => samplePolicy,
+    removePolicies: async (names) => ({
+      ...noNews,
+      Changes: names.map((Name) => ({ Name, Action: "removed" })),
+    }),
+    matrix: async () => ({
+      Groups: [
+        { Kind: "containers", Members: ["api"] },
+        { Kind: "containers", Members: ["db"] },
+        { Kind: "outside", Members: ["outside"] },
+      ],
+      Ports: [
+        [["all"], ["5432", "53/udp"], ["all"]],
+        [["all"], [], ["all"]],
+        [["all"], [], null],
+      ],
+      Warnings: [],
+    }),
+    flows: () => inTurn([sampleFlow]),
   };
   const all = recorded({ ...samples, ...own }, calls);
   const service = {
     host: all,
     networks: all,
+    policies: all,
     containers: all,
     images: all,
     volumes: all,

@@ -8,6 +8,7 @@ const ranks: Readonly<Record<string, number>> = {
   "engine-file": heldRanks.name,
   "dns-view": heldRanks.view,
   "dns-forward": heldRanks.view,
+  "dns-rules": heldRanks.nameFilter,
   "dns-name": heldRanks.name,
   [announcementType]: heldRanks.name,
 };

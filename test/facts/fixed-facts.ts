@@ -5,11 +5,19 @@ import type { HostAddress } from "../../src/facts/host-addresses.ts";
 import type { HostFacts, KernelTable } from "../../src/facts/host-facts.ts";
 import type { HostLink, WireLink } from "../../src/facts/host-link.ts";
 import type { HostChange } from "../../src/facts/host-watch.ts";
+import type { SandboxPort } from "../../src/facts/index.ts";
 import type { Platform } from "../../src/facts/platform.ts";
 import type { HostRoute, HostSubnet } from "../../src/facts/route-follower.ts";
 import type { SandboxLink } from "../../src/facts/sandbox-links.ts";
 import type { WayOut } from "../../src/facts/way-out.ts";
-import type { AddressGuard, AddressProbe, HeldAddress } from "../../src/kernel/index.ts";
+import type {
+  AddressGuard,
+  AddressProbe,
+  ConnectedSocket,
+  HeldAddress,
+  NftElementObject,
+} from "../../src/kernel/index.ts";
+import type { conntrack, nftables } from "../../src/kernel/netlink/index.ts";
 
 /** Facts that the program sets, for tests without a host. */
 export class FixedFacts implements HostFacts {
@@ -47,6 +55,12 @@ export class FixedFacts implements HostFacts {
   readonly namespaces = new Map<string, string>();
   /** The results of {@link sandboxLinks}, by path. */
   readonly linksInSandboxes = new Map<string, readonly SandboxLink[]>();
+  /** The results of {@link portsInto}, {@link connectedSockets} and {@link trackedFlows}, by path. The host's path is `host`. */
+  readonly gatewayPorts = new Map<string, readonly SandboxPort[]>();
+  readonly sockets = new Map<string, readonly ConnectedSocket[]>();
+  readonly flows = new Map<string, readonly conntrack.Flow[]>();
+  /** The elements of dynamic sets, by the name of the set. */
+  readonly elements = new Map<string, readonly nftables.SetElement[]>();
   bridges: readonly string[] = [];
   uplinks: readonly string[] = [];
   /** Ports to the physical network, by the name of their bridge. */
@@ -186,6 +200,22 @@ export class FixedFacts implements HostFacts {
 
   sandboxLinks(path: string): readonly SandboxLink[] | undefined {
     return this.linksInSandboxes.get(path);
+  }
+
+  portsInto(path: string): readonly SandboxPort[] {
+    return this.gatewayPorts.get(path) ?? [];
+  }
+
+  connectedSockets(path: string): readonly ConnectedSocket[] {
+    return this.sockets.get(path) ?? [];
+  }
+
+  async trackedFlows(path = "host"): Promise<readonly conntrack.Flow[]> {
+    return this.flows.get(path) ?? [];
+  }
+
+  elementsBeside({ set }: NftElementObject): readonly nftables.SetElement[] {
+    return this.elements.get(set) ?? [];
   }
 
   hasOwnUserNamespace(): boolean {

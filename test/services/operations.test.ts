@@ -19,7 +19,12 @@ const specOf = (Name: string, Network = "front", fields: Partial<ServiceSpecInpu
 async function twoHosts() {
   const scene = await ServiceScene.create(2);
   const on = (number: number) =>
-    new HostServices(scene.host(number).node, scene.manager.clock, async () => digest);
+    new HostServices(
+      scene.host(number).node,
+      scene.manager.clock,
+      async () => digest,
+      scene.host(number).policies,
+    );
   return {
     scene,
     services: on(1),
@@ -218,10 +223,15 @@ for (const way of ["create", "update", "deploy"] as const)
 test("a service's later images are pinned with the login that it keeps, unless the user brings one", async () => {
   const scene = await ServiceScene.create(1);
   const users: unknown[] = [];
-  const services = new HostServices(scene.host(1).node, scene.manager.clock, async (_, login) => {
-    users.push(login?.Username);
-    return digest;
-  });
+  const services = new HostServices(
+    scene.host(1).node,
+    scene.manager.clock,
+    async (_, login) => {
+      users.push(login?.Username);
+      return digest;
+    },
+    scene.host(1).policies,
+  );
   const spec = (tag: number) =>
     ServiceSpec.parse({ Name: "app_web", Sandbox: { Command: { Image: `example.org/web:${tag}` } } });
   const as = (Username: string, ShareLogins: boolean) =>

@@ -102,6 +102,37 @@ export class WeftClient extends BaseClient {
   /** Disconnects a sandbox from a network. */
   readonly disconnect = (network: string, body: z.input<typeof api.NetworkDisconnect>): Promise<void> =>
     this.json("POST", "/v1/networks/{network}/disconnect", { reference: network, body });
+  /** Creates or replaces policies. Answers when every node that answers enforces them. */
+  readonly applyPolicies = (body: z.input<typeof api.PolicyApply>): Promise<api.PolicyReport> =>
+    this.json("POST", "/v1/policies", { body });
+  /** Lists the policies of this host's networks and of the cluster's. */
+  readonly policies = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.PolicyInfo[]> => this.json("GET", "/v1/policies", { query });
+  /** Describes a policy. */
+  readonly policy = (policy: string): Promise<api.PolicyInfo> =>
+    this.json("GET", "/v1/policies/{policy}", { reference: policy });
+  /** Removes some policies together, unless a test of another policy would fail. */
+  readonly removePolicies = (body: z.input<typeof api.PolicyRemove>): Promise<api.PolicyReport> =>
+    this.json("POST", "/v1/policy-removals", { body });
+  /** Returns who may reach whom on a network. */
+  readonly policyMatrix = (network: string): Promise<api.PolicyMatrix> =>
+    this.json("GET", "/v1/networks/{network}/matrix", { reference: network });
+  /** Returns the open connections, and what policies have refused in the last 10 minutes. A manager returns those of all nodes. */
+  readonly flows = (query?: {
+    /** Go on with what is new, about each second. */
+    readonly follow?: boolean | undefined;
+    /** Only what is denied, or what an audited policy would deny. */
+    readonly denied?: boolean | undefined;
+    /** Only the flows with an end on this network. */
+    readonly network?: string | undefined;
+    /** The client: a container, a service, a node, an address or a subnet. */
+    readonly from?: string | undefined;
+    /** The server, in the same forms, or a name such as *.example.org. */
+    readonly to?: string | undefined;
+    /** A port or a range, perhaps with /tcp, /udp or /sctp. */
+    readonly port?: string | undefined;
+  }): AsyncGenerator<api.FlowReport> => this.lines("GET", "/v1/flows", { query });
   /** Creates a sandbox and connects it to its networks. */
   readonly createSandbox = (
     body: z.input<typeof api.SandboxCreate>,

@@ -69,7 +69,7 @@ export const Event = z
   .strictObject({
     Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
     Time: Time,
-    Type: z.enum(["network", "sandbox", "host", "daemon", "node", "service", "task", "cluster"]),
+    Type: z.enum(["network", "policy", "sandbox", "host", "daemon", "node", "service", "task", "cluster"]),
     Action: z.string(),
     Actor: z.strictObject({ Id: z.string(), Name: z.string(), Attributes: z.record(z.string(), z.string()) }),
   })

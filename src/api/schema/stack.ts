@@ -1,10 +1,11 @@
 import { z } from "zod";
+import { Policy } from "../../policy/index.ts";
 import { RegistryAccess } from "./image.ts";
 import { NetworkCreate } from "./network.ts";
 import { SecretCreate } from "./secret.ts";
 import { ServiceSpec } from "./service.ts";
 
-/** Networks, secrets, configs and services that are deployed together; the body of POST /v1/stacks/NAME. */
+/** Networks, secrets, configs, policies and services that are deployed together; the body of POST /v1/stacks/NAME. */
 export const StackSpec = z
   .strictObject({
     Networks: z
@@ -17,8 +18,12 @@ export const StackSpec = z
       .meta({ description: "The stack's own secrets. One whose data has changed gets a new version." }),
     Configs: z.array(SecretCreate).default([]),
     Services: z.array(ServiceSpec),
+    Policies: z.array(Policy).default([]),
     Registries: RegistryAccess.optional(),
-    Prune: z.boolean().default(false).meta({ description: "Remove the stack's other services." }),
+    Prune: z
+      .boolean()
+      .default(false)
+      .meta({ description: "Remove the stack's other services and policies." }),
   })
   .meta({ id: "StackSpec" });
 export type StackSpec = z.infer<typeof StackSpec>;
@@ -27,7 +32,7 @@ export type StackSpecInput = z.input<typeof StackSpec>;
 /** What a request has done with a part of a stack. */
 export const StackChange = z
   .strictObject({
-    Kind: z.enum(["network", "secret", "config", "service"]),
+    Kind: z.enum(["network", "secret", "config", "policy", "service"]),
     Name: z.string(),
     Action: z.enum(["created", "updated", "unchanged", "removed"]),
     Warnings: z.array(z.string()).optional(),

@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
 import type { Filters, Service, ServiceSpecInput, StackChange } from "../../api/index.ts";
-import { discoverySocketPath, isDockerSocket, isWeftError, messageOf, stackLabel } from "../../core/index.ts";
+import { discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
 import type { ProjectOptions, Translation } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
@@ -14,6 +14,7 @@ import {
   listingRenderer,
   withFilter,
 } from "../text/listing.ts";
+import { refuseWithPlaces, withPlace } from "../text/places.ts";
 import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
@@ -40,7 +41,7 @@ function deployCommand(command: Command, context: CliContext): void {
   addWaitOptions(addRegistryOptions(addProjectOptions(command), "stack"))
     .description("Create or update the services of Compose files, with their networks, secrets and configs")
     .argument("<stack>", "Name, with which the names of the services begin")
-    .option("--prune", "Remove the stack's services that are not in the files")
+    .option("--prune", "Remove the stack's services and policies that are not in the files")
     .option(
       "--discovery-socket",
       "Mount weft's read-only socket for Traefik and Prometheus in place of Docker's",
@@ -57,11 +58,10 @@ function deployCommand(command: Command, context: CliContext): void {
         Registries: await registryAccess(context, images, options),
         Prune: options.prune,
       };
-      const changes = await context.client.deployStack(name, request).catch((cause: unknown) => {
-        const place = isWeftError(cause) ? places.get(cause.message.split(":")[0] ?? "") : undefined;
-        throw place === undefined ? cause : new ExitError(1, `${place}: ${messageOf(cause)}`, { cause });
-      });
-      await printChanges(context, changes);
+      const changes = await context.client
+        .deployStack(name, request)
+        .catch((error: unknown) => refuseWithPlaces(context, places, error));
+      await printChanges(context, changes, places);
       await waitForServices(
         context,
         spec.Services.map(({ Name }) => Name),
@@ -209,7 +209,15 @@ function removeCommand(command: Command, context: CliContext): void {
     });
 }
 
-async function printChanges(context: CliContext, changes: readonly StackChange[]): Promise<void> {
+async function printChanges(
+  context: CliContext,
+  changes: readonly StackChange[],
+  places: ReadonlyMap<string, string> = new Map(),
+): Promise<void> {
   await context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
-  await context.printWarnings(changes.flatMap(({ Warnings = [] }) => Warnings));
+  await context.printWarnings(
+    changes.flatMap(({ Kind, Warnings = [] }) =>
+      Warnings.map((one) => (Kind === "policy" ? withPlace(places, one) : one)),
+    ),
+  );
 }

@@ -82,7 +82,7 @@ function traceLines({ Hops, Reachable, Verdict, Advice, AlsoFound }: Trace): rea
     ...hops,
     ...(hops.length === 0 ? [] : [{ text: "" }]),
     { text: Verdict, level: Reachable ? "ok" : "problem" },
-    ...(Advice === "" ? [] : [{ text: Advice }]),
+    ...(Advice === "" ? [] : Advice.split("\n", 4).map((text) => ({ text }))),
     ...AlsoFound.map((text) => ({ text: `Also found: ${text}` })),
   ];
 }

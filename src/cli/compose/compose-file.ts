@@ -1,8 +1,9 @@
 import { ServiceSpec, type StackSpecInput } from "../../api/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { composeText, type Place, type Remark } from "./compose-node.ts";
+import { composeText, placeText, type Remark, remarkLines } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 import { declarationsOf, type StackOrigin } from "./declarations.ts";
+import { inStack, policyOf } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { serviceOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
@@ -33,16 +34,8 @@ export async function readComposeFiles(
   const declare = (part: string, value: ComposeValue) => void places.set(part, placeText(value.place));
   const name = stack ?? file.get("name")?.text() ?? "stack";
   const spec = remarks.length > 0 ? { Services: [] } : stackOf(file, { stack: name, variables, declare });
-  const lines = (wanted: Remark["level"]) => {
-    const found = remarks.filter(({ level }) => level === wanted);
-    found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
-    return [...new Set(found.map((one) => `${placeText(one)}: ${one.text}`))];
-  };
-  return { spec, warnings: lines("warning"), errors: lines("error"), places, text: () => composeText(root) };
-}
-
-function placeText({ file, line }: Place): string {
-  return `${file}:${line}`;
+  const [warnings, errors] = [remarkLines(remarks, "warning"), remarkLines(remarks, "error")];
+  return { spec, warnings, errors, places, text: () => composeText(root) };
 }
 
 function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
@@ -58,6 +51,12 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
     return spec;
   });
   if (Services.length === 0) file.refuse("it has no services");
+  const keys = (file.get("services")?.entries() ?? []).map(([key]) => key);
+  const networkOf = (key: string) => declarations.networks.get(key)?.name ?? key;
+  const Policies = (file.get("x-weft-policies")?.items() ?? []).flatMap(
+    (value) =>
+      policyOf(value, origin.declare, (policy) => inStack(policy, origin.stack, keys, networkOf)) ?? [],
+  );
   reportUnsupported(file.unread());
 
   const used = new Set(
@@ -71,5 +70,5 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
   );
   const Secrets = [...declarations.secrets.values()].flatMap(({ request }) => request ?? []);
   const Configs = [...declarations.configs.values()].flatMap(({ request }) => request ?? []);
-  return { Networks, Secrets, Configs, Services };
+  return { Networks, Secrets, Configs, ...(Policies.length > 0 && { Policies }), Services };
 }

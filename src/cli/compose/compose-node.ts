@@ -14,6 +14,18 @@ export interface Remark extends Place {
   readonly text: string;
 }
 
+/** Returns a place as `FILE:LINE`. */
+export function placeText({ file, line }: Place): string {
+  return `${file}:${line}`;
+}
+
+/** Returns the remarks of one level in the order of their places, each once. */
+export function remarkLines(remarks: readonly Remark[], wanted: Remark["level"]): readonly string[] {
+  const found = remarks.filter(({ level }) => level === wanted);
+  found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
+  return [...new Set(found.map((one) => `${placeText(one)}: ${one.text}`))];
+}
+
 /** A part of a Compose file, without anchors and variables. Files are merged in this form, so each part keeps its own place. */
 export type ComposeNode = {
   /** Of its key, if it has one. */
@@ -44,22 +56,31 @@ export function parseCompose(
   variables: Variables,
   remark: (remark: Remark) => void,
 ): ComposeNode {
+  const [root, further] = parseDocuments(source, file, variables, remark);
+  if (root !== undefined && further === undefined) return root;
+  if (further !== undefined)
+    remark({
+      ...further.start,
+      level: "error",
+      text: "invalid YAML: a second document begins: put it into another file, and add -c FILE",
+    });
+  return { form: "nothing", place: { file, line: 1 } };
+}
+
+/** Reads the documents of a YAML file. After a mistake, there are none. Without `variables`, a `$` is a character like any other. */
+export function parseDocuments(
+  source: string,
+  file: string,
+  variables: Variables | undefined,
+  remark: (remark: Remark) => void,
+): readonly (ComposeNode & { readonly start: Place })[] {
   const lineCounter = new LineCounter();
   const documents = parseAllDocuments(source, { lineCounter, merge: true, prettyErrors: false });
-  // A `---` at the end of a file begins an empty document.
-  const [document, further] = documents.filter(
-    ({ contents }) => !isScalar(contents) || contents.value !== null,
-  );
   const placeAt = (offset = 0) => ({ file, line: lineCounter.linePos(offset).line || 1 });
   const mistakes = documents
     .flatMap(({ errors, warnings }) => [...errors, ...warnings])
     .filter(({ message }) => !/^Unresolved tag: !(reset|override)$/.test(message))
     .map(({ pos: [offset], message }) => ({ ...placeAt(offset), message }));
-  if (further !== undefined)
-    mistakes.push({
-      ...placeAt(further.range[0]),
-      message: "a second document begins: put it into another file, and add -c FILE",
-    });
   const anchors = new Map<string, { readonly node: ComposeNode; readonly values: number }>();
   let values = 0;
 
@@ -95,12 +116,16 @@ export function parseCompose(
     return { form: "mapping", members } as const;
   };
 
-  const root = mistakes.length === 0 ? nodeOf(document?.contents) : undefined;
+  // A `---` at the end of a file begins an empty document.
+  const filled = documents.filter(
+    ({ contents }) => mistakes.length === 0 && (!isScalar(contents) || contents.value !== null),
+  );
+  const roots = filled.map(({ contents, range }) => ({ ...nodeOf(contents), start: placeAt(range[0]) }));
   if (values > mostValues)
     mistakes.push({ ...placeAt(), message: `its aliases make more than ${mostValues} values` });
   for (const { message, ...place } of mistakes)
     remark({ ...place, level: "error", text: `invalid YAML: ${message}` });
-  return root !== undefined && mistakes.length === 0 ? root : { form: "nothing", place: placeAt() };
+  return mistakes.length === 0 ? roots : [];
 }
 
 /** The key `<<` adds the members of other mappings, but replaces none (yaml.org/type/merge.html). Returns false for other values. */
@@ -111,7 +136,8 @@ function addMissing(members: Map<string, ComposeNode>, others: ComposeNode): boo
   return true;
 }
 
-function withVariables(source: string, variables: Variables) {
+function withVariables(source: string, variables: Variables | undefined) {
+  if (variables === undefined) return { form: "text", text: source } as const;
   const remarks: Pick<Remark, "level" | "text">[] = [];
   const onUnset = (name: string) =>
     remarks.push({ level: "warning", text: `variable ${name} is not set, so it counts as empty` });

@@ -36,6 +36,11 @@ export class ComposeValue {
     this.#isRefused = true;
   }
 
+  /** Reports that a mapping lacks a key. */
+  refuseLack(key: string): void {
+    this.#remark("error", `it lacks the key ${key}`);
+  }
+
   warn(reason: string): void {
     this.#remark("warning", reason);
   }

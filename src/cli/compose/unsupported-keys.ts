@@ -47,13 +47,14 @@ const advice = new Map(
 );
 
 /**
- * Reports the keys that the translation has not read. Keys that begin with `x-` are the user's own (compose-spec, 11-extension.md). A
+ * Reports the keys that the translation has not read. Keys that begin with `x-` are the user's own (compose-spec, 11-extension.md), unless
+ * they begin with `x-weft-`. A
  * key that weft ignores gets one warning, because a large file may have it in each service.
  */
 export function reportUnsupported(unread: readonly ComposeValue[]): void {
   const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");
   const values = unread.filter(
-    (value) => !value.path.at(-1)?.startsWith("x-") && !needless.includes(keyOf(value)),
+    (value) => !/^x-(?!weft-)/.test(value.path.at(-1) ?? "") && !needless.includes(keyOf(value)),
   );
   for (const value of values.filter((one) => !ignored.has(keyOf(one))))
     value.refuse(

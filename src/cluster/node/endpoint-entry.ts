@@ -14,6 +14,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Announcement } from "../../drivers/index.ts";
+import { LabelDigests } from "../../policy/index.ts";
 import { listOf, longestEntry } from "../protocol.ts";
 
 /** The most names of an endpoint, and the longest name (RFC 1035 §2.3.4). */
@@ -58,6 +59,7 @@ const Entry = z.object({
     .pipe(z.record(z.string().max(longestName), z.string().max(2048)))
     .optional(),
   backend: Backend.optional(),
+  labels: LabelDigests.optional(),
 });
 
 /** What a node says in each of its entries about itself. */

@@ -28,6 +28,7 @@ import {
 } from "../driver-calls.ts";
 import { freeInterfaceName } from "../names.ts";
 import { endpointPlan, sandboxPlan } from "../plans.ts";
+import { refuseUnenforced } from "../policies/gaps.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
@@ -80,6 +81,8 @@ export async function connect(context: CnmContext, connection: Connection): Prom
   const isNew = typeof given !== "string";
   const factsUpdate = updateNetworkFacts(context, connection.network);
   if (factsUpdate !== undefined) await factsUpdate;
+  // A stack's network and its policies come together, and its first task must not be faster than these.
+  if (context.policyState.changing !== undefined) await context.policyState.changing;
 
   const first = await withLocks(context, connection.network, connection.sandbox, async () => {
     const checked = await check(context, connection);
@@ -134,6 +137,7 @@ async function check(context: CnmContext, { endpoint: given, ...connection }: Co
   const endpoint = isNew ? undefined : endpointOf(context, given);
   const sandbox = sandboxOf(context, connection.sandbox);
   refuseConfigOnly(network);
+  refuseUnenforced(context, network);
   if (endpoint?.join !== undefined)
     throw new WeftError(
       "ENDPOINT_JOINED",

@@ -20,6 +20,7 @@ import {
 } from "../context.ts";
 import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { applySandbox, sandboxPlan } from "../plans.ts";
+import { applyPolicies } from "../policies/policy-plans.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import {
@@ -145,6 +146,7 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   await context.store.transact((transaction) => context.tables.endpoints.putDisconnected(transaction, id));
   const now = context.tables.endpoints.get(id);
   if (now !== undefined) context.tables.setEndpoint({ ...now, join: undefined });
+  await applyPolicies(context); // before another container can get the address
 }
 
 function notJoined(id: Id): WeftError {

@@ -9,6 +9,7 @@ import {
 } from "../../core/index.ts";
 import {
   askingAddress,
+  type NameRules,
   type RestartingResolver,
   type UpstreamServer,
   type ViewConfig,
@@ -164,6 +165,24 @@ export function published(spec: NameSpec): HeldObject {
   return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
 }
 
+/** The type of held objects for the names that a sandbox may look up. */
+const nameRulesType = "dns-rules";
+
+interface NameRulesSpec extends NameRules {
+  readonly sandbox: Id;
+}
+
+/** Returns the held object that keeps a sandbox's resolver to some names of the outside. */
+export function restricted(sandbox: Id, rules: NameRules): HeldObject {
+  return {
+    kind: "held",
+    type: nameRulesType,
+    id: sandbox,
+    spec: { sandbox, ...rules } satisfies NameRulesSpec,
+    within: [],
+  };
+}
+
 /** Another host chooses the ids of its endpoints. So each sort of owner has keys of its own, and cannot replace the names of another. */
 function keyOf({ of, network, endpoint }: NameSpec): Id {
   return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // the resolver only compares its keys
@@ -197,6 +216,11 @@ export function nameHandlers(
     const { sandbox, ...config } = spec as ViewSpec; // only resolverPlan makes this type
     dns.view(sandbox, config); // the worker applies messages in order, so the view precedes the names that are published next
   };
+  const restrict = async ({ spec }: HeldObject) => {
+    const { sandbox, ...rules } = spec as NameRulesSpec; // only restricted() makes this type
+    dns.restrict(sandbox, rules);
+    await dns.flush();
+  };
   const publish = async ({ spec }: HeldObject) => {
     const named = spec as NameSpec; // only published() makes this type
     const { of, network, names, addresses, stack } = named;
@@ -229,6 +253,13 @@ export function nameHandlers(
       acquire: forward,
       change: forward,
       release: async ({ spec }) => dns.forward((spec as ForwardingSpec).sandbox, { servers: [] }), // as above
+    },
+    {
+      type: nameRulesType,
+      rank: heldRanks.nameFilter,
+      acquire: restrict,
+      change: restrict,
+      release: async ({ spec }) => dns.restrict((spec as NameRulesSpec).sandbox, undefined), // as above
     },
     {
       type: "dns-name",

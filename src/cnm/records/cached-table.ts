@@ -6,6 +6,7 @@ import { type StoreReader, Table, type Transaction } from "../../store/index.ts"
 export class CachedTable<R extends { readonly id: Id }> {
   readonly #stored: Table<R>;
   readonly #records = new Map<Id, R>();
+  #revision = 0;
 
   constructor(name: string, schema: z.ZodType<R>) {
     this.#stored = new Table(name, schema);
@@ -14,6 +15,11 @@ export class CachedTable<R extends { readonly id: Id }> {
   /** Loads all records from the store. Throws STORE for a record that does not fit the schema. */
   load(reader: StoreReader): void {
     for (const record of this.#stored.list(reader)) this.set(record);
+  }
+
+  /** Rises with each change in memory. */
+  get revision(): number {
+    return this.#revision;
   }
 
   get size(): number {
@@ -66,9 +72,11 @@ export class CachedTable<R extends { readonly id: Id }> {
 
   set(record: R): void {
     this.#records.set(record.id, record);
+    this.#revision++;
   }
 
   remove(id: Id): void {
     this.#records.delete(id);
+    this.#revision++;
   }
 }

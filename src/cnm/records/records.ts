@@ -2,6 +2,7 @@ import { z } from "zod";
 import { Backend, MeshPort, VirtualService } from "../../balancer/index.ts";
 import { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "../../drivers/index.ts";
 import { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
+import { LabelDigests, Policy } from "../../policy/index.ts";
 import { PortBinding, PortSpec } from "../../ports/index.ts";
 import {
   AddressText,
@@ -151,6 +152,8 @@ export const RemoteRecord = recordOf({
   names: arrayOf(z.string()),
   /** Set if the endpoint belongs to a task of a service. */
   backend: withoutLimits(Backend).optional(),
+  /** Absent until the container's engine has told its labels, and for a host's own address. */
+  labels: withoutLimits(LabelDigests).optional(),
   /** Set while the endpoint's host does not answer. Nobody finds the endpoint by name then. */
   silent: z.literal(true).optional(),
   /** Set while the host's daemon is away. The endpoint answers, but its host learns of no new clients. */
@@ -165,6 +168,26 @@ export const HostServiceRecord = recordOf({
   open: arrayOf(MeshPort),
 });
 export type HostServiceRecord = z.infer<typeof HostServiceRecord>;
+
+/**
+ * The policies of one network. They name their network, and outlast it. So a network that is removed and created again is never
+ * open.
+ */
+export const PolicyRecord = recordOf({
+  /** It follows from the scope and the name. */
+  id: IdText,
+  scope: z.enum(["local", "global"]),
+  network: z.string(),
+  /** See PolicyScene. */
+  number: z.number(),
+  /** In the order of their names. */
+  policies: arrayOf(withoutLimits(Policy)),
+});
+export type PolicyRecord = z.infer<typeof PolicyRecord>;
+
+/** A container's labels, by who has chosen them. */
+const ContainerLabels = recordOf({ given: mapOf(z.string()), ofImage: mapOf(z.string()) });
+export type ContainerLabels = z.infer<typeof ContainerLabels>;
 
 /** A line in a sandbox's hosts file. */
 const HostEntry = recordOf({
@@ -209,6 +232,12 @@ export const SandboxRecord = recordOf({
   ports: arrayOf(PortSpec),
   /** The host's ports that were allocated for them. */
   bindings: arrayOf(PortBinding),
+  /** Policies select the sandbox by them. Absent until the container's engine has told them. */
+  labels: ContainerLabels.optional(),
+  /** The port on Docker's gateway bridge that Docker has given the sandbox, with the addresses that it had at first. */
+  gatewayPort: recordOf({ link: z.string(), mac: MacText, addresses: arrayOf(AddressText) }).optional(),
+  /** The host's ports that the container's engine publishes by itself. */
+  engineBindings: arrayOf(PortBinding).optional(),
   /** The port at 127.0.0.11 in the sandbox on which the resolver listens. */
   dnsPort: z.number(),
 });

@@ -15,6 +15,7 @@ import {
   HostServiceRecord,
   type LifeState,
   NetworkRecord,
+  PolicyRecord,
   RemoteRecord,
   SandboxRecord,
 } from "./records.ts";
@@ -97,10 +98,17 @@ export class Tables {
   readonly sandboxes = new LifecycleTable("sandboxes", SandboxRecord);
   readonly remotes = new RemoteTable("remotes", RemoteRecord);
   readonly services = new CachedTable("services", HostServiceRecord);
+  readonly policies = new CachedTable("policies", PolicyRecord);
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();
   readonly #ofSandbox = new Map<Id, Set<Id>>();
+
+  /** Rises with each change of any record in memory. */
+  get revision(): number {
+    const all = [this.networks, this.endpoints, this.sandboxes, this.remotes, this.services, this.policies];
+    return all.reduce((sum, { revision }) => sum + revision, 0);
+  }
 
   /** Loads all records and builds the indexes. */
   load(reader: StoreReader): void {
@@ -109,6 +117,7 @@ export class Tables {
     this.sandboxes.load(reader);
     this.remotes.load(reader);
     this.services.load(reader);
+    this.policies.load(reader);
     for (const network of this.networks.all())
       if (network.state !== "deleting") this.#networkNames.set(network.name, network.id);
     for (const sandbox of this.sandboxes.all())

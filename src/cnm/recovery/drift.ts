@@ -57,10 +57,10 @@ export function lostPortDrifts(context: CnmContext): readonly HostDrift[] {
 
 function usersOf(context: CnmContext, identity: Identity): readonly string[] {
   const owners = [...(context.reconciler.desired.get(identity)?.owners.keys() ?? [])];
-  return owners
+  const names = owners
     .filter((owner) => !owner.startsWith("host:"))
-    .map((owner) => nameOfOwner(context, owner))
-    .sort();
+    .map((owner) => nameOfOwner(context, owner));
+  return [...new Set(names)].sort();
 }
 
 /**

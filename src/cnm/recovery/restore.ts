@@ -17,6 +17,7 @@ import { remotePlan } from "../endpoints/remote-endpoints.ts";
 import { recordHostResolvConf } from "../names/host-resolv-conf.ts";
 import { listenerType } from "../names/resolver.ts";
 import { applySandbox, driverPlans, endpointPlan, networkPlan, sandboxPlan } from "../plans.ts";
+import { policyChanges } from "../policies/policy-plans.ts";
 import { reservePorts } from "../published-ports/port-recovery.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { recordDeletion } from "../sandboxes/sandbox.ts";
@@ -191,6 +192,7 @@ function stageAll(context: CnmContext): Set<string> {
     stage(remoteOwner(remote.id), () => remotePlan(context, remote), "ready");
   for (const [owner, wanted] of servicePlans(context, [...services.all()]))
     stage(owner, () => wanted, "ready");
+  for (const [owner, wanted] of policyChanges(context, new Map())) stage(owner, () => wanted, "ready");
   return creating;
 }
 

@@ -3,6 +3,7 @@ import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
 import type { Drift, Synced } from "../../reconciler/index.ts";
 import type { CnmContext, ControllerEvent } from "../context.ts";
+import { reopenAddresses } from "../policies/lookups.ts";
 import { takeLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
@@ -150,6 +151,7 @@ export class SelfRepair {
     detectFirewalls(this.#context);
     await applyFirewallChange(this.#context);
     const { repaired, failures } = await this.#context.reconciler.syncRules();
+    if (repaired.length > 0) await reopenAddresses(this.#context); // a new table has none
     const by = this.#lastProgram;
     this.#lastProgram = undefined;
     return this.#report(repaired, failures, by);

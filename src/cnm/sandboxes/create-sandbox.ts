@@ -1,5 +1,6 @@
 import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
+import { furtherAddresses } from "../../policy/index.ts";
 import { type PortSpec, parseExposed, parsePortSpecs } from "../../ports/index.ts";
 import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
 import { connect } from "../endpoints/connect.ts";
@@ -13,7 +14,7 @@ import {
 } from "../endpoints/endpoint-options.ts";
 import { checkHostname, checkName, checkResolverWord } from "../names.ts";
 import { applySandbox } from "../plans.ts";
-import type { HostEntry, SandboxRecord } from "../records/records.ts";
+import type { ContainerLabels, HostEntry, SandboxRecord } from "../records/records.ts";
 import { deleteSandbox } from "./sandbox.ts";
 import { handoverFacts, type NetnsOptions, netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 import { sandboxSysctls } from "./sysctl-options.ts";
@@ -42,6 +43,8 @@ export interface SandboxOptions extends NetnsOptions {
    */
   readonly exposedPorts?: readonly string[];
   readonly publishAll?: boolean;
+  /** The labels by which policies select the sandbox. Default: none. With `unknown`, policies close it until Sandbox.setLabels(). */
+  readonly labels?: ContainerLabels | "unknown";
   readonly signal?: AbortSignal;
 }
 
@@ -153,6 +156,8 @@ const resolverPort = 61053;
 
 function draftSandbox(context: CnmContext, containerId: string, options: SandboxOptions): SandboxRecord {
   const { id, hostname = "", domainName = "", hostNetns = false, netnsPath } = options;
+  const { labels = { given: {}, ofImage: {} } } = options;
+  if (labels !== "unknown") furtherAddresses(labels.given);
   const holder = id === undefined ? undefined : context.tables.sandboxes.get(id);
   if (holder !== undefined && holder.state !== "deleting")
     throw new WeftError(
@@ -183,6 +188,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
     hostResolvConf: context.facts.resolvConf(),
     ports: wantedPorts(options),
     bindings: [],
+    ...(labels !== "unknown" && { labels }),
     dnsPort: resolverPort,
   };
 }

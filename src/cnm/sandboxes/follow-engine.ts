@@ -1,7 +1,8 @@
 import { addressPart, deepEqual, type Id, isIpv6 } from "../../core/index.ts";
+import { dockerGatewayBridge } from "../../drivers/index.ts";
 import type { SandboxLink } from "../../facts/index.ts";
 import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
-import type { EndpointRecord } from "../records/records.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
 import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 
@@ -18,11 +19,22 @@ export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
     if (links === undefined) return false;
     const isNew = awaitsNetns(sandbox);
     if (isNew) await waitForFormerSandboxes(context, { netnsPath });
-    const found = isNew ? { ...sandbox, ...netnsFacts(context, { netnsPath }, sysctls) } : sandbox;
+    const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
+    const found = { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) };
     const endpoints = former.map((endpoint) => withInterface(endpoint, links));
-    if (isNew || !deepEqual(endpoints, former)) await changeSandbox(context, found, endpoints);
+    if (!deepEqual([found, endpoints], [sandbox, former])) await changeSandbox(context, found, endpoints);
     return endpoints.every(({ join }) => join?.ifname !== "");
   });
+}
+
+/** A container with NET_ADMIN can change its addresses. So the first ones count for as long as the port exists. */
+function gatewayPortOf(
+  { facts }: CnmContext,
+  { gatewayPort: known }: SandboxRecord,
+  netnsPath: string,
+): SandboxRecord["gatewayPort"] {
+  const isKnown = known !== undefined && known.addresses.length > 0 && facts.link(known.link) !== undefined;
+  return isKnown ? known : facts.portsInto(netnsPath, dockerGatewayBridge)[0];
 }
 
 /** Takes weft's share off an endpoint's interface, because the engine is about to take the interface out of the sandbox. */

@@ -19,7 +19,7 @@ import { inGatewayOrder, moveGateway } from "../endpoints/gateway.ts";
 import { remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
 import { reachablePorts } from "../plans.ts";
-import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import type { ContainerLabels, EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { changeSandbox, renameSandbox, withAllLocks } from "./change-sandbox.ts";
 import { followEngine, releaseInterface } from "./follow-engine.ts";
 
@@ -99,6 +99,13 @@ export class Sandbox {
   /** Notes the addresses that the container's engine has given it by `--dns` and `--add-host`. Automatic subnets avoid them. */
   async setMachines(machines: readonly IpAddress[]): Promise<void> {
     if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
+  }
+
+  /** Gives the sandbox the labels by which policies select it, and notes the ports that the container's engine publishes by itself. */
+  async setLabels(labels: ContainerLabels, engineBindings: readonly PortBinding[] = []): Promise<void> {
+    const former = this.info();
+    if (!deepEqual([labels, engineBindings], [former.labels, former.engineBindings ?? []]))
+      await this.#change({ labels, engineBindings });
   }
 
   /** Gives ports to a sandbox none of whose networks publishes any. They are published with the next network. Throws INVALID_PORT. */
@@ -246,9 +253,10 @@ export function finishSandboxLater(
   });
 }
 
-async function eraseSandbox({ store, tables }: CnmContext, id: Id): Promise<void> {
+async function eraseSandbox({ store, tables, policyState }: CnmContext, id: Id): Promise<void> {
   await store.transact((transaction) => tables.sandboxes.delete(transaction, id));
   tables.sandboxes.remove(id);
+  policyState.lookups.delete(id);
 }
 
 function reportRemovalFailure(context: CnmContext, id: Id, error: unknown): void {

@@ -83,6 +83,7 @@ export async function twinParts(parts: ControllerParts, context: CnmContext): Pr
       onClose: [() => hostPorts.close(), () => store.close()],
       onPurge: [],
       threads: {},
+      hearLookups: undefined,
       subscribe: () => {},
     },
     begin: () => {

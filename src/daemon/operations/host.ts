@@ -53,6 +53,7 @@ import {
   type Jobs,
   messageOf,
   parseTime,
+  taskLabel,
   timeText,
   WeftError,
 } from "../../core/index.ts";
@@ -60,7 +61,6 @@ import { diagnose } from "../../explain/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { type PortBinding, parseExposed } from "../../ports/index.ts";
 import { type Launcher, readLog } from "../../runtime/index.ts";
-import { taskLabel } from "../../services/index.ts";
 import type { DaemonConfig } from "../config.ts";
 
 /** The parts of a daemon that {@link Host} uses. */

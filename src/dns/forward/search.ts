@@ -1,5 +1,6 @@
-import { encodeName, readName, skipName } from "../name.ts";
-import { headerBytes, rcode, readUint16 } from "../protocol.ts";
+import { answerRecords } from "../answer-records.ts";
+import { encodeName, readName } from "../name.ts";
+import { rcode } from "../protocol.ts";
 import { copyQuery } from "../query.ts";
 import { asksForBareName } from "../resolver.ts";
 import type { Forward, ForwardRequest, Reply } from "../responder.ts";
@@ -59,13 +60,5 @@ async function searched(
 
 /** Returns the data of the answers of a type in a valid response. */
 function recordsOf(message: Uint8Array, type: number): readonly Uint8Array[] {
-  const records: Uint8Array[] = [];
-  let at = (skipName(message, headerBytes) ?? message.length) + fixedBytes;
-  for (let left = readUint16(message, 6); left > 0; left--) {
-    const fixed = skipName(message, at) ?? message.length;
-    const data = fixed + 10; // after the type, the class, the TTL and the length
-    at = data + readUint16(message, fixed + 8);
-    if (readUint16(message, fixed) === type) records.push(message.subarray(data, at));
-  }
-  return records;
+  return answerRecords(message).flatMap((record) => (record.type === type ? [record.data] : []));
 }

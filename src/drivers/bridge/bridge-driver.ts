@@ -18,6 +18,7 @@ import type { Wanted } from "../../reconciler/index.ts";
 import type { JoinAnswer } from "../answers.ts";
 import type {
   AddressingNeeds,
+  DriverBridging,
   DriverCapabilities,
   DriverEndpoint,
   DriverJoin,
@@ -91,6 +92,10 @@ export class BridgeDriver extends NativeDriver {
   };
   readonly underlay = bridgeUnderlay;
   readonly ports = bridgePorts;
+  readonly bridging: DriverBridging = {
+    bridgeOf: (network) => ({ name: bridgeAnswerOf(network).bridge }),
+    portOf: hostLinkName,
+  };
   readonly #facts: BridgeFacts;
 
   constructor(facts: BridgeFacts) {

@@ -1,6 +1,7 @@
 import { familyOf, type IpAddress, nodeMacPrefix } from "../../core/index.ts";
 import {
   closedTableName,
+  elementOf,
   hostNetns,
   type KernelObject,
   type NftTableObject,
@@ -8,7 +9,6 @@ import {
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp, isNat } from "./filter.ts";
-import { elementOf } from "./table.ts";
 
 const {
   accept,

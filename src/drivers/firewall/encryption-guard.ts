@@ -1,8 +1,15 @@
-import { encryptedMark, encryptionTableName, hostNetns, type KernelObject } from "../../kernel/index.ts";
+import {
+  bridgedMark,
+  elementOf,
+  encryptedMark,
+  encryptionTableName,
+  hostNetns,
+  type KernelObject,
+  tunnelMark,
+} from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp } from "./filter.ts";
-import { addMark, hasProbeVni, isFromProgram, isMarked } from "./overlay-guard.ts";
-import { elementOf } from "./table.ts";
+import { hasProbeVni, isFromProgram, isMarked } from "./overlay-guard.ts";
 
 const {
   accept,
@@ -90,7 +97,12 @@ const markTable: KernelObject = {
     chains: {
       forward: {
         hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [[match(meta("oifname"), "in", set("encrypted")), addMark]]),
+        rules: rules("bridge", [
+          [
+            match(meta("oifname"), "in", set("encrypted")),
+            setMeta("mark", withBits(meta("mark"), tunnelMark | bridgedMark)),
+          ],
+        ]),
       },
     },
   },

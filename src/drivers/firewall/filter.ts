@@ -30,7 +30,7 @@ const userChain = "user";
  * Docker gives a container with published ports a second interface on this bridge, if its network is weft's. Its other ports
  * must stay closed to weft's other networks there too.
  */
-const dockerGatewayBridge = "docker_gwbridge";
+export const dockerGatewayBridge = "docker_gwbridge";
 
 const iifname = meta("iifname");
 const oifname = meta("oifname");

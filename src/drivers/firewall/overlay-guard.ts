@@ -1,5 +1,7 @@
 import { type Family, familyOf, type IpAddress, type MacAddress } from "../../core/index.ts";
 import {
+  bridgedMark,
+  elementOf,
   hostNetns,
   type KernelObject,
   linkGroup,
@@ -10,7 +12,6 @@ import {
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp, bypassesBridge, isSpoofed, isUntracked, notrack } from "./filter.ts";
-import { elementOf } from "./table.ts";
 
 const {
   accept,
@@ -66,7 +67,7 @@ const element = elementOf(overlayTableName, sets);
 /** Matches packets that came through a tunnel, or that a bridge has marked on their way into one. */
 export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
 /** Makes a packet match {@link isMarked}. */
-export const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
+const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
 /**
  * Matches packets that a program of this host has written. A tunnel's packet keeps the socket of the program whose data it
  * carries, but then it has the mark. The sockets of sandboxes are in other namespaces, and have no owner here.
@@ -256,7 +257,11 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     ]),
     forward: filterChain("forward", priorities.filter - 2, [
       // Sandboxes on other hosts cannot use this host as a router.
-      [isMarked, match(ct("state"), "has", "new"), drop],
+      [
+        match(masked(meta("mark"), tunnelMark | bridgedMark), "==", tunnelMark),
+        match(ct("state"), "has", "new"),
+        drop,
+      ],
       // A bridge hands a frame to the host also if it has the MAC address of a port. The host would route it without NAT.
       [
         isUntracked,

@@ -1,4 +1,4 @@
-import { hostNetns, type NftElementObject, type NftTableObject, tableName } from "../../kernel/index.ts";
+import { elementOf, hostNetns, type NftTableObject, tableName } from "../../kernel/index.ts";
 import type { nftables } from "../../kernel/netlink/index.ts";
 import { filterChains, sandboxMarkChains } from "./filter.ts";
 import { natChains } from "./nat.ts";
@@ -108,27 +108,6 @@ export const sandboxTable: NftTableObject = {
   netns: hostNetns,
   definition: { family: "bridge", table: tableName, sets: {}, chains: sandboxMarkChains },
 };
-
-/** Returns a function that makes elements of the sets of one of the host's tables. */
-export function elementOf<Name extends string>(
-  table: string,
-  sets: Readonly<Record<Name, nftables.SetType>>,
-  family: "inet" | "bridge" = "inet",
-): (
-  name: Name,
-  key: readonly string[] | nftables.SetElement["key"],
-  more?: Omit<nftables.SetElement, "key">,
-) => NftElementObject {
-  return (set, key, more = {}) => ({
-    kind: "nft-element",
-    netns: hostNetns,
-    family,
-    table,
-    set,
-    type: sets[set],
-    element: { key, ...more },
-  });
-}
 
 /** Returns an element of one of the sets of {@link hostTable}. */
 export const element = elementOf(tableName, tableSets);

@@ -22,6 +22,7 @@ import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
 import { hostLinkName } from "../bridge/plan.ts";
 import type {
   AddressingNeeds,
+  DriverBridging,
   DriverCapabilities,
   DriverCluster,
   DriverEndpoint,
@@ -64,6 +65,13 @@ export class OverlayDriver extends NativeDriver {
   readonly ports: DriverPorts = {
     publishing: (network) => this.#bridge.ports.publishing(bridged(network)),
     plan: (network, publication) => this.#bridge.ports.plan(bridged(network), publication),
+  };
+  readonly bridging: DriverBridging = {
+    bridgeOf: (network) => {
+      const { bridge, node } = overlayAnswerOf(network);
+      return { name: bridge, nodeMac: nodeMac(node.number) };
+    },
+    portOf: hostLinkName,
   };
   readonly cluster: DriverCluster = {
     planRemoteEndpoint: planRemote,

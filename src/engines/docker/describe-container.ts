@@ -1,17 +1,24 @@
 import { z } from "zod";
 import { isName } from "../../cnm/index.ts";
 import { machinesIn } from "../../containers/index.ts";
+import { parseAddress } from "../../core/index.ts";
+import { type PortBinding, parseExposed } from "../../ports/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { EngineApi } from "../engine-api.ts";
+import { imageLabelsOf, LabelledConfig } from "../image-labels.ts";
 import { containerOf } from "./docker-endpoints.ts";
 
 const Names = z.array(z.string()).nullish();
 const Inspected = z.object({
   Name: z.string(),
-  Config: z.object({ Labels: z.record(z.string(), z.string()).nullish() }),
+  Image: z.string().default(""),
+  Config: LabelledConfig,
   HostConfig: z.object({ Dns: Names, ExtraHosts: Names }).optional(),
   NetworkSettings: z.object({
     SandboxKey: z.string(),
+    Ports: z
+      .record(z.string(), z.array(z.object({ HostIp: z.string(), HostPort: z.string() })).nullish())
+      .nullish(),
     // Since Docker 25, only `DNSNames` has the host name and the short id.
     Networks: z.record(z.string(), z.object({ Aliases: Names, DNSNames: Names })).nullish(),
   }),
@@ -24,7 +31,9 @@ const Inspected = z.object({
 export async function describeContainer(api: EngineApi, attachments: Attachments, id: string): Promise<void> {
   const inspected = await api.find(`/containers/${id}/json`, Inspected);
   if (inspected === undefined) return;
-  const { SandboxKey, Networks } = inspected.NetworkSettings;
+  const { SandboxKey, Networks, Ports } = inspected.NetworkSettings;
+  if (!attachments.has(containerOf(SandboxKey))) return;
+  const labels = inspected.Config.Labels ?? {};
   const name = inspected.Name.slice(1); // it begins with a slash
   // Docker takes any text as an alias. Its own resolver still answers for the odd ones.
   const aliases = Object.entries(Networks ?? {}).map(([network, { Aliases, DNSNames }]) => [
@@ -33,8 +42,23 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
   ]);
   await attachments.describe(containerOf(SandboxKey), {
     ...(isName(name) && { name }),
-    labels: inspected.Config.Labels ?? {},
+    labels,
+    imageLabels: await imageLabelsOf(api, inspected.Image, labels),
+    engineBindings: bindingsOf(Ports),
     machines: machinesIn(inspected.HostConfig ?? {}),
     aliases: Object.fromEntries(aliases),
   });
+}
+
+function bindingsOf(ports: z.infer<typeof Inspected>["NetworkSettings"]["Ports"]): readonly PortBinding[] {
+  return Object.entries(ports ?? {}).flatMap(([exposed, published]) =>
+    parseExposed(exposed).flatMap(({ protocol, port }) =>
+      (published ?? []).map(({ HostIp, HostPort }) => ({
+        protocol,
+        port,
+        hostAddress: parseAddress(HostIp || "0.0.0.0"),
+        hostPort: Number(HostPort),
+      })),
+    ),
+  );
 }

@@ -165,8 +165,8 @@ export class DockerEngine {
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
     const isWefts = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
-    if (Type === "network" && Action === "connect" && isWefts)
-      await this.#describe(Attributes.container ?? "");
+    // Also another network may give the container a port on Docker's gateway bridge, or take it away.
+    if (Type === "network" && Action === "connect") await this.#describe(Attributes.container ?? "");
     // The end of any network may free a name that weft waits for.
     if (Type === "network" && (Action === "destroy" || (Action === "create" && isWefts))) await this.sync();
   }

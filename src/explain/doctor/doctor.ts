@@ -74,6 +74,12 @@ async function daemonFindings(
     ...wayInFindings(facts, subnets),
     ...arpFindings(facts, subnets),
     ...hiddenNameFindings(controller),
+    ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
+      Check: `policies of ${network}`,
+      Level: level,
+      Found: text,
+      Advice: advice,
+    })),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),

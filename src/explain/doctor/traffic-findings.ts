@@ -2,7 +2,8 @@ import type { Finding } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, Sandbox } from "../../cnm/index.ts";
 import { type ContainerRegistry, deafness, listenersIn } from "../../containers/index.ts";
-import { type ServiceStatus, Services, taskLabel } from "../../services/index.ts";
+import { taskLabel } from "../../core/index.ts";
+import { type ServiceStatus, Services } from "../../services/index.ts";
 import { lossFindings } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 

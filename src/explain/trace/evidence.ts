@@ -51,6 +51,11 @@ const Sighting = z.object({
 });
 export type Sighting = z.infer<typeof Sighting>;
 
+/** Whether a sighting is at the place where the rules of policies see a probe. */
+export function isJudged({ way, layer, level, hook }: Sighting): boolean {
+  return way === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input");
+}
+
 const Link = z.object({
   name: Message,
   isUp: z.boolean(),
@@ -144,11 +149,26 @@ const Owner = z.object({
 });
 export type Owner = z.infer<typeof Owner>;
 
+/** Why policies deny a connection, with the rules that would allow it. */
+export const Denial = z.object({
+  client: Message,
+  server: Message,
+  reason: Message,
+  advice: listOf(Message, 2),
+});
+export type Denial = z.infer<typeof Denial>;
+
+/** What a host's policies say about a probe. `passed` names the rules that allow it. */
+const ProbeRuling = z.object({ probe: Count, passed: listOf(Message, 2), denial: Denial.optional() });
+export type ProbeRuling = z.infer<typeof ProbeRuling>;
+
 /** All that one node has seen. */
 export const NodeReport = z.object({
   /** The host comes first. */
   places: listOf(Place, 1 + most.containers),
   owners: listOf(Owner, 2 * most.items),
+  /** Absent if no policy has a say. */
+  rulings: listOf(ProbeRuling, most.probes).optional(),
   /** The service whose port of the routing mesh the probes are for. */
   meshService: Message.optional(),
   /** Where weft's proxy on this host leads the probes' port. */

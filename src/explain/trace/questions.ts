@@ -4,7 +4,7 @@ import { z } from "zod";
 import { ProbeProtocol } from "../../api/index.ts";
 import { listOf, Message, question } from "../../cluster/index.ts";
 import { AddressText, IdText } from "../../store/index.ts";
-import { most, NodeReport, Outcome } from "./evidence.ts";
+import { Denial, most, NodeReport, Outcome } from "./evidence.ts";
 
 /** Asks whether a node has a container with this name or alias. */
 export const locateQuestion = question({
@@ -40,6 +40,8 @@ export type Sender = z.infer<typeof Sender>;
 
 const Aim = z.object({
   lookup: Lookup,
+  /** Set if the name has no address, and a policy keeps the source from looking it up outside. */
+  denial: Denial.optional(),
   /** The source's networks. */
   networks: listOf(Message, most.items),
   /** Set if the target is a VIP or a port of the routing mesh. */

@@ -1,9 +1,16 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { IpAddress } from "../../core/index.ts";
-import type { AnnounceEffect, DeleteFlowsEffect, Effect, EffectOutcome } from "../kernel.ts";
+import type {
+  AnnounceEffect,
+  DeleteFlowsEffect,
+  Effect,
+  EffectOutcome,
+  RenewElementsEffect,
+} from "../kernel.ts";
 import { announcementFrame } from "../neighbours/frames.ts";
 import { AF_PACKET, linkLayerAddress } from "../neighbours/packet-socket.ts";
 import {
+  addFlows,
   countFlows,
   deleteFlows,
   type Flow,
@@ -11,6 +18,8 @@ import {
   type FlowHints,
   listFlowsSlowly,
 } from "../netlink/conntrack/index.ts";
+import { addElements, commit, deleteElements } from "../netlink/nftables/index.ts";
+import { hostNetns, type NftElementObject } from "../objects.ts";
 import * as sys from "../syscalls.ts";
 import type { Session } from "./session.ts";
 
@@ -33,8 +42,8 @@ export async function runEffects(
     }
   };
   for (const effect of effects) {
-    if (effect.effect === "announce") {
-      await attempt([effect], () => announce(session, effect));
+    if (effect.effect !== "delete-flows") {
+      await attempt([effect], () => runAlone(session, effect));
       continue;
     }
     const place = `${effect.family} ${effect.netns}`;
@@ -44,6 +53,28 @@ export async function runEffects(
   }
   for (const group of groups.values()) await attempt(group, () => deleteMatchingFlows(session, group));
   return effects.map((effect) => failures.get(effect));
+}
+
+function runAlone(session: Session, effect: Exclude<Effect, DeleteFlowsEffect>): void {
+  switch (effect.effect) {
+    case "announce":
+      announce(session, effect);
+      break;
+    case "replace-flows":
+      deleteFlows(session.netfilter(hostNetns), effect.deleted);
+      addFlows(session.netfilter(hostNetns), effect.added);
+      break;
+    case "renew-elements":
+      renewElements(session, effect);
+  }
+}
+
+/** Linux 6.1 keeps the timeout of an element that is added again, and refuses to delete a missing one. So each is added, deleted and added. */
+function renewElements(session: Session, { deleted, renewed }: RenewElementsEffect): void {
+  const add = (one: NftElementObject) => addElements(one, one.type, [one.element]);
+  const remove = (one: NftElementObject) => [...add(one), ...deleteElements(one, one.type, [one.element])];
+  const changes = [...deleted.flatMap(remove), ...renewed.flatMap((one) => [...remove(one), ...add(one)])];
+  if (changes.length > 0) commit(session.netfilter(hostNetns), changes);
 }
 
 /** Announces each address from its link. Throws KernelError. */

@@ -36,6 +36,7 @@ function channelOf({ op, object }: Operation): Channel {
     case "port":
     case "address":
     case "up":
+    case "bridge-netfilter":
     case "route":
     case "fdb":
     case "neighbour":
@@ -105,18 +106,16 @@ export class LinuxKernel implements Kernel {
 
   async run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
     const flows = effects.filter((effect) => effect.effect === "delete-flows");
-    const announcements = effects.filter((effect) => effect.effect === "announce");
+    const atOnce = effects.filter((effect) => effect.effect !== "delete-flows");
     const onHost = flows.filter(({ netns }) => netns === hostNetns);
     const inSandboxes = flows.filter(({ netns }) => netns !== hostNetns);
     const groups = await Promise.all([
-      announcements.length === 0 ? [] : this.#runEffects(announcements),
+      atOnce.length === 0 ? [] : this.#runEffects(atOnce),
       this.#hostFlows.add(onHost),
       this.#sandboxFlows.add(inSandboxes),
     ]);
     const results = groups.flat();
-    const outcomes = new Map(
-      [...announcements, ...onHost, ...inSandboxes].map((effect, i) => [effect, results[i]]),
-    );
+    const outcomes = new Map([...atOnce, ...onHost, ...inSandboxes].map((effect, i) => [effect, results[i]]));
     return effects.map((effect) => outcomes.get(effect));
   }
 

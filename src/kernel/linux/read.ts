@@ -64,7 +64,13 @@ function objectsIn(session: Session, reading: NetnsReading, readings: readonly N
     ...linksOf(reading, readings),
     ...addressesOf(session, reading),
     ...routesOf(session, reading),
-    ...(isHost ? [...remoteEntriesOf(session, reading), ...ipsecObjectsOf(session)] : []),
+    ...(isHost
+      ? [
+          ...remoteEntriesOf(session, reading),
+          ...filteredBridgesOf(session, reading),
+          ...ipsecObjectsOf(session),
+        ]
+      : []),
     ...tablesOf(session, reading.netns),
   ];
 }
@@ -177,6 +183,28 @@ function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Foun
     found.push({ object: { kind: "neighbour", netns, link, address, mac }, marked: true });
   }
   return found;
+}
+
+/** Returns the bridges that pass their frames to the rules for IP, with the fixed entries of their sandboxes' ports. */
+function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Found[] {
+  const bridges = links.filter(
+    ({ kind }) => kind?.kind === "bridge" && kind.nfCallIptables && kind.nfCallIp6tables,
+  );
+  return bridges.flatMap((bridge) => {
+    const ports = links.filter((one) => one.master === bridge.index && isOwnLink(one) && !isTunnel(one));
+    const names = new Map(ports.map(({ index, name }) => [index, name]));
+    const entries = listFdb(session.route(netns), { master: bridge.index }).flatMap(
+      ({ link: index, mac, vlan, flags = 0 }): Found[] => {
+        const link = names.get(index);
+        const isWefts = link !== undefined && vlan === undefined && (flags & NTF_STICKY) !== 0;
+        return isWefts ? [{ object: { kind: "fdb", netns, link, mac }, marked: true }] : [];
+      },
+    );
+    return [
+      { object: { kind: "bridge-netfilter", netns, link: bridge.name }, marked: isOwnLink(bridge) },
+      ...entries,
+    ];
+  });
 }
 
 /** A kernel without IPsec has no states and no policies. */

@@ -30,6 +30,7 @@ import {
 } from "../netlink/rtnetlink/index.ts";
 import {
   type AddressObject,
+  type BridgeNetfilterObject,
   type FdbObject,
   hostNetns,
   type IpvlanSpec,
@@ -53,6 +54,7 @@ export type RouteFamilyObject =
   | PortObject
   | AddressObject
   | UpObject
+  | BridgeNetfilterObject
   | RouteObject
   | FdbObject
   | NeighbourObject;
@@ -102,6 +104,14 @@ export function routeRequests(session: Session, operation: RouteFamilyOperation)
       return op === "change"
         ? []
         : [changeLink(session.index(object.netns, object.link), { up: op === "create" })];
+    case "bridge-netfilter": {
+      const kind = {
+        kind: "bridge",
+        nfCallIptables: op !== "delete",
+        nfCallIp6tables: op !== "delete",
+      } as const;
+      return [changeLink(session.index(object.netns, object.link), { kind })];
+    }
     case "route":
       return [op === "delete" ? deleteRoute(route(session, object)) : replaceRoute(route(session, object))];
     case "fdb":

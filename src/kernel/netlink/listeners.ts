@@ -1,4 +1,4 @@
-// Lists the sockets that wait for clients, by sock_diag(7).
+// Lists the sockets that wait for clients and those with a connection, by sock_diag(7).
 
 import { addressFromBytes, type IpAddress, protocolNumbers } from "../../core/index.ts";
 import { inNetnsAt } from "../netns.ts";
@@ -12,6 +12,7 @@ const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
 /** The state of a waiting socket: TCP_LISTEN, and TCP_CLOSE for a UDP socket without a peer (include/net/tcp_states.h). */
 const waitingState = { tcp: 10, udp: 7 } as const;
+const TCP_ESTABLISHED = 1;
 
 /** struct inet_diag_req_v2 and struct inet_diag_msg of include/uapi/linux/inet_diag.h. */
 const query = struct({
@@ -26,9 +27,10 @@ const answer = struct({
   family: u8,
   state: padding(3),
   port: u16be,
-  peerPort: padding(2),
+  peerPort: u16be,
   address: { ...bytes, size: 16 },
-  rest: padding(32),
+  peer: { ...bytes, size: 16 },
+  rest: padding(16),
   waiting: u32,
   backlog: u32,
   owner: padding(8),
@@ -46,8 +48,8 @@ export interface Listener {
   readonly isFull: boolean;
 }
 
-/** A container can open any number of sockets. These are the most listeners read for each family, and the most ports asked for singly. */
-const most = { listeners: 200, ports: 8 } as const;
+/** A container can open any number of sockets. These are the most sockets read for each family, and the most ports asked for singly. */
+const most = { listeners: 200, connections: 20_000, ports: 8 } as const;
 
 /**
  * Returns the listeners in the namespace at `netnsPath`. If there are very many, it returns those on `ports` and some others, or
@@ -66,36 +68,80 @@ export function listListeners(
 
 /** The port 0 means all. */
 function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly Listener[] {
-  const request = (family: number): NetlinkRequest => ({
-    type: SOCK_DIAG_BY_FAMILY,
-    flags: 0,
-    call: "SOCK_DIAG_BY_FAMILY",
-    object: `${protocol} listeners`,
-    body: (writer) =>
-      query.write(writer, {
-        family,
-        protocol: protocolNumbers[protocol],
-        states: 1 << waitingState[protocol],
-        port: wanted,
-      }),
-  });
-  const decode = ({ payload }: NetlinkMessage): Listener => {
+  const selection = { protocol, states: 1 << waitingState[protocol], port: wanted };
+  return listSockets(netnsPath, selection, most.listeners, ({ payload }): Listener => {
     const { family, port, address, waiting, backlog } = answer.read(payload);
     const { isIpv6Only = false } = answerAttributes.read(payload.subarray(answer.size));
-    // Java binds an IPv4 address to a socket for IPv6, as ::ffff:127.0.0.1.
-    const isMapped = Buffer.from(address).toString("hex").startsWith("00000000000000000000ffff");
-    const own = family === sys.AF_INET ? address.subarray(0, 4) : address.subarray(isMapped ? 12 : 0);
     return {
-      address: addressFromBytes(own),
+      address: addressOf(family, address),
       port,
       isIpv6Only,
       isFull: protocol === "tcp" && waiting > backlog,
     };
-  };
+  });
+}
+
+/** A TCP socket with an open connection. */
+export interface ConnectedSocket {
+  readonly address: IpAddress;
+  readonly port: number;
+  readonly peer: IpAddress;
+  readonly peerPort: number;
+  /** The kernel does not remember which end has connected. So this is set if a socket listens on its port, or if only the peer's port is a client's. */
+  readonly isServer: boolean;
+}
+
+/** Linux gives clients the ports from this one on (ip_local_port_range in ip(7)). */
+const firstClientPort = 32_768;
+
+/** Returns the open TCP connections in the namespace at `netnsPath`, or the first of very many. Throws KernelError. */
+export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
+  const selection = {
+    protocol: "tcp",
+    states: (1 << TCP_ESTABLISHED) | (1 << waitingState.tcp),
+    port: 0,
+  } as const;
+  const sockets = listSockets(netnsPath, selection, most.connections, ({ payload }) => {
+    const { family, address, port, peer, peerPort } = answer.read(payload);
+    return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort };
+  });
+  const served = new Set(sockets.filter(({ peerPort }) => peerPort === 0).map(({ port }) => port));
+  return sockets
+    .filter(({ peerPort }) => peerPort !== 0)
+    .map((one) => ({
+      ...one,
+      isServer: served.has(one.port) || (one.port < firstClientPort && one.peerPort >= firstClientPort),
+    }));
+}
+
+function addressOf(family: number, bytes: Uint8Array): IpAddress {
+  // Java binds an IPv4 address to a socket for IPv6, as ::ffff:127.0.0.1.
+  const isMapped = Buffer.from(bytes).toString("hex").startsWith("00000000000000000000ffff");
+  return addressFromBytes(family === sys.AF_INET ? bytes.subarray(0, 4) : bytes.subarray(isMapped ? 12 : 0));
+}
+
+/** Returns at most `limit` sockets of each family. `states` has a bit for each state. */
+function listSockets<T>(
+  netnsPath: string,
+  {
+    protocol,
+    states,
+    port,
+  }: { readonly protocol: "tcp" | "udp"; readonly states: number; readonly port: number },
+  limit: number,
+  decode: (message: NetlinkMessage) => T,
+): readonly T[] {
+  const request = (family: number): NetlinkRequest => ({
+    type: SOCK_DIAG_BY_FAMILY,
+    flags: 0,
+    call: "SOCK_DIAG_BY_FAMILY",
+    object: `${protocol} sockets`,
+    body: (writer) => query.write(writer, { family, protocol: protocolNumbers[protocol], states, port }),
+  });
   return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
     const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
     try {
-      return socket.beginDump(request(family), decode, most.listeners);
+      return socket.beginDump(request(family), decode, limit);
     } finally {
       socket.close();
     }

@@ -2,12 +2,11 @@ import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
 import type { HealthCheck, Login, Mount } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { deepEqual, isId, shortId, WeftError } from "../../core/index.ts";
+import { deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
 import type { FilledTask } from "../placeholders.ts";
-import { taskLabel } from "../records.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 

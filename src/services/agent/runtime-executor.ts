@@ -2,11 +2,11 @@ import { type HostOperations, type Login, logLinesOf, SandboxCreate } from "../.
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
-import { compact, WeftError } from "../../core/index.ts";
+import { compact, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
 import type { FilledTask } from "../placeholders.ts";
-import { taskLabel, virtualIdOf, virtualTable } from "../records.ts";
+import { virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */

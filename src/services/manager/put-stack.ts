@@ -10,6 +10,7 @@ import { type ServiceRecord, serviceTable } from "../records.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
+import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
 
 /** The parts that a stack should have. */
 export interface StackRequest {
@@ -18,14 +19,16 @@ export interface StackRequest {
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];
   readonly services: readonly ServiceSpec[];
+  /** Without them, the stack's policies stay as they are. */
+  readonly policies?: StackPolicies;
   /** The logins with which the nodes may pull the services' images. */
   readonly logins?: readonly Login[];
-  /** Whether the stack's other services are removed. */
+  /** Whether the stack's other services and policies are removed. */
   readonly prune: boolean;
 }
 
 /**
- * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, and the errors of
+ * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, POLICY_REFUSED, and the errors of
  * createOverlay(), putSecret() and {@link putService}; the transaction then writes nothing.
  */
 export function putStack(
@@ -52,6 +55,8 @@ export function putStack(
       changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
     );
 
+  const policies = stack.policies === undefined ? [] : putStackPolicies(transaction, stack, stack.policies);
+
   // A service names the latest version of each secret, so a new version changes the service.
   const secrets = (["secret", "config"] as const).flatMap((kind) =>
     (stack[`${kind}s`] ?? []).map((secret) =>
@@ -76,6 +81,7 @@ export function putStack(
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
     ...secrets,
+    ...policies,
     ...services.map((change) => withWarnings(transaction, change)),
   ];
 }

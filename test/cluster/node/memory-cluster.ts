@@ -2,6 +2,7 @@ import type { Role } from "../../../src/cluster/identity/index.ts";
 import type { ClusterFeature } from "../../../src/cluster/index.ts";
 import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
+import { policyFeature } from "../../../src/networks/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
@@ -39,7 +40,7 @@ export class MemoryCluster {
   readonly #blocked = new Set<MemoryHost>();
   readonly #brokenConnections = new Set<() => void>();
 
-  constructor(seed: string | number, features: readonly ClusterFeature[] = [serviceFeature]) {
+  constructor(seed: string | number, features: readonly ClusterFeature[] = [serviceFeature, policyFeature]) {
     this.features = features;
     this.random = typeof seed === "string" ? seededRandom(seed) : quickRandom(seed);
     this.network = new MemoryNetwork(this.time, this.random, { delay: [1, 5] });

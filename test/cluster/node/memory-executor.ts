@@ -63,13 +63,17 @@ export class MemoryExecutor implements Executor {
 
   async start(task: FilledTask): Promise<void> {
     const { containers, controller, life } = this.#init;
-    const { Networks, Ports } = sandboxRequest(task);
+    const { Networks, Ports, Labels } = sandboxRequest(task);
     const endpoints = Networks.map((endpoint) => ({
       network: controller.network(endpoint.Network),
       ...endpointOptions(endpoint),
     }));
     containers.sandboxes.add(task.name);
-    await controller.createSandbox(task.name, { endpoints, ports: Ports });
+    await controller.createSandbox(task.name, {
+      endpoints,
+      ports: Ports,
+      labels: { given: Labels, ofImage: {} },
+    });
     await life.clock.sleep(commandMs);
     containers.start(task);
   }

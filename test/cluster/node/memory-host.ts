@@ -14,6 +14,7 @@ import {
   WeftError,
 } from "../../../src/core/index.ts";
 import type { SocketAddress, Transport } from "../../../src/gossip/index.ts";
+import { HostPolicies, PolicyFollower } from "../../../src/networks/index.ts";
 import { TaskAgent } from "../../../src/services/agent/task-agent.ts";
 import { FolderStore, type Store } from "../../../src/store/index.ts";
 import { HeldLedger } from "../../cnm/held-ledger.ts";
@@ -35,6 +36,7 @@ interface Daemon {
   readonly node: ClusterNode;
   readonly controller: Controller;
   readonly jobs: Jobs;
+  readonly policies: HostPolicies;
   readonly agent?: TaskAgent;
 }
 
@@ -71,6 +73,7 @@ export class MemoryHost {
     facts.ownAddresses = [{ address: this.address }];
     facts.subnets = [{ subnet: parsePrefix("192.0.2.0/24"), link: "eth0", joined: true }];
     facts.addresses.set("eth0", [parseInterfaceAddress(`${this.address}/24`)]);
+    facts.sysctls.set("net/bridge/bridge-nf-call-iptables", "0");
     this.facts = facts;
     this.#base = twinBase(this.kernel, facts);
   }
@@ -81,6 +84,10 @@ export class MemoryHost {
 
   get controller(): Controller {
     return this.#running.controller;
+  }
+
+  get policies(): HostPolicies {
+    return this.#running.policies;
   }
 
   /** Returns the daemon's jobs that fail, each as `NAME: REASON`. */
@@ -139,8 +146,10 @@ export class MemoryHost {
       network: this.#network(life),
     });
     const controller = await this.#openController(parts, node, life);
+    const follower = new PolicyFollower(node.records, controller.policies, jobs);
+    const policies = new HostPolicies({ controller, node, clock: life.clock, follower, emit: () => {} });
     node.start(controller);
-    this.#daemon = { life, node, controller, jobs };
+    this.#daemon = { life, node, controller, jobs, policies };
     this.#daemon = { ...this.#daemon, agent: await this.#runTasks(this.#daemon) };
   }
 

@@ -57,7 +57,7 @@ for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
         assert.ok(object.kind !== "held");
         const marks = [
           ...("handedOver" in object ? ["handed over"] : []),
-          ...effects.map(({ effect, netns }) => `${effect} in ${netns}`),
+          ...effects.map((one) => `${one.effect} in ${"netns" in one ? one.netns : "the host"}`),
         ];
         return [identityOf(object), ...marks].join(" ");
       });

@@ -1,11 +1,10 @@
 import assert from "node:assert/strict";
 import { Attach, SandboxCreate } from "../../../src/api/index.ts";
-import { newId, systemRandom } from "../../../src/core/index.ts";
+import { newId, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
-import { taskLabel } from "../../../src/services/records.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 

@@ -6,10 +6,9 @@ import { Readable } from "node:stream";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
 import type { Controller } from "../../../src/cnm/index.ts";
-import { shortId } from "../../../src/core/index.ts";
+import { shortId, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/index.ts";
-import { taskLabel } from "../../../src/services/records.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
 import { taskRecord } from "./agent-scene.ts";
 

@@ -8,6 +8,7 @@ import { explainRoutes } from "./explain-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
+import { policyRoutes } from "./policy-routes.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
 import { secretRoutes } from "./secret-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
@@ -29,6 +30,7 @@ export const routes: readonly AnyRoute[] = [
   ...hostRoutes,
   ...explainRoutes,
   ...networkRoutes,
+  ...policyRoutes,
   ...sandboxRoutes,
   ...imageRoutes,
   ...volumeRoutes,

@@ -4,6 +4,7 @@ import { most } from "../evidence.ts";
 import type { Aim, Sender } from "../questions.ts";
 import { lookUp } from "./look-up.ts";
 import { freeTags } from "./probe.ts";
+import { nameDenial } from "./rulings.ts";
 import { netnsOf, servicesAt, type TraceParts } from "./trace-parts.ts";
 
 /**
@@ -36,8 +37,12 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
     addresses.flatMap((address) => node.records.addresses.holderOf(id, address) ?? []),
   );
 
+  const denial =
+    sandbox && addresses.length === 0 && lookup.upstream ? nameDenial(parts, sandbox, to, sender) : undefined;
+
   return {
     lookup,
+    ...(denial && { denial }),
     networks: networks.slice(0, most.items),
     ...(service && { service: { name: service.name, isVip: !isToHost, tasks: count } }),
     ...freeTags(netnsOf(parts, sender), sender, targets, parts.random),

@@ -13,6 +13,7 @@ import { tunnelPorts } from "../../../drivers/index.ts";
 import { isUnspecified } from "../../../ports/index.ts";
 import { most, type NodeReport, type Owner, type Place, type Sighting } from "../evidence.ts";
 import type { ReportRequest, Round } from "../questions.ts";
+import { rulingsOf } from "./rulings.ts";
 import { servicesAt, type TraceParts } from "./trace-parts.ts";
 import { hostEndOf, type PlaceToWatch, WatchedPlace } from "./watched-place.ts";
 
@@ -85,9 +86,11 @@ export class NodeWatch {
           : orReason(() => one.watched.describe(one.sightings, one.links, hostLinks, concerns));
       return typeof described === "string" ? unseenPlace(place, described) : described;
     });
+    const rulings = rulingsOf(this.#parts, this.#round, hostSightings);
     return compact({
       places: [this.#host.describe(hostSightings, hostLinks, hostLinks, concerns), ...places],
       owners,
+      rulings: rulings.length === 0 ? undefined : rulings,
       meshService: servicesAt(this.#parts, this.#round, [])[0]?.name,
       proxyTarget: proxyTargetOf(this.#parts, this.#round),
       drift: request.hasFailed ? await driftOf(this.#parts) : [],

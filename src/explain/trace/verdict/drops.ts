@@ -2,9 +2,11 @@ import {
   closedTableName,
   encryptionTableName,
   overlayTableName,
+  policyTableName,
   serviceTableName,
   tableName,
 } from "../../../kernel/index.ts";
+import { allowedAddressesLabel } from "../../../policy/index.ts";
 import type { RuleMatch, Sighting } from "../evidence.ts";
 import { isOwnRule, ruleLine } from "./hops.ts";
 import {
@@ -29,9 +31,36 @@ export function dropAfter({ rules }: Sighting): RuleMatch | undefined {
 /** Explains why a rule has dropped the packet of `step`. `there` is the probe's path. */
 export function whyDropped(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure {
   if (!isOwnRule(rule)) return byFirewall(scene, step.place, step, rule);
+  if (rule.table.endsWith(` ${policyTableName}`)) return byPolicy(scene, there, step, rule);
   const detail = `by weft: ${ruleLine(rule)}`;
   const failure = byOwnRule(scene, there, step, rule);
   return failure === undefined ? byFirewall(scene, step.place, step, rule) : { ...failure, detail };
+}
+
+function byPolicy(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure {
+  const { place } = step;
+  const { denial } = place.node.rulings?.find(({ probe }) => probe === scene.probe) ?? {};
+  const detail = `by weft: ${ruleLine(rule)}`;
+  if (denial !== undefined && rule.chain.startsWith("refuse"))
+    return {
+      cause: "policy",
+      verdict: `${denial.client} may not reach ${denial.server}: ${denial.reason}.`,
+      advice: denial.advice.join("\n"),
+      detail: `by a policy: ${denial.reason}`,
+    };
+  const forged = foreignSource(scene, there);
+  if (forged !== undefined)
+    return {
+      ...forged,
+      detail,
+      advice: `${forged.advice} If the container needs that address, give it the label ${allowedAddressesLabel}.`,
+    };
+  return {
+    cause: "policy",
+    verdict: `The network has policies, and on ${place.name} their rule "${rule.text}" drops ${packetText(step)}.`,
+    advice: `Run \`weft doctor\` on ${place.name}. docs/internals/policy.md says what each chain is for.`,
+    detail,
+  };
 }
 
 /** Blames a rule that weft has not written. */

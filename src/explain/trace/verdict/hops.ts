@@ -1,6 +1,6 @@
 import type { TraceHop } from "../../../api/index.ts";
 import { isOwnTable } from "../../../kernel/index.ts";
-import type { RuleMatch } from "../evidence.ts";
+import { isJudged, type RuleMatch } from "../evidence.ts";
 import { hasArrived, isExit } from "./path.ts";
 import {
   containerAt,
@@ -20,7 +20,11 @@ type Words = readonly [step: TraceHop["Step"], text: string];
 export function hopsOf(scene: Scene, steps: readonly Step[], isVerbose: boolean): readonly TraceHop[] {
   let rules: readonly string[] = [];
   return steps.flatMap((step, at) => {
-    const hops = wordsFor(scene, step, steps.slice(0, at), steps.slice(at + 1)).map(([Step, Text], nth) => ({
+    const before = steps.slice(0, at);
+    const hops = [
+      ...wordsFor(scene, step, before, steps.slice(at + 1)),
+      ...policyWords(scene, step, before),
+    ].map(([Step, Text], nth) => ({
       ...placeOf(step),
       ...{ Step, Text, Rules: nth === 0 ? [...rules] : [] },
     }));
@@ -88,6 +92,17 @@ function wordsFor(
   const to = hook === "input" ? place.name : isFlooded(visit) ? "all its ports" : portText(place, step.out);
   const from = entry?.hook === "prerouting" ? portText(place, entry.in) : place.name;
   return [["bridge", `${network === undefined ? "" : `network ${network}: `}${from} -> ${to}`]];
+}
+
+/** Names the rules that let the probe pass, where the host's policies have first seen it. */
+function policyWords({ probe }: Scene, step: Step, before: readonly Step[]): readonly Words[] {
+  const { place } = step;
+  if (place.container !== "" || !isJudged(step) || before.some((one) => one.place === place && isJudged(one)))
+    return [];
+  return (place.node.rulings?.find((one) => one.probe === probe)?.passed ?? []).map((text) => [
+    "policy",
+    text,
+  ]);
 }
 
 /** Returns the changes of addresses between two steps in one place. An answer takes them back. */

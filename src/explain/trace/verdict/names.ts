@@ -33,7 +33,7 @@ export function nameHops({ name, node }: Asker, to: string, { lookup, service }:
 export function whyUnknown(
   asker: Asker,
   to: string,
-  { lookup, networks }: Aim,
+  { lookup, networks, denial }: Aim,
   namesake: Namesake | undefined,
 ): Failure {
   const { result, asked, upstream } = lookup;
@@ -63,6 +63,13 @@ export function whyUnknown(
           advice: `\`weft trace ${name} ${asked[0]?.includes(":") ? `[${asked[0]}]` : asked[0]}:53/udp\` says why.`,
         };
   if (namesake !== undefined) return notShared(asker, to, networks, namesake, upstream !== undefined);
+  // A name without a dot is hardly one of the outside.
+  if (denial !== undefined && to.includes("."))
+    return {
+      cause: "policy",
+      verdict: `${name} may not look up ${to}: ${denial.reason}.`,
+      advice: denial.advice.join("\n"),
+    };
   if (result === "none" || upstream?.length === 0)
     return {
       cause: "unknown-name",

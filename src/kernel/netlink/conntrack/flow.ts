@@ -1,13 +1,13 @@
 import { compact, type Family, familyOf, type IpAddress } from "../../../core/index.ts";
 import { attribute, attributes, nested } from "../attributes.ts";
 import { type NetlinkMessage, splitNfgenmsg } from "../message.ts";
-import { type Codec, ipAddress, u8, u16be, u32, u32be } from "../wire.ts";
+import { type Codec, ipAddress, u8, u16be, u32, u32be, u64be } from "../wire.ts";
 
 /** Subsystem number of include/uapi/linux/netfilter/nfnetlink.h. */
 const NFNL_SUBSYS_CTNETLINK = 1;
 
 /** enum cntl_msg_types of include/uapi/linux/netfilter/nfnetlink_conntrack.h. */
-const IPCTNL_MSG_CT_NEW = 0;
+export const IPCTNL_MSG_CT_NEW = 0;
 export const IPCTNL_MSG_CT_GET = 1;
 export const IPCTNL_MSG_CT_DELETE = 2;
 export const IPCTNL_MSG_CT_GET_STATS = 5;
@@ -57,7 +57,14 @@ export interface Flow {
   readonly timeoutSeconds?: number | undefined;
   /** CTA_ZONE: the conntrack zone, if it applies to both directions. */
   readonly zone?: number | undefined;
+  /** Only for TCP: enum tcp_conntrack of include/uapi/linux/netfilter/nf_conntrack_tcp.h. */
+  readonly tcpState?: number | undefined;
+  /** Of both directions. Only a flow that began while the sysctl nf_conntrack_acct was on has them. */
+  readonly bytes?: number | undefined;
 }
+
+/** The {@link Flow.tcpState} of an open connection. */
+export const TCP_CONNTRACK_ESTABLISHED = 3;
 
 /** CTA_IP_* of include/uapi/linux/netfilter/nfnetlink_conntrack.h, like all attributes below. */
 const addresses = attributes({
@@ -93,13 +100,26 @@ const tuple = attributes({
  */
 const filter = attributes({ original: attribute(1, u32), reply: attribute(2, u32) });
 
+/** CTA_PROTOINFO_TCP_*. The flags are struct nf_ct_tcp_flags: a byte with the values, and a byte with their mask. */
+const tcp = attributes({
+  state: attribute(1, u8),
+  originalFlags: attribute(4, u16be),
+  replyFlags: attribute(5, u16be),
+});
+
+/** CTA_COUNTERS_*. */
+const counters = attributes({ bytes: attribute(2, u64be) });
+
 /** CTA_*. */
 export const flowAttributes = attributes({
   original: nested(1, tuple),
   reply: nested(2, tuple),
   status: attribute(3, u32be),
+  protocolInfo: nested(4, attributes({ tcp: nested(1, tcp) })),
   timeout: attribute(7, u32be),
   mark: attribute(8, u32be),
+  sent: nested(9, counters),
+  received: nested(10, counters),
   id: attribute(12, u32be),
   zone: attribute(18, u16be),
   filter: nested(25, filter),
@@ -165,5 +185,7 @@ export function decodeFlow(message: NetlinkMessage): Flow | undefined {
     mark: wire.mark,
     timeoutSeconds: wire.timeout,
     zone: wire.zone,
+    tcpState: wire.protocolInfo?.tcp?.state,
+    bytes: wire.sent && Number((wire.sent.bytes ?? 0n) + (wire.received?.bytes ?? 0n)),
   });
 }

@@ -1,7 +1,14 @@
 import { familyOf } from "../../../core/index.ts";
 import { isKernelError } from "../../kernel-error.ts";
 import { attribute, attributes } from "../attributes.ts";
-import { type NetlinkMessage, type NetlinkRequest, splitNfgenmsg, withNfgenmsg } from "../message.ts";
+import {
+  type NetlinkMessage,
+  type NetlinkRequest,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
+  splitNfgenmsg,
+  withNfgenmsg,
+} from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { u32be } from "../wire.ts";
 import {
@@ -11,13 +18,15 @@ import {
   flowAttributes,
   IPCTNL_MSG_CT_DELETE,
   IPCTNL_MSG_CT_GET_STATS,
+  IPCTNL_MSG_CT_NEW,
   messageType,
+  TCP_CONNTRACK_ESTABLISHED,
   tupleToWire,
 } from "./flow.ts";
 import { type FlowFilter, type FlowHints, flowDump, matchesFlow, mayBeWanted } from "./flow-filter.ts";
 
-/** Maximum number of deletions per datagram. The socket's receive buffer can hold the errors of all of them. */
-const deletionsAtOnce = 1000;
+/** Maximum number of requests per datagram. The socket's receive buffer can hold the errors of all of them. */
+const requestsAtOnce = 1000;
 
 /** Returns the flows of the socket's namespace that match the filter. Throws KernelError. */
 export function listFlows(socket: NetlinkSocket, filter: FlowFilter = {}): Flow[] {
@@ -92,11 +101,55 @@ export function deleteFlow({ id, original, reply, zone }: Flow): NetlinkRequest 
 /** Deletes the flows. Returns the number of flows that still existed. Throws KernelError. */
 export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): number {
   let deleted = 0;
-  for (let at = 0; at < flows.length; at += deletionsAtOnce) {
-    for (const outcome of socket.request(flows.slice(at, at + deletionsAtOnce).map(deleteFlow))) {
+  for (let at = 0; at < flows.length; at += requestsAtOnce) {
+    for (const outcome of socket.request(flows.slice(at, at + requestsAtOnce).map(deleteFlow))) {
       if (outcome === undefined) deleted++;
       else if (!isKernelError(outcome, "ENOENT")) throw outcome;
     }
   }
   return deleted;
+}
+
+/** An open TCP connection that conntrack has not seen. `zone` holds for both directions. */
+export type UnseenFlow = Pick<Flow, "original" | "zone">;
+
+/** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
+const openStatus = 0x2 | 0x4 | 0x8;
+/** IP_CT_TCP_FLAG_BE_LIBERAL with its mask. Conntrack knows neither the connection's sequence numbers nor its windows. */
+const liberal = 0x0808;
+/** The default of nf_conntrack_tcp_timeout_established. */
+const establishedSeconds = 432_000;
+
+function addFlow({ original, zone }: UnseenFlow): NetlinkRequest {
+  const { source, destination, protocol, sourcePort, destinationPort } = original;
+  const reply = {
+    source: destination,
+    destination: source,
+    protocol,
+    sourcePort: destinationPort,
+    destinationPort: sourcePort,
+  };
+  return {
+    type: messageType(IPCTNL_MSG_CT_NEW),
+    flags: NLM_F_CREATE | NLM_F_EXCL,
+    call: "IPCTNL_MSG_CT_NEW",
+    object: `flow from ${source} to ${destination}`,
+    body: withNfgenmsg(familyNumber(familyOf(source)), 0, flowAttributes, {
+      original: tupleToWire(original),
+      reply: tupleToWire(reply),
+      status: openStatus,
+      protocolInfo: {
+        tcp: { state: TCP_CONNTRACK_ESTABLISHED, originalFlags: liberal, replyFlags: liberal },
+      },
+      timeout: establishedSeconds,
+      zone,
+    }),
+  };
+}
+
+/** Tells conntrack of open connections. A flow that it knows stays as it is, whichever end it takes for the client. Throws KernelError. */
+export function addFlows(socket: NetlinkSocket, flows: readonly UnseenFlow[]): void {
+  for (let at = 0; at < flows.length; at += requestsAtOnce)
+    for (const outcome of socket.request(flows.slice(at, at + requestsAtOnce).map(addFlow)))
+      if (outcome !== undefined && !isKernelError(outcome, "EEXIST")) throw outcome;
 }

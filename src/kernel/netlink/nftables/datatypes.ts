@@ -24,6 +24,11 @@ export const inetProtocols = {
   udplite: 136,
 } as const;
 
+/** Returns the number of a value of the type `inet_proto`, which may be a name. */
+export function protocolNumberOf(value: string): number {
+  return new Map<string, number>(Object.entries(inetProtocols)).get(value) ?? Number(value);
+}
+
 /** NFPROTO_* numbers by nft's names. */
 const nfProtocols = { inet: 1, ipv4: 2, arp: 3, netdev: 5, bridge: 7, ipv6: 10 } as const;
 
@@ -183,6 +188,8 @@ export const datatypes = {
   mark: host(19, 4, integer(u32, 4)),
   iface_index: host(20, 4, integer(u32, 4)),
   iface_type: host(21, 2, integer(u16, 2)),
+  /** The type of `meta priority`. */
+  classid: host(23, 4, integer(u32, 4)),
   uid: host(24, 4, integer(u32, 4)),
   gid: host(25, 4, integer(u32, 4)),
   ct_state: bits(26, 4, ctStates),

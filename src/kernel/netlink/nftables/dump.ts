@@ -120,7 +120,8 @@ export function listElements(socket: NetlinkSocket, name: SetName, type: SetType
       const { attributes } = splitNfgenmsg(message);
       return elementListAttributes.read(attributes).elements ?? [];
     },
-    (parts) => type.interval === true || areDistinct(parts.flat()),
+    // Packets change a dynamic set all the time, so no reading of it is whole.
+    (parts) => type.interval === true || type.dynamic === true || areDistinct(parts.flat()),
   );
   return elementsFromWire(type, found.flat());
 }

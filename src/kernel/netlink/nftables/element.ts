@@ -14,6 +14,7 @@ import { bytes, type Codec, text, u32be, u64be, Writer } from "../wire.ts";
 import { type Change, type CreateOptions, createFlags, type DeleteOptions } from "./commit.ts";
 import { type Verdict, verdictCodec } from "./data.ts";
 import type { FieldValue } from "./datatypes.ts";
+import { elementExpression } from "./expressions/dynset.ts";
 import {
   decodeFields,
   encodeFields,
@@ -38,6 +39,8 @@ export interface SetElement {
   /** Remaining lifetime in milliseconds. Only present in elements that were read from the kernel. */
   readonly expiresInMs?: number;
   readonly comment?: string;
+  /** What the element's counter has counted. Only present in elements of dynamic sets that were read from the kernel. */
+  readonly packets?: number;
 }
 
 const NFT_SET_ELEM_INTERVAL_END = 1;
@@ -60,6 +63,7 @@ const elementAttributes = attributes({
   timeout: attribute(4, u64be),
   expiration: attribute(5, u64be),
   userdata: attribute(6, bytes),
+  expression: attribute(7, bytes),
   objectName: attribute(9, text),
 });
 
@@ -211,7 +215,18 @@ function restOf(type: SetType, wire: ElementWire): Omit<SetElement, "key"> {
     timeoutMs: wire.timeout === undefined ? undefined : Number(wire.timeout),
     expiresInMs: wire.expiration === undefined ? undefined : Number(wire.expiration),
     comment: commentOf(wire.userdata),
+    packets: type.dynamic && wire.expression && packetsOf(wire.expression),
   });
+}
+
+function packetsOf(expression: Uint8Array): number | undefined {
+  try {
+    const inner = elementExpression.read(Buffer.from(expression));
+    return inner.kind === "counter" ? Number(inner.packets ?? 0) : undefined;
+  } catch (error) {
+    if (error instanceof RangeError) return undefined; // another program's set may have any expression
+    throw error;
+  }
 }
 
 function dataFromWire(type: SetType, wire: ElementWire["data"]): SetElement["data"] {

@@ -23,7 +23,7 @@ export {
   tryCommit,
 } from "./commit.ts";
 export type { Verdict } from "./data.ts";
-export type { FieldValue } from "./datatypes.ts";
+export { type FieldValue, protocolNumberOf } from "./datatypes.ts";
 export { listAllChains, listElements, listRules, listSets, listTables } from "./dump.ts";
 export {
   addElements,

@@ -16,6 +16,7 @@ import {
 } from "./arithmetic.ts";
 import { type Compare, compareCodec, type Range, rangeCodec } from "./compare.ts";
 import { type CtLoad, type CtSet, conntrackCodec } from "./conntrack.ts";
+import { type Dynset, dynsetCodec } from "./dynset.ts";
 import { type MetaLoad, type MetaSet, metaCodec } from "./meta.ts";
 import { type Masquerade, masqueradeCodec, type Nat, natCodec } from "./nat.ts";
 import {
@@ -47,6 +48,7 @@ export type Expression =
   | CtLoad
   | CtSet
   | Decide
+  | Dynset
   | ExtensionHeaderLoad
   | ExtensionHeaderSet
   | Fib
@@ -80,6 +82,7 @@ const codecs = {
   counter: counterCodec,
   ct: conntrackCodec,
   "ct-set": conntrackCodec,
+  dynset: dynsetCodec,
   exthdr: extensionHeaderCodec,
   "exthdr-set": extensionHeaderCodec,
   fib: fibCodec,

@@ -2,7 +2,7 @@ import { compact } from "../../../../core/index.ts";
 import type { Verdict } from "../data.ts";
 import type { FieldValue } from "../datatypes.ts";
 import type { SetElement } from "../element.ts";
-import type { Comparison, Expression, MetaKey, NatFlag } from "../expressions/index.ts";
+import type { Comparison, Dynset, Expression, MetaKey, NatFlag } from "../expressions/index.ts";
 import type { KeyPart } from "../interval.ts";
 import type { MapTerm, Term } from "./term.ts";
 
@@ -33,6 +33,8 @@ export interface NatLiteral {
 export type Clause =
   | { readonly clause: "match"; readonly left: Term; readonly op: MatchOperator; readonly right: Operand }
   | { readonly clause: "set-meta"; readonly key: MetaKey; readonly value: FieldValue | Term }
+  | { readonly clause: "set-zone"; readonly value: number | Term }
+  | ({ readonly clause: "insert"; readonly key: Term } & Pick<Dynset, "set" | "op" | "inner">)
   | NatClause
   | { readonly clause: "masquerade"; readonly flags: readonly NatFlag[] }
   | { readonly clause: "verdict-map"; readonly of: Term; readonly map: string | readonly SetElement[] }
@@ -70,6 +72,16 @@ export function match(left: Term, op: MatchOperator, right: Operand): Clause {
 /** Sets a property of the packet: `setMeta("mark", 5)`. */
 export function setMeta(key: MetaKey, value: FieldValue | Term): Clause {
   return { clause: "set-meta", key, value };
+}
+
+/** Chooses the conntrack zone of a packet that conntrack has not seen yet. A later `notrack` has no effect then. */
+export function setZone(value: number | Term): Clause {
+  return { clause: "set-zone", value };
+}
+
+/** Puts a key into a dynamic set: nft's `add @set { key inner }` and `update @set { key inner }`. See {@link Dynset}. */
+export function insert(op: Dynset["op"], set: string, key: Term, inner?: Dynset["inner"]): Clause {
+  return { clause: "insert", op, set, key, ...compact({ inner }) };
 }
 
 /** Rewrites the destination: `dnat("ip", map(concat(...), "ports4"))`, `dnat("ip", { address, port })`. */

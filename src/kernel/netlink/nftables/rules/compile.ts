@@ -9,7 +9,7 @@ import type { TableFamily } from "../protocol.ts";
 import type { RuleDefinition, RuleStep } from "../rule.ts";
 import type { Clause, NatClause } from "./clause.ts";
 import { compileMatch } from "./compile-match.ts";
-import { type FieldNeeds, headerFields, metaTypes } from "./field-types.ts";
+import { ctTypes, type FieldNeeds, headerFields, metaTypes } from "./field-types.ts";
 import { load } from "./load.ts";
 import { fieldsOfTerm, type MapTerm, type Term } from "./term.ts";
 
@@ -43,6 +43,12 @@ function compile(clause: Clause, known: KnownProtocols): readonly RuleStep[] {
         ...loadValue(clause.value, metaTypes[clause.key], known),
         { kind: "meta-set", key: clause.key, from: 0 },
       ];
+    case "set-zone":
+      return [...loadValue(clause.value, ctTypes.zone, known), { kind: "ct-set", key: "zone", from: 0 }];
+    case "insert": {
+      const { clause: _, key, ...rest } = clause;
+      return [...known.require(key), ...load(key), { kind: "dynset", from: 0, ...rest }];
+    }
     case "nat":
       return [...(isMap(clause.to) ? natByMap(clause, clause.to, known) : natLiteral(clause, clause.to))];
     case "masquerade":
@@ -189,7 +195,7 @@ class KnownProtocols {
     if (layer === "transport") return check("l4proto", wanted);
     if (layer === "link") return check("iiftype", ARPHRD_ETHER);
     if (this.#family === "inet") return check("nfproto", wanted);
-    return check("protocol", wanted === "ipv4" ? "ip" : "ip6");
+    return check("protocol", { ipv4: "ip", ipv6: "ip6" }[wanted] ?? wanted);
   }
 }
 

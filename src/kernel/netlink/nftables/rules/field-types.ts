@@ -3,7 +3,7 @@ import type { FieldType } from "../fields.ts";
 
 /** Protocols that a packet must have for a header field to exist. */
 export interface FieldNeeds {
-  readonly network?: "ipv4" | "ipv6";
+  readonly network?: "ipv4" | "ipv6" | "arp";
   readonly transport?: "tcp" | "udp" | "sctp" | "icmp" | "icmpv6";
   readonly link?: "ether";
 }
@@ -30,6 +30,7 @@ function field(
 const ether = { link: "ether" } as const;
 const ip = { network: "ipv4" } as const;
 const ip6 = { network: "ipv6" } as const;
+const arp = { network: "arp" } as const;
 const tcp = { transport: "tcp" } as const;
 const udp = { transport: "udp" } as const;
 const sctp = { transport: "sctp" } as const;
@@ -61,8 +62,11 @@ export const headerFields = {
   "udp dport": field("transport", 2, 2, "inet_service", udp),
   "sctp sport": field("transport", 0, 2, "inet_service", sctp),
   "sctp dport": field("transport", 2, 2, "inet_service", sctp),
+  "arp saddr ether": field("network", 8, 6, "ether_addr", arp),
+  "arp saddr ip": field("network", 14, 4, "ipv4_addr", arp),
   "icmp type": field("transport", 0, 1, "icmp_type", icmp),
   "icmpv6 type": field("transport", 0, 1, "icmpv6_type", icmpv6),
+  "icmpv6 taddr": field("transport", 8, 16, "ipv6_addr", icmpv6),
 } as const satisfies Readonly<Record<string, HeaderFieldPlace>>;
 
 /** nft's name of a header field. */
@@ -76,7 +80,7 @@ const name: FieldType = "ifname";
 export const metaTypes: Readonly<Record<MetaKey, FieldType>> = {
   length: word,
   protocol: "ether_type",
-  priority: word,
+  priority: "classid",
   mark: "mark",
   iif: "iface_index",
   oif: "iface_index",

@@ -1,0 +1,123 @@
+import { performance } from "node:perf_hooks";
+import type { Policy } from "../../src/policy/index.ts";
+import { startWebServer, webPort } from "../peers/traffic.ts";
+import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
+import { load, type Way } from "./requests.ts";
+import { addMember, type ServiceHost, withServiceHost } from "./service-host.ts";
+
+/** Closes both ends by `count` rules. The rule that allows the requests comes last. */
+function policiesOf(network: string, count: number): readonly Policy[] {
+  const others = Array.from({ length: count - 2 }, (_, at) => ({
+    from: [{ cidr: `172.16.${at >> 8}.${at & 255}` }],
+    ports: [20_000 + at],
+  }));
+  const [client, server] = [{ container: `${network}-client` }, { container: `${network}-server` }];
+  return [
+    {
+      name: `${network}-in`,
+      network,
+      select: server,
+      ingress: [...others, { from: [client], ports: [webPort] }],
+    },
+    { name: `${network}-out`, network, select: client, egress: [{ to: [server], ports: [webPort] }] },
+  ];
+}
+
+/** Measures requests to a real server with and without policies, and how long a change of the policies takes. */
+export async function policyFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  const traffic = await withServiceHost((plain) =>
+    withServiceHost((host) => trafficFigures(plain, host, rounds)),
+  );
+  return [...traffic, ...(await withServiceHost((host) => changeFigures(host, rounds)))];
+}
+
+/** The host `plain` has no policy at all. */
+async function trafficFigures(
+  plain: ServiceHost,
+  host: ServiceHost,
+  rounds: number,
+): Promise<readonly ServiceFigure[]> {
+  const servers: { stop(): Promise<void> }[] = [];
+  const wayOn = async ({ controller }: ServiceHost, name: string): Promise<Way> => {
+    const site = { controller, network: await controller.createNetwork("bridge", name) };
+    const [client, server] = [
+      await addMember(site, `${name}-client`),
+      await addMember(site, `${name}-server`),
+    ];
+    servers.push(await startWebServer(server.netns, webPort));
+    return { client: client.netns, address: server.address };
+  };
+  try {
+    const before = await wayOn(plain, "none");
+    const ways = {
+      "no policy, beside networks with some": await wayOn(host, "none"),
+      "10 rules": await wayOn(host, "few"),
+      "10,000 rules": await wayOn(host, "many"),
+    };
+    await host.controller.policies.set({
+      scope: "local",
+      policies: [...policiesOf("few", 10), ...policiesOf("many", 10_000)],
+    });
+    const figures: ServiceFigure[] = [];
+    for (const [connection, work] of [
+      ["keep-alive", "requests"],
+      ["close", "new connections"],
+    ] as const)
+      for (const [name, way] of Object.entries(ways)) {
+        const [own, peer] = await inTurns(
+          2 * rounds,
+          [way, before],
+          async (one) => (await load(one, connection)).rate,
+        );
+        figures.push(figureOf(`${work} with ${name}`, "a second", own, peer));
+      }
+    return figures;
+  } finally {
+    for (const server of servers) await server.stop();
+  }
+}
+
+async function changeFigures(host: ServiceHost, rounds: number): Promise<readonly ServiceFigure[]> {
+  const { controller, network } = host;
+  const add = (name: string, at: number) =>
+    controller.createSandbox(name, {
+      endpoints: [{ network }],
+      labels: { given: { role: `r${at % 10}` }, ofImage: {} },
+    });
+  for (let at = 0; at < 1000; at++) await add(`box${at}`, at);
+  const timed = async (work: () => Promise<unknown>) => {
+    const began = performance.now();
+    await work();
+    return performance.now() - began;
+  };
+  const repeated = async (work: (turn: number) => Promise<number>) => {
+    const samples: number[] = [];
+    for (let turn = 0; turn < 2 * rounds; turn++) samples.push(await work(turn));
+    return samples;
+  };
+  const all = { name: "all", network: "app", select: {} };
+  const set = (...policies: Policy[]) => timed(() => controller.policies.set({ scope: "local", policies }));
+  const start = async (turn: number) => {
+    const ms = await timed(() => add("one-more", turn));
+    await controller.sandbox("one-more").delete();
+    await controller.idle();
+    return ms;
+  };
+  const without = await repeated(start);
+  const first = await repeated((turn) => set().then(() => set({ ...all, ingress: [{ ports: [turn + 1] }] })));
+  const rule = await repeated((turn) =>
+    set({ ...all, ingress: [{ from: [{ labels: { role: `r${turn}` } }], ports: [80 + turn] }] }),
+  );
+  const closing = await repeated((turn) => set({ ...all, [turn % 2 === 0 ? "egress" : "ingress"]: [] }));
+  return [
+    figureOf("1,000 endpoints: a new rule for all", "ms", rule),
+    figureOf("1,000 endpoints: all close in the other direction", "ms", closing),
+    figureOf("1,000 endpoints: the network's first policy", "ms", first),
+    figureOf(
+      "1,000 endpoints: one more, beside the same without a policy",
+      "ms",
+      await repeated(start),
+      without,
+    ),
+  ];
+}

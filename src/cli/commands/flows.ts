@@ -1,0 +1,98 @@
+import type { Command } from "commander";
+import type { Flow, FlowEnd, FlowReport } from "../../api/index.ts";
+import { byteSizeText } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { alignColumns } from "../text/listing.ts";
+import { printable } from "../text/printable.ts";
+import { addFormatOption, objectRenderer } from "../text/template.ts";
+
+interface FlowsOptions {
+  readonly follow?: boolean;
+  readonly denied?: boolean;
+  readonly network?: string;
+  readonly from?: string;
+  readonly to?: string;
+  readonly port?: string;
+  readonly format?: string;
+}
+
+/** `weft flows`. */
+export function flowsCommand(command: Command, context: CliContext): void {
+  addFormatOption(command, "--format <format>")
+    .option("-f, --follow", "Go on with new connections and their bytes")
+    .option("--denied", "Only what policies deny, or would deny if they were not only audited")
+    .option("--network <network>", "Only flows with an end on this network")
+    .option("--from <end>", "Only this client: a container, a service, a node, an address or a subnet")
+    .option("--to <end>", "Only this server, also a name such as *.example.org")
+    .option("--port <port>", "Only this port or range, such as 5432 or 53/udp")
+    .addHelpText(
+      "after",
+      "\nIt prints the open connections, and what was denied in the last 10 minutes.\nA manager prints those of the whole cluster.",
+    )
+    .action(async ({ format, ...query }: FlowsOptions) => {
+      const render = objectRenderer(format, flowLine, printable);
+      const isTable = format === undefined && query.follow !== true;
+      const flows: Flow[] = [];
+      if (format === undefined && !isTable) await context.print(lineOf(header));
+      for await (const report of context.client.flows(query)) {
+        if (report.Type !== "flow") await warnOfMissingFlows(context, report);
+        else if (isTable) flows.push(report);
+        else await context.print(render(report));
+      }
+      if (isTable) await context.print(flowTable(flows));
+    });
+}
+
+/** Prints a warning if a report says that flows are missing. */
+export async function warnOfMissingFlows(context: CliContext, report: FlowReport): Promise<void> {
+  if (report.Type === "missing")
+    await context.printWarnings([`flows of ${report.Node} are missing: ${report.Reason}`]);
+  if (report.Type === "lost")
+    await context.printWarnings([
+      `${report.Node} has left out ${report.Count} flows or packets of ${report.Source}, which were over its limit`,
+    ]);
+}
+
+const header = ["TIME", "FROM", "TO", "PORT", "VERDICT", "COUNT", "BYTES", "POLICY"];
+/** The widths of the columns while the rows come one by one. */
+const widths = [8, 22, 22, 9, 7, 5, 8];
+
+/** Returns flows as a table. */
+export function flowTable(flows: readonly Flow[]): string {
+  const rows = flows
+    .map(cellsOf)
+    .sort((a, b) => a.slice(1, 4).join(" ").localeCompare(b.slice(1, 4).join(" "), "en", { numeric: true }));
+  return alignColumns([header, ...rows]);
+}
+
+function flowLine(flow: Flow): string {
+  return lineOf(cellsOf(flow));
+}
+
+function lineOf(cells: readonly string[]): string {
+  return `${cells
+    .map((cell, at) => cell.padEnd(widths[at] ?? 0))
+    .join("  ")
+    .trimEnd()}\n`;
+}
+
+function cellsOf({ Time, From, To, Protocol, Port, Verdict, Count, Bytes, Reason }: Flow): readonly string[] {
+  const time = new Date(Time).toTimeString().slice(0, 8);
+  const port = Port === undefined ? Protocol : `${Port}/${Protocol}`;
+  return [
+    time,
+    endText(From),
+    endText(To),
+    port,
+    Verdict,
+    String(Count),
+    Bytes === undefined ? "-" : byteSizeText(Bytes),
+    Reason,
+  ].map((cell) => printable(cell));
+}
+
+/** A task's name ends with its id, which says nothing to people. */
+function endText({ Kind, Name, Service }: FlowEnd): string {
+  if (Kind === "node") return `node ${Name}`;
+  return Service === undefined ? Name : Name.replace(/(?<=\..+)\.\w{12,}$/, "");
+}

@@ -1,0 +1,224 @@
+import { resolve } from "node:path";
+import { text as readStream } from "node:stream/consumers";
+import { type Command, InvalidArgumentError } from "commander";
+import { WeftClient } from "../../api/client/index.ts";
+import type { Flow, PolicyInfo, PolicyMatrix, PolicyReport } from "../../api/index.ts";
+import { durationText, parseDuration } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import { readUserFile } from "../options/user-file.ts";
+import {
+  addListingOptions,
+  alignColumns,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
+import { refuseWithPlaces, withPlace } from "../text/places.ts";
+import { printable } from "../text/printable.ts";
+import { addFormatOption, objectRenderer } from "../text/template.ts";
+import { collect } from "../weft-command.ts";
+import { flowTable, warnOfMissingFlows } from "./flows.ts";
+import { printObjects } from "./inspect.ts";
+
+/** `weft policy …`. */
+export function policyCommand(command: Command, context: CliContext): void {
+  applyCommand(command.command("apply"), context);
+  addListingOptions(command.command("ls").alias("list"), "name, network or stack")
+    .description("List the policies")
+    .action(async (options: ListingOptions) => {
+      const render = listingRenderer(listing, options);
+      await context.print(
+        render(await context.client.policies({ filters: options.filter }), context.environment.now()),
+      );
+    });
+  addFormatOption(command.command("inspect"))
+    .description("Print details of policies as JSON")
+    .argument("<name...>", "Names")
+    .action((names: readonly string[], { format }: { readonly format?: string }) =>
+      printObjects(context, names, format, (name) => context.client.policy(name)),
+    );
+  command
+    .command("rm")
+    .alias("remove")
+    .description("Remove policies together")
+    .argument("<name...>", "Names")
+    .action(async (Names: string[]) =>
+      printReport(
+        context,
+        await context.client
+          .removePolicies({ Names })
+          .catch((error: unknown) => refuseWithPlaces(context, new Map(), error)),
+      ),
+    );
+  addFormatOption(command.command("matrix"), "--format <format>")
+    .description("Print who may reach whom on a network")
+    .argument("<network>", "Name or ID")
+    .action(async (network: string, { format }: { readonly format?: string }) => {
+      const render = objectRenderer(format, matrixText, printable);
+      const matrix = await context.client.policyMatrix(network);
+      await context.print(render(matrix));
+      await context.printWarnings(matrix.Warnings);
+    });
+  suggestCommand(command.command("suggest"), context);
+}
+
+function applyCommand(command: Command, context: CliContext): void {
+  command
+    .description("Create or replace the policies of a file")
+    .requiredOption("-f, --file <file>", "YAML file with policies, or - for stdin", collect)
+    .option("--dry-run", "Change nothing, and print the open connections that the change would cut")
+    .action(
+      async ({ file, dryRun = false }: { readonly file: readonly string[]; readonly dryRun?: boolean }) => {
+        const { environment, client } = context;
+        const { readPolicyFiles } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
+        const read = async (name: string) =>
+          name === "-"
+            ? { name: "stdin", text: await readStream(environment.stdin) }
+            : { name, text: readUserFile(resolve(environment.cwd(), name)).toString() };
+        const { policies, errors, places } = readPolicyFiles(await Promise.all(file.map(read)));
+        for (const error of errors) await context.printError(error);
+        if (errors.length > 0) throw new ExitError(1);
+        const report = await client
+          .applyPolicies({ Policies: policies, DryRun: dryRun })
+          .catch((error: unknown) => refuseWithPlaces(context, places, error));
+        const placed = { ...report, Warnings: report.Warnings.map((warning) => withPlace(places, warning)) };
+        await (dryRun ? printDryRun : printReport)(context, placed);
+      },
+    );
+}
+
+async function printReport(
+  context: CliContext,
+  { Changes, Warnings, Unreached }: PolicyReport,
+): Promise<void> {
+  await context.print(Changes.map(({ Name, Action }) => `policy ${Name} ${Action}\n`).join(""));
+  await context.printWarnings([
+    ...Warnings,
+    ...Unreached.map(({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`),
+  ]);
+}
+
+async function printDryRun(
+  context: CliContext,
+  { Changes, Warnings, Unreached, Cut }: PolicyReport,
+): Promise<void> {
+  await context.print(Changes.map(({ Name, Action }) => `policy ${Name} would be ${Action}\n`).join(""));
+  await context.print(
+    Cut.length === 0
+      ? "No open connection would be cut.\n"
+      : `\nThese open connections would be cut:\n${flowTable(Cut)}`,
+  );
+  await context.printWarnings([
+    ...Warnings,
+    ...Unreached.map(({ Node, Reason }) => `the connections of ${Node} are missing: ${Reason}`),
+  ]);
+}
+
+const rulesText = (rules: readonly unknown[] | undefined) =>
+  rules === undefined ? "-" : rules.length === 1 ? "1 rule" : `${rules.length} rules`;
+
+const listing: Listing<PolicyInfo> = {
+  columns: [
+    { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    {
+      name: "Network",
+      header: "NETWORK",
+      value: ({ Spec, HasNetwork }) => `${Spec.network}${HasNetwork ? "" : " (missing)"}`,
+    },
+    {
+      name: "Select",
+      header: "SELECT",
+      value: ({
+        Spec: {
+          select: { labels, ...others },
+        },
+      }) =>
+        Object.entries({ ...others, ...labels })
+          .map((pair) => pair.join("="))
+          .join(",") || "all",
+    },
+    { name: "Mode", header: "MODE", value: ({ Spec }) => Spec.mode ?? "enforce" },
+    { name: "Ingress", header: "INGRESS", value: ({ Spec }) => rulesText(Spec.ingress) },
+    { name: "Egress", header: "EGRESS", value: ({ Spec }) => rulesText(Spec.egress) },
+    { name: "Scope", header: "SCOPE", value: ({ Scope }) => Scope },
+    { name: "Stack", header: "STACK", value: ({ Stack = "" }) => Stack },
+  ],
+  shown: ["Name", "Network", "Select", "Mode", "Ingress", "Egress", "Scope"],
+  id: ({ Name }) => Name,
+};
+
+function matrixText({ Groups, Ports }: PolicyMatrix): string {
+  const names = Groups.map(({ Members }) =>
+    printable(
+      Members.length > 3 ? `${Members.slice(0, 2).join(",")},+${Members.length - 2}` : Members.join(","),
+    ),
+  );
+  const rows = Ports.map((cells, at) => [
+    names[at] ?? "",
+    ...cells.map((ports) => (ports === null ? "" : ports.join(",") || "-")),
+  ]);
+  return alignColumns([["FROM \\ TO", ...names], ...rows.filter((_, at) => Groups[at]?.Kind !== "name")]);
+}
+
+function suggestCommand(command: Command, context: CliContext): void {
+  const duration = (text: string) => {
+    const ms = parseDuration(text) ?? 0;
+    if (ms <= 0 || ms > 7 * 86_400_000)
+      throw new InvalidArgumentError("It should be a duration of up to 168h, such as 10m.");
+    return ms;
+  };
+  command
+    .description("Watch a network's flows, and print the policies that allow just those")
+    .argument("<network>", "Name or ID")
+    .option("--for <duration>", "How long to watch; Ctrl-C ends it sooner (default: 1m)", duration)
+    .action(async (reference: string, { for: ms = 60_000 }: { readonly for?: number }) => {
+      const { Name: name, IPAM } = await context.client.network(reference);
+      const flows = await watchFlows(context, name, ms);
+      const { suggestPolicies } = await import("../text/suggestion.ts"); // other commands start sooner without the schemas
+      const { text, warnings } = suggestPolicies(
+        { name, subnets: IPAM.Config.flatMap(({ Subnet }) => Subnet ?? []) },
+        flows,
+      );
+      await context.print(text);
+      await context.printWarnings([
+        ...warnings,
+        ...(flows.length === 0 ? ["weft has seen no flow: use the application while this command runs"] : []),
+      ]);
+    });
+}
+
+/** Returns one flow for each pair of ends and each port. */
+async function watchFlows(context: CliContext, network: string, ms: number): Promise<readonly Flow[]> {
+  const end = new AbortController();
+  const stop = () => end.abort();
+  const flows = new Map<string, Flow>();
+  let timer: NodeJS.Timeout | undefined;
+  process.once("SIGINT", stop);
+  try {
+    for await (const report of new WeftClient({ socketPath: context.socketPath, signal: end.signal }).flows({
+      network,
+      follow: true,
+    })) {
+      if (report.Type === "complete" && timer === undefined) {
+        timer = setTimeout(stop, ms);
+        await context.printError(
+          `watching network ${network} for ${durationText(ms).toLowerCase()}: use the application now`,
+        );
+      }
+      if (report.Type !== "flow") await warnOfMissingFlows(context, report);
+      // A node's own programs need no rule.
+      else if (report.From.Kind !== "node" || report.From.Name !== report.Node)
+        flows.set(
+          JSON.stringify([report.From, report.To, report.Protocol, report.Port, report.Verdict]),
+          report,
+        );
+    }
+  } catch (error) {
+    if (!end.signal.aborted) throw error;
+  } finally {
+    clearTimeout(timer);
+    process.off("SIGINT", stop);
+  }
+  return [...flows.values()];
+}

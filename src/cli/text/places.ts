@@ -1,0 +1,26 @@
+import { isWeftError } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+
+/** Returns a message of the daemon with the `FILE:LINE` of the part with which it begins, such as `service shop_db` or `policy db: tests.0`. */
+export function withPlace(places: ReadonlyMap<string, string>, message: string): string {
+  const [part, path] = message.split(": ");
+  const place = places.get(`${part}: ${path}`) ?? places.get(part ?? "");
+  return place === undefined ? message : `${place}: ${message}`;
+}
+
+/** Prints each reason of the daemon's refusal with its place, and throws ExitError 1. Throws an error about no place as it is. */
+export async function refuseWithPlaces(
+  context: CliContext,
+  places: ReadonlyMap<string, string>,
+  error: unknown,
+): Promise<never> {
+  if (!isWeftError(error)) throw error;
+  const { problems } = error.details;
+  const lines = (Array.isArray(problems) ? problems.map(String) : [error.message]).map((one) =>
+    withPlace(places, one),
+  );
+  if (lines.length === 1 && lines[0] === error.message) throw error;
+  for (const line of lines) await context.printError(line);
+  throw new ExitError(1);
+}

@@ -1,0 +1,119 @@
+// `weft policy suggest` turns flows into the policies that allow just those.
+
+import type { Flow, FlowEnd } from "../../api/index.ts";
+import { type Peer, peerText } from "../../policy/index.ts";
+
+/** A network by its name, with its subnets. */
+export interface SuggestedNetwork {
+  readonly name: string;
+  readonly subnets: readonly string[];
+}
+
+/** The ports of each peer, by the peer's text. */
+type Rules = Map<string, Set<string>>;
+
+/** A service or a container that gets a policy. */
+interface Owner {
+  readonly select: Peer;
+  readonly ingress: Rules;
+  readonly egress: Rules;
+}
+
+/** Returns a file of policies: one that closes the network, and one for each service or container that has flows. */
+export function suggestPolicies(
+  network: SuggestedNetwork,
+  flows: readonly Flow[],
+): { readonly text: string; readonly warnings: readonly string[] } {
+  const owners = new Map<string, Owner>();
+  const warnings = new Set<string>();
+  for (const { From, To, Protocol, Port, Verdict } of flows) {
+    if (Verdict === "denied") continue;
+    for (const [direction, own, other] of [
+      ["ingress", To, From],
+      ["egress", From, To],
+    ] as const) {
+      const peers = own.Network === network.name ? peersFor(network, direction, other) : [];
+      if (peers.length === 0) continue;
+      if (Port === undefined) {
+        warnings.add(
+          `the policies do not allow ${Protocol} from ${nameOf(From)} to ${nameOf(To)}: only a rule without ports would`,
+        );
+        continue;
+      }
+      const owner: Owner = owners.get(nameOf(own)) ?? {
+        select: selectorOf(own),
+        ingress: new Map(),
+        egress: new Map(),
+      };
+      owners.set(nameOf(own), owner);
+      for (const peer of peers.map(peerText))
+        owner[direction].set(
+          peer,
+          new Set(owner[direction].get(peer)).add(Protocol === "tcp" ? String(Port) : `${Port}/${Protocol}`),
+        );
+    }
+  }
+  const head = (name: string, select: Peer) => [
+    `name: ${network.name}-${name}`,
+    `network: ${network.name}`,
+    `select: ${peerText(select)}`,
+  ];
+  const documents = [
+    [
+      "# Each container of the network is closed, as far as no other policy opens it.",
+      ...head("closed", {}),
+      "ingress: []",
+      "egress: []",
+    ],
+    ...[...owners]
+      .sort(([a], [b]) => a.localeCompare(b))
+      .map(([name, { select, ingress, egress }]) => [
+        ...head(name === "closed" ? "closed-1" : name, select),
+        ...rulesText("ingress", "from", ingress),
+        ...rulesText("egress", "to", egress),
+      ]),
+  ];
+  return { text: documents.map((lines) => `${lines.join("\n")}\n`).join("---\n"), warnings: [...warnings] };
+}
+
+function nameOf({ Service, Name }: FlowEnd): string {
+  return Service ?? Name;
+}
+
+function selectorOf({ Service, Name }: FlowEnd): Peer {
+  return Service === undefined ? { container: Name } : { service: Service };
+}
+
+function peersFor(
+  { name, subnets }: SuggestedNetwork,
+  direction: "ingress" | "egress",
+  other: FlowEnd,
+): readonly Peer[] {
+  if (other.Network === name) return [selectorOf(other)];
+  if (direction === "egress")
+    return [
+      other.Kind === "outside" && other.Name !== other.Address
+        ? { dns: other.Name }
+        : { cidr: other.Address },
+    ];
+  if (other.Kind === "node") return [{ cidr: other.Address }];
+  // Tomorrow's clients of a published port have other addresses than today's.
+  return ["0.0.0.0/0", "::/0"].map((cidr) => {
+    const except = subnets.filter((subnet) => subnet.includes(":") === cidr.includes(":"));
+    return except.length === 0 ? { cidr } : { cidr, except };
+  });
+}
+
+/** Peers with the same ports share a rule. */
+function rulesText(direction: string, key: string, rules: Rules): readonly string[] {
+  const byPorts = new Map<string, string[]>();
+  for (const [peer, ports] of [...rules].sort(([a], [b]) => a.localeCompare(b))) {
+    const text = [...ports].sort((a, b) => a.localeCompare(b, "en", { numeric: true })).join(", ");
+    byPorts.set(text, [...(byPorts.get(text) ?? []), peer]);
+  }
+  const lines = [...byPorts].flatMap(([ports, peers]) => [
+    `  - ${key}: [${peers.join(", ")}]`,
+    `    ports: [${ports}]`,
+  ]);
+  return lines.length === 0 ? [] : [`${direction}:`, ...lines];
+}

@@ -1,0 +1,111 @@
+// What the kernel knows about connections: those that have passed, and those that policies have refused.
+
+import { type Id, type IpAddress, parseAddress } from "../../core/index.ts";
+import { conntrack, nftables } from "../../kernel/netlink/index.ts";
+import { refusalSeconds, refusalSets } from "../../policy/index.ts";
+import { type CnmContext, isOnHost } from "../context.ts";
+import { hasBridgeNetfilter } from "./gaps.ts";
+import type { Attempt } from "./judge.ts";
+import { isTracked } from "./policy-plans.ts";
+import { isTrackedAnyway, passesBridge, unseenFlows } from "./unseen-flows.ts";
+
+/** A connection that is open, or that has ended within the last two minutes. */
+export interface Connection extends Attempt {
+  /** No other connection has it at the same time. */
+  readonly id: string;
+  readonly isOpen: boolean;
+  /** Of both directions. Only a connection that began while somebody watched has them. */
+  readonly bytes: number | undefined;
+}
+
+/** Returns the connections of this host. Of a network that conntrack does not see, it returns the open ones with TCP. Throws KernelError. */
+export async function listConnections(context: CnmContext): Promise<readonly Connection[]> {
+  const { tables, drivers, facts } = context;
+  const unseen = [...tables.networks.all()].filter(
+    (network) =>
+      drivers.get(network.driver)?.bridging !== undefined &&
+      isOnHost(context, network.id) &&
+      !(hasBridgeNetfilter(context) && (isTracked(context, network) || isTrackedAnyway(context, network))),
+  );
+  const staleTests = unseen.map((network) => passesBridge(context, network));
+  const tracked = (await facts.trackedFlows()).filter((flow) => !staleTests.some((isStale) => isStale(flow)));
+  const connections = tracked.map(
+    ({ id, original, reply, tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED, bytes }): Connection => ({
+      ...{
+        id: String(id),
+        client: original.source,
+        server: reply.source,
+        protocol: original.protocol,
+        port: reply.sourcePort ?? 0,
+      },
+      ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, bytes },
+    }),
+  );
+  for (const network of unseen)
+    for (const { original } of await unseenFlows(context, network)) {
+      const {
+        source: client,
+        sourcePort,
+        destination: server,
+        destinationPort: port = 0,
+        protocol,
+      } = original;
+      connections.push({
+        id: `${client} ${sourcePort} ${server} ${port}`,
+        client,
+        server,
+        protocol,
+        port,
+        isOpen: true,
+        bytes: undefined,
+      });
+    }
+  return connections;
+}
+
+/** Something that was refused `count` times since `first`, in ms since 1970: packets of a connection, or queries for a name. */
+export type Refusal = { readonly count: number; readonly first: number } & (
+  | ({ readonly of: "connection" } & Attempt)
+  | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
+);
+
+/** What this host remembers of the last {@link refusalSeconds}. */
+export interface Refusals {
+  readonly refused: readonly Refusal[];
+  /** How many further refusals each source has caused. A source is a container's address or sandbox, or the address that outsiders have called. */
+  readonly lost: ReadonlyMap<IpAddress | Id, number>;
+}
+
+/** Returns what the policies have refused lately. Throws KernelError. */
+export function listRefusals({ facts, clock, policyState }: CnmContext): Refusals {
+  const now = clock.now();
+  const read = (kind: keyof typeof refusalSets) =>
+    refusalSets[kind].flatMap((set) => facts.elementsBeside(set));
+  const refused = read("refused").map(
+    ({ key: [client, server, protocol, port], packets = 0, expiresInMs = 0 }): Refusal => ({
+      ...{
+        of: "connection",
+        client: addressIn(client),
+        server: addressIn(server),
+        protocol: nftables.protocolNumberOf(String(protocol)),
+        port: Number(port),
+      },
+      ...{ count: packets, first: now - refusalSeconds * 1000 + expiresInMs },
+    }),
+  );
+  const lost = new Map<IpAddress | Id, number>(
+    read("lost").map(({ key: [source], packets = 0 }) => [addressIn(source), packets]),
+  );
+  for (const [sandbox, lookups] of policyState.lookups) {
+    for (const [name, counted] of lookups.refused)
+      if (now - counted.first < refusalSeconds * 1000)
+        refused.push({ of: "name", sandbox, name, ...counted });
+      else lookups.refused.delete(name);
+    if (lookups.lost > 0) lost.set(sandbox, lookups.lost);
+  }
+  return { refused, lost };
+}
+
+function addressIn(field: unknown): IpAddress {
+  return parseAddress(String(field));
+}

@@ -1,0 +1,168 @@
+// Where policies cannot hold, or hold otherwise than their author expects.
+
+import { addressPart, contains, messageOf, sizeOf, WeftError } from "../../core/index.ts";
+import {
+  allowedAddressesLabel,
+  closureOf,
+  directions,
+  enforced,
+  furtherAddresses,
+  labelsOf,
+  once,
+  type Policy,
+  peersOf,
+} from "../../policy/index.ts";
+import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import { furtherOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
+import { nameRulesOf } from "./name-rules.ts";
+
+/** Something that the author of a network's policies has to know. A `problem` keeps them from holding at all. */
+export interface Gap {
+  readonly network: string;
+  readonly level: "problem" | "warning";
+  readonly text: string;
+  readonly advice: string;
+}
+
+type Finding = Pick<Gap, "text" | "advice">;
+
+/** Without this module, a bridge accepts the request to pass its frames to the rules for IP, and ignores it. */
+export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
+  return facts.sysctl("net/bridge/bridge-nf-call-iptables") !== undefined;
+}
+
+/** Returns why a network of this host can have no policy. */
+export function obstacleOf(
+  context: CnmContext,
+  { driver }: Pick<NetworkRecord, "driver">,
+): Finding | undefined {
+  if (context.drivers.get(driver)?.bridging === undefined)
+    return {
+      text: `the frames of a network with the driver ${driver} pass no rules of the host`,
+      advice: "use a bridge or an overlay network",
+    };
+  if (hasBridgeNetfilter(context)) return undefined;
+  return {
+    text: "the kernel has not loaded br_netfilter, which shows the frames of a bridge to the rules",
+    advice: "run modprobe br_netfilter, and name the module in /etc/modules-load.d/weft.conf",
+  };
+}
+
+/** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */
+export function refuseUnenforced(context: CnmContext, network: NetworkRecord): void {
+  const obstacle = enforced(recordedPolicies(context)(network)).length > 0 && obstacleOf(context, network);
+  if (obstacle)
+    throw new WeftError(
+      "FEATURE_MISSING",
+      `network ${network.name} has policies, but ${obstacle.text}: ${obstacle.advice}, or remove the policies`,
+    );
+}
+
+/** Returns what stays open on this host although the policies close it, and what stays closed although they allow it. */
+export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly Gap[] {
+  return [...context.tables.networks.all()].flatMap((network): readonly Gap[] => {
+    const policies = policiesOf(network);
+    if (policies.length === 0 || network.state === "deleting") return [];
+    const obstacle = obstacleOf(context, network);
+    if (obstacle !== undefined) return [{ network: network.name, level: "problem", ...obstacle }];
+    const ofMembers = localMembers(context, network.id).flatMap((member) =>
+      gapsOfMember(context, network, member, policiesOf),
+    );
+    return [...gapsOfBridge(context, network), ...ofMembers].map((finding) => ({
+      network: network.name,
+      level: "warning",
+      ...finding,
+    }));
+  });
+}
+
+function gapsOfBridge(context: CnmContext, network: NetworkRecord): readonly Finding[] {
+  const underlay = driverOf(context, network.driver).underlay?.of(driverNetwork(network));
+  if (underlay === undefined) return [];
+  const text = `the other machines on ${underlay.port ?? underlay.link} can send under a container's address`;
+  return [{ text, advice: "use a network without a parent if you do not trust them" }];
+}
+
+type LocalMember = ReturnType<typeof localMembers>[number];
+
+function gapsOfMember(
+  context: CnmContext,
+  network: NetworkRecord,
+  member: LocalMember,
+  policiesOf: PoliciesOf,
+): readonly Finding[] {
+  const {
+    name,
+    local: { sandbox },
+  } = member;
+  const policies = policiesOf(network);
+  if (sandbox.labels === undefined)
+    return [
+      {
+        text: `${name} is closed, because its engine has not told its labels`,
+        advice: "see weft engine ls; Podman needs systemctl enable --now podman.socket",
+      },
+    ];
+  const closed = directions.filter((direction) => closureOf(policies, member, direction) !== undefined);
+  const findings = [...imageLabelGaps(member, policies), ...addressGaps(network, member, closed.length > 0)];
+
+  for (const { network: other } of attachmentsOf(context, sandbox.id)) {
+    const open = closed.filter((direction) => closureOf(policiesOf(other), member, direction) === undefined);
+    if (open.length > 0)
+      findings.push({
+        text: `${name} is also on network ${other.name}, where its ${open.join(" and ")} ${open.length > 1 ? "are" : "is"} open`,
+        advice: "give that network a policy too",
+      });
+  }
+  if (sandbox.handover === true && nameRulesOf(context, sandbox, policiesOf).others === "refuse")
+    findings.push({
+      text: `${name} can look up any name by Docker's own resolver, which asks from the host`,
+      advice: "start it with --dns and allow no port 53, if not even a name may leave",
+    });
+  return findings;
+}
+
+function imageLabelGaps({ name, local }: LocalMember, policies: readonly Policy[]): readonly Finding[] {
+  const { ofImage = {} } = local.sandbox.labels ?? {};
+  return Object.entries(ofImage)
+    .filter(([key, value]) => labelsIn(policies).has(`${key}=${value}`))
+    .map(([key, value]) => ({
+      text: `${name} has the label ${key}=${value} from its image, so the label allows nothing`,
+      advice: "give the container a label that its image lacks",
+    }));
+}
+
+/** Returns the labels that some selector of the policies asks for, as `KEY=VALUE`. */
+const labelsIn = once((policies: readonly Policy[]): ReadonlySet<string> => {
+  const selectors = policies.flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)]);
+  return new Set(selectors.flatMap((selector) => labelsOf(selector).map((pair) => pair.join("="))));
+});
+
+function addressGaps(
+  { pools }: NetworkRecord,
+  { name, local: { sandbox } }: LocalMember,
+  isClosed: boolean,
+): readonly Finding[] {
+  try {
+    furtherAddresses(sandbox.labels?.given ?? {});
+  } catch (error) {
+    return [
+      {
+        text: `${name} can use only its own addresses: ${messageOf(error)}`,
+        advice: "create it anew with subnets and commas between them",
+      },
+    ];
+  }
+  const outside = furtherOf(sandbox).filter(
+    (prefix) => sizeOf(prefix) > 1n || !pools.some(({ pool }) => contains(pool, addressPart(prefix))),
+  );
+  if (!isClosed || outside.length === 0) return [];
+  return [
+    {
+      text: `${name} may use ${outside.join(", ")} by its label ${allowedAddressesLabel}, and its own rules do not hold for these addresses`,
+      advice: "name them by cidr in the rules of its peers",
+    },
+  ];
+}

@@ -1,0 +1,121 @@
+// Egress by name: an address opens for a container when weft's resolver gives it to that container.
+
+import {
+  addressPart,
+  contains,
+  familyOf,
+  type Id,
+  type IpAddress,
+  matchesName,
+  parsePrefix,
+} from "../../core/index.ts";
+import type { NameLookup } from "../../dns/index.ts";
+import type { NftElementObject } from "../../kernel/index.ts";
+import { learntAddress } from "../../policy/index.ts";
+import type { CnmContext } from "../context.ts";
+import { containerOf } from "./members.ts";
+import type { SandboxLookups } from "./policy-state.ts";
+
+/** For each sandbox: the most open addresses, the most names of one address, and the most refused names. The oldest gives way. */
+const most = { addresses: 1000, names: 8, refused: 200 } as const;
+
+/** Whoever runs a name's server chooses its addresses. These are the host's own, and that of a cloud's metadata service. */
+const neverOpened = [
+  "0.0.0.0/8",
+  "127.0.0.0/8",
+  "169.254.0.0/16",
+  "224.0.0.0/3",
+  "::/96",
+  "::ffff:0:0/96",
+  "fe80::/10",
+  "ff00::/8",
+].map(parsePrefix);
+
+/** Notes what a sandbox has looked up, and opens the addresses of allowed names. Failures are reported as events. */
+export async function hearLookup(
+  context: CnmContext,
+  { sandbox, name, addresses, lost }: NameLookup,
+): Promise<void> {
+  const { tables, policyState, clock, reconciler } = context;
+  if (tables.sandboxes.get(sandbox) === undefined) return;
+  const lookups: SandboxLookups = policyState.lookups.get(sandbox) ?? {
+    names: new Map(),
+    refused: new Map(),
+    lost: 0,
+  };
+  policyState.lookups.set(sandbox, lookups);
+  lookups.lost += lost;
+  if (addresses === undefined) {
+    const { count = 0, first = clock.now() } = lookups.refused.get(name) ?? {};
+    lookups.lost += putLast(lookups.refused, name, { count: count + 1, first }, most.refused).length;
+    return;
+  }
+
+  const subnets = [...tables.networks.all()].flatMap(({ pools }) => pools.map(({ pool }) => pool));
+  const outside = addresses.filter(
+    (address) => ![...neverOpened, ...subnets].some((subnet) => contains(subnet, address)),
+  );
+  const evicted = outside.flatMap((address) => {
+    const others = (lookups.names.get(address) ?? []).filter((one) => one !== name);
+    return putLast(lookups.names, address, [name, ...others].slice(0, most.names), most.addresses);
+  });
+  const renewed = elementsFor(
+    context,
+    sandbox,
+    outside.map((address) => [address, [name]]),
+  );
+  const deleted = elementsFor(context, sandbox, evicted);
+  if (renewed.length + deleted.length > 0)
+    await reconciler.runEffects([{ effect: "renew-elements", renewed, deleted }]);
+}
+
+/** Opens all addresses again that the sandboxes have got. Their groups may have other numbers now. Failures are reported as events. */
+export async function reopenAddresses(context: CnmContext): Promise<void> {
+  for (const [sandbox, { names }] of context.policyState.lookups) {
+    const renewed = elementsFor(context, sandbox, [...names]);
+    if (renewed.length > 0)
+      await context.reconciler.runEffects([{ effect: "renew-elements", renewed, deleted: [] }]);
+  }
+}
+
+/** Makes an entry the newest of a map. Returns the oldest entry if the map has no room for it any more. */
+function putLast<Key, Value>(
+  map: Map<Key, Value>,
+  key: Key,
+  value: Value,
+  room: number,
+): readonly (readonly [Key, Value])[] {
+  map.delete(key);
+  map.set(key, value);
+  const [oldest] = map;
+  return oldest !== undefined && map.size > room && map.delete(oldest[0]) ? [oldest] : [];
+}
+
+/** An address with its names. */
+type Answer = readonly [IpAddress, readonly string[]];
+
+function elementsFor(
+  { tables, policyState }: CnmContext,
+  id: Id,
+  answers: readonly Answer[],
+): readonly NftElementObject[] {
+  const sandbox = tables.sandboxes.get(id);
+  if (sandbox === undefined || answers.length === 0) return [];
+  return tables.endpointsIn(id).flatMap((endpoint) => {
+    const grants =
+      policyState.planned?.byNetwork.get(endpoint.network)?.nameGrants(containerOf(sandbox)) ?? [];
+    const clients = [
+      ...endpoint.addresses.map(({ address }) => addressPart(address)),
+      ...(sandbox.gatewayPort?.addresses ?? []),
+    ];
+    return grants.flatMap(({ group, patterns }) =>
+      answers
+        .filter(([, names]) => names.some((name) => patterns.some((pattern) => matchesName(pattern, name))))
+        .flatMap(([server]) =>
+          clients
+            .filter((client) => familyOf(client) === familyOf(server))
+            .map((client) => learntAddress(group, server, client)),
+        ),
+    );
+  });
+}

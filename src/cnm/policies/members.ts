@@ -1,0 +1,77 @@
+// The records of networks and containers, as policies see them.
+
+import { addressPart, type Id, isNodeMac, type Prefix } from "../../core/index.ts";
+import { type Container, digestsOf, furtherAddresses, once, type Policy } from "../../policy/index.ts";
+import type { CnmContext } from "../context.ts";
+import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
+import type { Member } from "./member.ts";
+
+/** Returns the policies that a network has. A proposed change has other ones than the records. */
+export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
+
+const noPolicies: readonly Policy[] = [];
+
+/** Returns the record of a network's policies. */
+export function policyRecordOf(
+  { tables }: CnmContext,
+  { name, scope }: NetworkRecord,
+): PolicyRecord | undefined {
+  for (const record of tables.policies.all())
+    if (record.network === name && record.scope === scope) return record;
+  return undefined;
+}
+
+/** Returns the policies as the records have them. */
+export function recordedPolicies(context: CnmContext): PoliciesOf {
+  return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
+}
+
+/** Returns a sandbox's name and labels as digests. */
+export const containerOf = once(
+  ({ containerId, labels }: SandboxRecord): Container => ({
+    labels: labels && digestsOf({ container: containerId, labels: labels.given }),
+    imageLabels: labels && digestsOf({ labels: labels.ofImage }),
+  }),
+);
+
+/** Returns the addresses that the operator allows a sandbox besides its own. A wrong label allows none; see gaps.ts. */
+export function furtherOf({ labels }: SandboxRecord): readonly Prefix[] {
+  try {
+    return furtherAddresses(labels?.given ?? {});
+  } catch {
+    return [];
+  }
+}
+
+/** Returns this host's containers on a network, also those that are leaving it. */
+export function localMembers(
+  { tables }: CnmContext,
+  network: Id,
+): readonly (Member & Required<Pick<Member, "local">>)[] {
+  const members = [];
+  for (const endpoint of tables.endpoints.all()) {
+    const { id, join } = endpoint;
+    const sandbox =
+      endpoint.network === network && join?.answer !== undefined
+        ? tables.sandboxes.get(join.sandbox)
+        : undefined;
+    if (sandbox === undefined) continue;
+    const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
+    members.push({
+      id,
+      name: sandbox.containerId,
+      addresses,
+      ...containerOf(sandbox),
+      local: { endpoint, sandbox },
+    });
+  }
+  return members;
+}
+
+/** Returns the containers of other hosts on a network. Without its labels, such a container counts as an outsider: its own host closes it. */
+export function remoteMembers({ tables }: CnmContext, network: Id): readonly Member[] {
+  return tables.remotes
+    .of(network)
+    .filter(({ labels, macAddress }) => labels !== undefined && !isNodeMac(macAddress))
+    .map(({ id, names: [name = ""], addresses, labels, node }) => ({ id, name, addresses, labels, node }));
+}

@@ -1,0 +1,141 @@
+import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../core/index.ts";
+import { dockerGatewayBridge } from "../../drivers/index.ts";
+import {
+  type Container,
+  enforced,
+  type PolicyEndpoint,
+  type PolicyScene,
+  type ProxiedPort,
+} from "../../policy/index.ts";
+import { isUnspecified, type PortBinding } from "../../ports/index.ts";
+import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import { gatewayFor, inGatewayOrder } from "../endpoints/gateway.ts";
+import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
+import type { Member } from "./member.ts";
+import { furtherOf, type localMembers, recordedPolicies, remoteMembers } from "./members.ts";
+
+type LocalMember = ReturnType<typeof localMembers>[number];
+
+/**
+ * The addresses on Docker's gateway bridge and the ports of the host that some network's scene has. Docker does not say when it takes
+ * one back, so the records may have one twice, and the kernel can have it only once.
+ */
+export type Claims = Set<string>;
+
+function claim(claims: Claims, key: string): boolean {
+  return claims.size < claims.add(key).size;
+}
+
+/** Returns what planPolicies() needs to know of a network. `locals` are its containers on this host. */
+export function sceneOf(
+  context: CnmContext,
+  network: NetworkRecord,
+  { number, policies }: PolicyRecord,
+  locals: readonly LocalMember[],
+  claims: Claims,
+): PolicyScene {
+  const { bridging } = driverOf(context, network.driver);
+  const bridge = bridging?.bridgeOf(driverNetwork(network));
+  const own = locals.map(({ local: { endpoint, sandbox }, ...member }): PolicyEndpoint => {
+    const { macAddress: mac } = endpoint;
+    const port = mac && bridging && { link: bridging.portOf(endpoint.id), mac, addresses: member.addresses };
+    const gateway =
+      sandbox.gatewayPort && engineNetworkOf(context, sandbox) === network.id
+        ? sandbox.gatewayPort
+        : undefined;
+    const claimed = gateway && {
+      ...gateway,
+      addresses: gateway.addresses.filter((address) => claim(claims, address)),
+    };
+    return {
+      ...member,
+      ports: [port, claimed].filter((one) => one !== undefined),
+      further: furtherOf(sandbox),
+    };
+  });
+  const taken = new Set(locals.flatMap(({ addresses }) => addresses));
+  const remotes = remoteMembers(context, network.id).filter(
+    ({ addresses }) => !addresses.some((address) => taken.has(address)),
+  );
+  const proxied = [
+    ...locals.flatMap((member) => publishedPorts(context, network, member)),
+    ...meshPorts(context, network, locals, remotes),
+  ];
+  return {
+    number,
+    policies: enforced(policies),
+    bridges: [
+      bridge?.name ?? "",
+      ...(own.some(({ ports }) => ports.length > 1) ? [dockerGatewayBridge] : []),
+    ],
+    isOverlay: bridge?.nodeMac !== undefined,
+    subnets: network.pools.map(({ pool }) => pool),
+    endpoints: [...own, ...remotes.map((remote) => ({ ...remote, ports: [], further: [] }))],
+    proxied: proxied.filter(({ family, hostAddress, hostPort, port }) =>
+      claim(claims, `${family} ${hostAddress} ${hostPort} ${port.protocol}`),
+    ),
+  };
+}
+
+/** Returns the network whose policies hold for what Docker adds to a sandbox: its first network that has policies and a way out. */
+export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id | undefined {
+  const policiesOf = recordedPolicies(context);
+  const attachments = inGatewayOrder(attachmentsOf(context, sandbox.id));
+  return attachments.find(({ network }) => !network.internal && enforced(policiesOf(network)).length > 0)
+    ?.network.id;
+}
+
+/** Returns the network through which weft leads a sandbox's clients of one family. A proxy leads them to the other family if need be. */
+function entryNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
+  const ordered = inGatewayOrder(attachmentsOf(context, sandbox.id));
+  return (gatewayFor(ordered, family) ?? gatewayFor(ordered, family === 4 ? 6 : 4))?.attachment.network.id;
+}
+
+function publishedPorts(
+  context: CnmContext,
+  { id }: NetworkRecord,
+  member: LocalMember,
+): readonly ProxiedPort[] {
+  const { sandbox } = member.local;
+  const { bindings, engineBindings = [] } = sandbox;
+  return [
+    ...bindings.filter(({ hostAddress }) => entryNetworkOf(context, sandbox, familyOf(hostAddress)) === id),
+    ...engineBindings.filter(() => engineNetworkOf(context, sandbox) === id),
+  ].map((binding) => proxiedPort(binding, [member]));
+}
+
+const anyAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
+
+function meshPorts(
+  { tables }: CnmContext,
+  { id }: NetworkRecord,
+  locals: readonly LocalMember[],
+  remotes: readonly Member[],
+): readonly ProxiedPort[] {
+  const services = [...tables.services.all()].filter(
+    ({ network, open }) => network === id && open.length > 0,
+  );
+  return services.flatMap(({ id: service, open }) => {
+    const tasks = [
+      ...locals.filter(({ local }) => local.endpoint.join?.backend?.service === service),
+      ...remotes.filter((remote) => tables.remotes.get(remote.id)?.backend?.service === service),
+    ];
+    return open.flatMap((port) =>
+      anyAddresses.map((hostAddress) => proxiedPort({ ...port, hostAddress }, tasks)),
+    );
+  });
+}
+
+function proxiedPort(
+  { hostAddress, hostPort, protocol, port }: PortBinding,
+  servers: readonly Container[],
+): ProxiedPort {
+  return {
+    family: familyOf(hostAddress),
+    hostAddress: isUnspecified(hostAddress) ? undefined : hostAddress,
+    hostPort,
+    port: { protocol, number: port },
+    servers,
+  };
+}

@@ -1,0 +1,111 @@
+import { createHash } from "node:crypto";
+import { deepEqual, type Id, runAll, WeftError } from "../../core/index.ts";
+import { mostNetworks, type Policy } from "../../policy/index.ts";
+import type { CnmContext } from "../context.ts";
+import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
+import { reopenAddresses } from "./lookups.ts";
+import { type PoliciesOf, policyRecordOf, recordedPolicies } from "./members.ts";
+import { applyPolicies } from "./policy-plans.ts";
+import { beginWatch, endWatch } from "./watch.ts";
+
+type Scope = PolicyRecord["scope"];
+
+/** Changes of the policies and of the watchers take turns by this lock. */
+export const policyLock = "policies";
+
+/** See Policies.set(). */
+export function setPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): Promise<void> {
+  const { locks, policyState } = context;
+  const set = locks.run(policyLock, () => replacePolicies(context, scope, policies));
+  const changing = set
+    .catch(() => {}) // the caller gets the error
+    .finally(() => {
+      if (policyState.changing === changing) policyState.changing = undefined;
+    });
+  policyState.changing = changing;
+  return set;
+}
+
+async function replacePolicies(
+  context: CnmContext,
+  scope: Scope,
+  policies: readonly Policy[],
+): Promise<void> {
+  const former = [...context.tables.policies.all()].filter((record) => record.scope === scope);
+  const records = recordsFor(context, scope, policies);
+  if (former.length === records.length && records.every((record) => former.includes(record))) return;
+
+  // Conntrack has to see a network's frames before its first policy, and until after its last one. Otherwise none would pass meanwhile.
+  const policiesOf = proposedPolicies(context, scope, policies);
+  const turning = [...context.tables.networks.all()].filter(
+    (network) => (policyRecordOf(context, network) === undefined) === policiesOf(network).length > 0,
+  );
+  const watched: NetworkRecord[] = [];
+  try {
+    for (const network of turning) {
+      watched.push(network);
+      await beginWatch(context, network, policiesOf);
+    }
+    await record(context, former, records);
+    await applyPolicies(context).catch(async (error: unknown) => {
+      await record(context, records, former);
+      throw error;
+    });
+    await reopenAddresses(context);
+  } finally {
+    await runAll(
+      "change of the policies",
+      watched.map((network) => () => endWatch(context, network)),
+    );
+  }
+}
+
+/** Returns the policies of each network if those of `scope` were replaced. */
+export function proposedPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): PoliciesOf {
+  const byName = byNetwork(policies);
+  return (network) =>
+    network.scope === scope ? (byName.get(network.name) ?? []) : recordedPolicies(context)(network);
+}
+
+function byNetwork(policies: readonly Policy[]): ReadonlyMap<string, readonly Policy[]> {
+  const sorted = policies.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const names = new Set(sorted.map(({ network }) => network));
+  return new Map([...names].map((name) => [name, sorted.filter(({ network }) => network === name)]));
+}
+
+/** Returns a record for each network. One that does not change is the former object. Throws QUOTA_EXCEEDED. */
+function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]): readonly PolicyRecord[] {
+  const taken = new Set([...tables.policies.all()].map(({ number }) => number));
+  const freeNumber = () => {
+    for (let number = 1; number <= mostNetworks; number++)
+      if (taken.size < taken.add(number).size) return number;
+    throw new WeftError(
+      "QUOTA_EXCEEDED",
+      `at most ${mostNetworks} networks can have policies: remove some first`,
+    );
+  };
+  return [...byNetwork(all)].map(([network, policies]) => {
+    const id = createHash("sha256").update(`${scope} ${network}`).digest("hex") as Id; // 64 hexadecimal digits
+    const former = tables.policies.get(id);
+    return former && deepEqual(former.policies, policies)
+      ? former
+      : { id, scope, network, number: former?.number ?? freeNumber(), policies };
+  });
+}
+
+async function record(
+  { store, tables }: CnmContext,
+  former: readonly PolicyRecord[],
+  records: readonly PolicyRecord[],
+): Promise<void> {
+  const [gone, added] = [
+    former.filter((one) => !records.includes(one)),
+    records.filter((one) => !former.includes(one)),
+  ];
+  await store.transact((transaction) => {
+    for (const { id } of gone) tables.policies.delete(transaction, id);
+    for (const one of added) tables.policies.put(transaction, one);
+  });
+  for (const { id } of gone) tables.policies.remove(id);
+  for (const one of added) tables.policies.set(one);
+}

@@ -1,0 +1,128 @@
+// Conntrack does not see the frames between the containers of a network without policies. If it meets such a connection later, it
+// takes the end that speaks first for the client. Only the containers' sockets tell which end it really is.
+
+import { contains, type IpAddress, inSlices, isNodeMac, protocolNumbers } from "../../core/index.ts";
+import { type ConnectedSocket, isKernelError } from "../../kernel/index.ts";
+import type { conntrack } from "../../kernel/netlink/index.ts";
+import { containerZone, zoneOfNode } from "../../policy/index.ts";
+import { awaitsNetns, type CnmContext } from "../context.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import { localMembers } from "./members.ts";
+
+/** Whether conntrack sees a network's frames without weft's doing, as on most hosts with Docker. Overlays keep theirs from it. */
+export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
+  return (
+    scope === "local" &&
+    ["iptables", "ip6tables"].every((name) => facts.sysctl(`net/bridge/bridge-nf-call-${name}`) === "1")
+  );
+}
+
+function isIn({ pools }: NetworkRecord, address: IpAddress): boolean {
+  return pools.some(({ pool }) => contains(pool, address));
+}
+
+/** Returns a function that tells whether a flow of the host only passes a network's bridge. */
+export function passesBridge(
+  { facts }: CnmContext,
+  network: NetworkRecord,
+): (flow: conntrack.Flow) => boolean {
+  const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
+  return ({ original: { source, destination }, zone = 0 }) => {
+    const inside = [source, destination].filter((address) => isIn(network, address) && !hosts.has(address));
+    return inside.length > (zone === 0 ? 1 : 0);
+  };
+}
+
+/** Returns the open TCP connections of this host's containers that only pass the network's bridge. Throws KernelError. */
+export async function unseenFlows(
+  context: CnmContext,
+  network: NetworkRecord,
+): Promise<readonly conntrack.UnseenFlow[]> {
+  const members = localMembers(context, network.id).filter(({ local }) => !awaitsNetns(local.sandbox));
+  const found: (conntrack.UnseenFlow & { readonly teller: IpAddress })[] = [];
+  const zoneOf = zonesIn(context, network);
+  for await (const slice of inSlices(members, 10))
+    for (const { addresses, local } of slice)
+      for (const { socket, zone: told } of await socketsOf(
+        context,
+        network,
+        context.paths.netns(local.sandbox.id),
+        addresses,
+      )) {
+        const zone = zoneOf(socket.peer) ?? told;
+        if (zone !== undefined) found.push({ original: tupleOf(socket), zone, teller: socket.address });
+      }
+
+  // A container can make up sockets, to pose as the server of its neighbour. So a connection within this host needs the word of both.
+  const locals = new Set(members.flatMap(({ addresses }) => addresses));
+  const tellers = new Map<string, Set<IpAddress>>();
+  for (const { original, teller } of found)
+    tellers.set(endsOf(original), new Set(tellers.get(endsOf(original))).add(teller));
+  return found
+    .filter(({ original }) =>
+      [original.source, original.destination].every(
+        (end) => !locals.has(end) || tellers.get(endsOf(original))?.has(end),
+      ),
+    )
+    .filter(({ original, teller }) => teller === original.destination || !locals.has(original.destination))
+    .map(({ original, zone }) => ({ original, zone }));
+}
+
+/** Returns the same text for both directions of a connection. */
+function endsOf({ source, sourcePort, destination, destinationPort }: conntrack.Flow["original"]): string {
+  return [`${source} ${sourcePort}`, `${destination} ${destinationPort}`].sort().join(" ");
+}
+
+function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): conntrack.Flow["original"] {
+  const [source, sourcePort, destination, destinationPort] = isServer
+    ? [peer, peerPort, address, port]
+    : [address, port, peer, peerPort];
+  return { source, sourcePort, destination, destinationPort, protocol: protocolNumbers.tcp };
+}
+
+/** Returns a function that gives the zone of the connections with a peer on the network. The host's own connections have none. */
+function zonesIn(
+  { tables, facts }: CnmContext,
+  network: NetworkRecord,
+): (peer: IpAddress) => number | undefined {
+  const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
+  const nodes = tables.remotes.of(network.id).filter(({ macAddress }) => isNodeMac(macAddress));
+  return (peer) => {
+    if (!isIn(network, peer) || hosts.has(peer)) return undefined;
+    const node = nodes.find(({ addresses }) => addresses.includes(peer));
+    return network.scope === "local" ? 0 : node ? zoneOfNode(node.macAddress) : containerZone;
+  };
+}
+
+/**
+ * Returns a sandbox's sockets on a network. The sandbox's own conntrack knows which task is behind a VIP, and by which node a client of
+ * the routing mesh has come.
+ */
+async function socketsOf(
+  { facts, tables }: CnmContext,
+  network: NetworkRecord,
+  netns: string,
+  own: readonly IpAddress[],
+) {
+  try {
+    const sockets = facts
+      .connectedSockets(netns)
+      .filter(({ address, peer }) => own.includes(address) && !own.includes(peer));
+    const vips = new Set([...tables.services.all()].flatMap(({ vips }) => vips));
+    const isIndirect = ({ peer, isServer }: ConnectedSocket) =>
+      vips.has(peer) || (isServer && !isIn(network, peer));
+    const flows =
+      network.scope === "global" && sockets.some(isIndirect) ? await facts.trackedFlows(netns) : [];
+    const byEnds = new Map(flows.map((flow) => [endsOf(flow.original), flow]));
+    return sockets.map((socket) => {
+      const { original, reply } = byEnds.get(endsOf(tupleOf(socket))) ?? {};
+      return {
+        socket: { ...socket, peer: reply && !socket.isServer ? reply.source : socket.peer },
+        zone: original?.zone,
+      };
+    });
+  } catch (error) {
+    if (isKernelError(error, "ENOENT", "EINVAL")) return []; // the sandbox has ended, or is just being created
+    throw error;
+  }
+}

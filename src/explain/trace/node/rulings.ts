@@ -1,0 +1,105 @@
+// The kernel says that a policy has dropped a probe. The records say which policy, and which rule would allow it.
+
+import { longestMessage } from "../../../cluster/index.ts";
+import { type JudgedEnd, type Judgement, type Sandbox, serviceOf } from "../../../cnm/index.ts";
+import { familyOf, matchesName, protocolNumbers } from "../../../core/index.ts";
+import { type Direction, directions, type Peer, peerText, rulingText } from "../../../policy/index.ts";
+import { type Denial, isJudged, type ProbeRuling, type Sighting } from "../evidence.ts";
+import type { Round, Sender } from "../questions.ts";
+import type { TraceParts } from "./trace-parts.ts";
+
+/** Returns what this host's policies say about each probe that has passed its rules. `sightings` are those of the host. */
+export function rulingsOf(
+  { controller }: TraceParts,
+  round: Round,
+  sightings: readonly Sighting[],
+): ProbeRuling[] {
+  const judge = controller.policies.judge();
+  return round.probes.flatMap((_, probe) => {
+    const seen = sightings.find((one) => one.probe === probe && isJudged(one));
+    if (seen === undefined) return [];
+    const protocol =
+      round.protocol === "icmp" ? { 4: 1, 6: 58 }[familyOf(seen.source)] : protocolNumbers[round.protocol];
+    const judgement = judge.judge({
+      client: seen.source,
+      server: seen.destination,
+      protocol,
+      port: seen.destinationPort ?? 0,
+    });
+    const { client, server, verdict, decision } = judgement;
+    // Both hosts judge both ends. Each tells of its own container, so that a trace names a rule once.
+    const passed = directions.flatMap((direction) => {
+      const end = direction === "egress" ? client : server;
+      const text =
+        end.kind === "container" && end.member.local !== undefined
+          ? rulingText(direction, decision[direction])
+          : undefined;
+      if (text === undefined || decision[direction].ruling !== "denied") return text ?? [];
+      return verdict === "audited" ? `${text}, but only in the mode audit` : [];
+    });
+    const denial = verdict === "denied" ? denialOf(judgement, round.protocol) : undefined;
+    return passed.length === 0 && denial === undefined
+      ? []
+      : { probe, passed: passed.map(shortened), ...(denial && { denial }) };
+  });
+}
+
+/** Returns why a sandbox may not look up a name of the outside. Undefined if it may. */
+export function nameDenial(
+  { controller }: TraceParts,
+  sandbox: Sandbox,
+  name: string,
+  { protocol, port }: Sender,
+): Denial | undefined {
+  const { patterns, others } = controller.policies.nameRules(sandbox.id);
+  if (
+    others.startsWith("forward") ||
+    patterns.some((pattern) => matchesName(pattern, name.toLowerCase().replace(/\.$/, "")))
+  )
+    return undefined;
+  const judgement = controller.policies.judge().judgeLookup(sandbox.id, name);
+  return judgement && denialOf({ ...judgement, port: port ?? 0 }, protocol);
+}
+
+function denialOf({ client, server, port, decision }: Judgement, protocol: Sender["protocol"]): Denial {
+  const denying = directions.filter((direction) => decision[direction].ruling === "denied");
+  const ports = protocol === "icmp" ? "" : `, ports: [${port}${protocol === "udp" ? "/udp" : ""}]`;
+  const adviceFor = (direction: Direction) => {
+    const ruling = decision[direction];
+    const [own, other] = direction === "egress" ? [client, server] : [server, client];
+    const [policy] = ruling.ruling === "denied" ? ruling.policies : [];
+    if (policy === undefined)
+      return `Its engine has not told the labels of ${nameOf(own)}: \`weft doctor\` on its node says what to do.`;
+    return `To allow it, add this to the ${direction} of policy ${policy}: - { ${direction === "egress" ? "to" : "from"}: [${peerText(peerFor(other, own))}]${ports} }`;
+  };
+  return {
+    client: shortened(nameOf(client)),
+    server: shortened(nameOf(server)),
+    reason: shortened(denying.map((direction) => rulingText(direction, decision[direction])).join(", and ")),
+    advice: denying.map(adviceFor).map(shortened),
+  };
+}
+
+/** Returns the narrowest peer by which the policies of `own` can name another end. */
+function peerFor(end: JudgedEnd, own: JudgedEnd): Peer {
+  if (end.kind === "outside" && end.names[0] !== undefined) return { dns: end.names[0] };
+  if (
+    end.kind !== "container" ||
+    !end.isPeer ||
+    own.kind !== "container" ||
+    own.network.id !== end.network.id
+  )
+    return { cidr: end.address };
+  const service = serviceOf(end.member);
+  return service === undefined ? { container: end.member.name } : { service };
+}
+
+function nameOf(end: JudgedEnd): string {
+  return end.kind === "container"
+    ? end.member.name
+    : ((end.kind === "outside" ? end.names[0] : undefined) ?? end.address);
+}
+
+function shortened(text: string): string {
+  return text.slice(0, longestMessage);
+}

@@ -1,0 +1,159 @@
+import type { Flow, FlowReport } from "../../api/index.ts";
+import type { Connection, Controller, Judge, JudgedEnd, Refusal, ScopedPolicies } from "../../cnm/index.ts";
+import { type Clock, type Id, type IpAddress, timeText } from "../../core/index.ts";
+import { endView, flowView, type HostnameOf } from "./flow-view.ts";
+
+/** The parts of a daemon that {@link FlowSampler} uses. */
+export interface SamplerParts {
+  readonly controller: Pick<Controller, "policies">;
+  readonly clock: Clock;
+  readonly hostnameOf: HostnameOf;
+}
+
+/** One look reports so many allowed flows of one client. A scan of ports then hides nobody else's. */
+const mostOfClient = 200;
+
+/** Some connections with the same ends and the same port. */
+type Sum = Omit<Connection, "id" | "isOpen"> & { readonly count: number };
+
+/** Looks at this host's connections and refusals. Each look returns what is new since the one before. */
+export class FlowSampler {
+  readonly #parts: SamplerParts;
+  readonly #isAlone: boolean;
+  /** The bytes of each connection, and the count of each refusal and loss, at the last look. */
+  #before = new Map<string, number>();
+  #now = new Map<string, number>();
+
+  /** Unless it `isAlone`, the sampler leaves a connection between two nodes to the server's node. */
+  constructor(parts: SamplerParts, { isAlone }: { readonly isAlone: boolean }) {
+    this.#parts = parts;
+    this.#isAlone = isAlone;
+  }
+
+  /** Throws KernelError. */
+  async look(): Promise<readonly FlowReport[]> {
+    const { policies } = this.#parts.controller;
+    const connections = await policies.connections();
+    const { refused, lost } = policies.refusals();
+    const judge = policies.judge();
+    const isFirst = this.#now.size === 0;
+    [this.#before, this.#now] = [this.#now, new Map()];
+
+    const news = connections.flatMap(({ id, bytes, ...attempt }) => {
+      const key = `${id} ${keyOf(attempt)}`;
+      const [count, more] = [this.#before.has(key) ? 0 : 1, this.#growth(key, bytes ?? 0)];
+      return count + more > 0 ? { ...attempt, count, bytes: bytes === undefined ? undefined : more } : [];
+    });
+    const losses = new Map<string, number>();
+    for (const [source, count] of lost)
+      losses.set(this.#nameOf(judge, source), this.#growth(`lost ${source}`, count));
+    const ofClients = new Map<string, number>();
+    const passed = this.#flowsOf(judge, news).filter(({ From, Verdict }) => {
+      if (Verdict === "denied") return false; // it is cut, and its packets are among the refusals
+      const source = From.Kind === "outside" ? "outside" : From.Name;
+      const isKept = (ofClients.get(source) ?? 0) < mostOfClient;
+      const counts = isKept ? ofClients : losses;
+      counts.set(source, (counts.get(source) ?? 0) + 1);
+      return isKept;
+    });
+    return [
+      ...refused.flatMap((refusal) => this.#refusedFlow(judge, refusal, isFirst) ?? []),
+      ...passed,
+      ...[...losses]
+        .filter(([, Count]) => Count > 0)
+        .map(([Source, Count]) => ({ Type: "lost", Node: this.#parts.hostnameOf(), Source, Count }) as const),
+    ];
+  }
+
+  /** Returns the open connections that pass now, and that other policies would deny. Throws KernelError. */
+  async cutBy(proposed: ScopedPolicies): Promise<readonly Flow[]> {
+    const { policies } = this.#parts.controller;
+    const open = (await policies.connections()).filter(({ isOpen }) => isOpen);
+    const now = policies.judge();
+    const passing = open
+      .filter((one) => now.judge(one).verdict !== "denied")
+      .map((one) => ({ ...one, count: 1 }));
+    return this.#flowsOf(policies.judge(proposed), passing).filter(({ Verdict }) => Verdict === "denied");
+  }
+
+  /** Returns by how much a figure has risen since the last look. One that has fallen was begun anew. */
+  #growth(key: string, figure: number): number {
+    this.#now.set(key, figure);
+    const before = this.#before.get(key) ?? 0;
+    return figure >= before ? figure - before : figure;
+  }
+
+  #flowsOf(judge: Judge, connections: readonly Sum[]): readonly Flow[] {
+    const { hostnameOf, clock } = this.#parts;
+    const sums = new Map<string, Sum>();
+    for (const one of connections) {
+      const { count = 0, bytes } = sums.get(keyOf(one)) ?? {};
+      sums.set(keyOf(one), {
+        ...one,
+        count: count + one.count,
+        bytes: bytes === undefined ? one.bytes : bytes + (one.bytes ?? 0),
+      });
+    }
+    const Time = timeText(clock.now());
+    return [...sums.values()].flatMap((sum) => {
+      const judgement = judge.judge(sum);
+      const { client, server } = judgement;
+      const isOwn = isLocal(server) || (isLocal(client) && (this.#isAlone || server.kind !== "container"));
+      return isOwn
+        ? {
+            ...flowView(judgement, sum.protocol, hostnameOf),
+            Time,
+            Count: sum.count,
+            ...(sum.bytes !== undefined && { Bytes: sum.bytes }),
+          }
+        : [];
+    });
+  }
+
+  #refusedFlow(judge: Judge, refusal: Refusal, isFirst: boolean): Flow | undefined {
+    const { hostnameOf, clock } = this.#parts;
+    const key = refusal.of === "name" ? `${refusal.sandbox} ${refusal.name}` : keyOf(refusal);
+    const at = isFirst || !this.#before.has(key) ? refusal.first : clock.now();
+    const figures = {
+      Time: timeText(at),
+      Count: this.#growth(key, refusal.count),
+      Verdict: "denied",
+    } as const;
+    if (figures.Count === 0) return undefined;
+    if (refusal.of === "connection") {
+      const judgement = judge.judge(refusal, at);
+      const earlier = judgement.verdict !== "denied" && {
+        Policies: [],
+        Reason: "it was denied then, and is allowed now",
+      };
+      return { ...flowView(judgement, refusal.protocol, hostnameOf), ...figures, ...earlier };
+    }
+    const judgement = judge.judgeLookup(refusal.sandbox, refusal.name);
+    return (
+      judgement && {
+        ...flowView(judgement, 0, hostnameOf),
+        To: { Kind: "outside", Name: refusal.name, Address: "" },
+        Protocol: "dns",
+        ...figures,
+      }
+    );
+  }
+
+  #nameOf(judge: Judge, source: IpAddress | Id): string {
+    const end = judge.endOf(source);
+    return end === undefined ? source : endView(end, this.#parts.hostnameOf).Name;
+  }
+}
+
+function keyOf({
+  client,
+  server,
+  protocol,
+  port,
+}: Pick<Connection, "client" | "server" | "protocol" | "port">): string {
+  return `${client} ${server} ${protocol} ${port}`;
+}
+
+function isLocal(end: JudgedEnd): boolean {
+  return end.kind === "container" && end.member.local !== undefined;
+}

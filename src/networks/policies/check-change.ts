@@ -1,0 +1,79 @@
+import type { PolicyReport } from "../../api/index.ts";
+import { deepEqual, WeftError } from "../../core/index.ts";
+import { brokenTests, idleSelectors, type Policy, type PolicyRemark } from "../../policy/index.ts";
+import { afterChange, type PolicyChange } from "./cluster-policies.ts";
+import type { Survey } from "./survey.ts";
+
+/** Returns the networks whose policies a change concerns. */
+export function networksOf(former: readonly Policy[], { put, remove }: PolicyChange): readonly string[] {
+  const names = new Set([...put.map(({ name }) => name), ...remove]);
+  return [
+    ...new Set([...former.filter(({ name }) => names.has(name)), ...put].map(({ network }) => network)),
+  ];
+}
+
+/** Returns what a change does to the `former` policies, and what the user should know. Throws POLICY_REFUSED. */
+export function checkChange(
+  former: readonly Policy[],
+  change: PolicyChange,
+  survey: Survey,
+): Pick<PolicyReport, "Changes" | "Warnings"> {
+  const { put, remove } = change;
+  const after = afterChange(former, change);
+  const containersOn = (network: string) => survey.containers.filter((one) => one.network === network);
+  refuseAll([
+    ...put.flatMap(({ name: policy, network }, at) => [
+      ...(put.findIndex(({ name }) => name === policy) < at
+        ? [{ policy, path: "name", text: "two policies have this name" }]
+        : []),
+      ...survey.obstacles
+        .filter((one) => one.network === network)
+        .map(({ text }) => ({ policy, path: "network", text })),
+    ]),
+    ...networksOf(former, change).flatMap((name) =>
+      brokenTests(
+        after.filter(({ network }) => network === name),
+        containersOn(name),
+      ),
+    ),
+  ]);
+
+  const before = new Map(former.map((policy) => [policy.name, policy]));
+  const moves = put.flatMap(({ name: policy, network }) => {
+    const left = before.get(policy)?.network ?? network;
+    return left === network
+      ? []
+      : { policy, path: "network", text: `the policy with this name no longer holds on network ${left}` };
+  });
+  const actionOf = (policy: Policy) =>
+    !before.has(policy.name)
+      ? "created"
+      : deepEqual(before.get(policy.name), policy)
+        ? "unchanged"
+        : "updated";
+  return {
+    Changes: [
+      ...remove.map((Name) => ({ Name, Action: "removed" }) as const),
+      ...put.map((policy) => ({ Name: policy.name, Action: actionOf(policy) }) as const),
+    ],
+    Warnings: [
+      ...[...moves, ...put.flatMap((policy) => idleSelectors(policy, containersOn(policy.network)))].map(
+        remarkText,
+      ),
+      ...survey.warnings,
+    ],
+  };
+}
+
+/** Throws POLICY_REFUSED if there are problems. */
+export function refuseAll(remarks: readonly PolicyRemark[]): void {
+  const problems = remarks.map(remarkText);
+  const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
+  if (problems.length > 0)
+    throw new WeftError("POLICY_REFUSED", `${problems[0]}${more}`, { details: { problems } });
+}
+
+/** The command line finds the line of a file by this form. */
+function remarkText({ policy, path, text }: PolicyRemark): string {
+  return `policy ${policy}: ${path}: ${text}`;
+}

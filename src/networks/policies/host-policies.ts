@@ -1,0 +1,245 @@
+import { z } from "zod";
+import {
+  type Filters,
+  type FlowQuery,
+  type FlowReport,
+  filterBy,
+  identityKeys,
+  type NewEvent,
+  type PolicyApply,
+  type PolicyInfo,
+  type PolicyMatrix,
+  type PolicyOperations,
+  type PolicyReport,
+} from "../../api/index.ts";
+import { question } from "../../cluster/index.ts";
+import { KeyedLock, WeftError } from "../../core/index.ts";
+import { enforced, matrixOf, type Policy, portsText } from "../../policy/index.ts";
+import { answerFlows, askFlows, type PolicyParts } from "../flows/flows.ts";
+import { checkChange, networksOf, refuseAll } from "./check-change.ts";
+import {
+  afterChange,
+  clusterPolicies,
+  type PolicyChange,
+  type PolicyFollower,
+  policyRevision,
+  policyTable,
+  writePolicies,
+} from "./cluster-policies.ts";
+import { answerSurveys, type Survey, type SurveyRequest, survey } from "./survey.ts";
+
+/** The parts of a daemon that {@link HostPolicies} uses. */
+export interface HostPoliciesInit extends PolicyParts {
+  readonly follower: Pick<PolicyFollower, "untilEnforced">;
+  readonly emit: (event: NewEvent) => void;
+}
+
+/** A node answers when it enforces this revision of the cluster's policies. */
+const enforceQuestion = question({ name: "policy-enforce", body: z.number(), item: z.null() });
+/** How long a node may take for that, in ms. */
+const enforceWithinMs = 30_000;
+
+/** The most groups in a matrix. Its cells are the square of that. */
+const mostGroups = 300;
+
+/** The operations on the policies of this host's own networks and of the cluster's. It also answers such questions of the managers. */
+export class HostPolicies implements PolicyOperations {
+  readonly #init: HostPoliciesInit;
+  readonly #lock = new KeyedLock();
+
+  constructor(init: HostPoliciesInit) {
+    this.#init = init;
+    answerFlows(init);
+    answerSurveys(init);
+    init.node.questions.answer(enforceQuestion, (revision, signal) =>
+      init.follower.untilEnforced(revision, signal).then(() => []),
+    );
+  }
+
+  applyPolicies({ Policies: put, DryRun }: PolicyApply): Promise<PolicyReport> {
+    return this.#lock.run("change", async () => {
+      const scopes = new Map(
+        this.#init.controller.networks().map((network) => [network.name, network.info().scope]),
+      );
+      const existing = this.policies({});
+      const has = (name: string, scope: PolicyInfo["Scope"]) =>
+        existing.some(({ Name, Scope }) => Name === name && Scope === scope);
+      refuseAll(
+        put.flatMap(({ name: policy, network }) => {
+          if (!scopes.has(network))
+            return {
+              policy,
+              path: "network",
+              text: `network ${network} not found: weft network ls lists the names`,
+            };
+          const isTaken = scopes.get(network) === "local" && has(policy, "swarm") && !has(policy, "local");
+          return isTaken
+            ? {
+                policy,
+                path: "name",
+                text: "the cluster has a policy with this name: choose another one, or remove that policy",
+              }
+            : [];
+        }),
+      );
+      const [local, global] = [
+        put.filter(({ network }) => scopes.get(network) === "local"),
+        put.filter(({ network }) => scopes.get(network) !== "local"),
+      ];
+      // The network of such a policy was removed, and has come back as an overlay.
+      const replaced = this.#local.filter((old) =>
+        global.some(({ name, network }) => name === old.name && network === old.network),
+      );
+      return this.#change(
+        { put: local, remove: replaced.map(({ name }) => name) },
+        { put: global, remove: [] },
+        DryRun,
+      );
+    });
+  }
+
+  removePolicies(names: readonly string[]): Promise<PolicyReport> {
+    return this.#lock.run("change", async () => {
+      const found = [...new Set(names)].map((name) => this.policy(name));
+      const of = (scope: PolicyInfo["Scope"]) => ({
+        put: [],
+        remove: found.filter(({ Scope }) => Scope === scope).map(({ Name }) => Name),
+      });
+      return this.#change(of("local"), of("swarm"), false);
+    });
+  }
+
+  /** Checks the changes of both scopes, and only then makes them. */
+  async #change(local: PolicyChange, global: PolicyChange, isDryRun: boolean): Promise<PolicyReport> {
+    const { controller, node } = this.#init;
+    const manager = isEmpty(global) ? undefined : node.manager;
+    await manager?.catchUp();
+    const ofCluster = manager === undefined ? [] : clusterPolicies(manager.store);
+    const here = await this.survey({
+      scope: "local",
+      networks: networksOf(this.#local, local),
+      change: local,
+      findsCuts: isDryRun,
+    });
+    const there = await this.survey({
+      scope: "global",
+      networks: networksOf(ofCluster, global),
+      change: global,
+      findsCuts: isDryRun,
+    });
+    const checked = [checkChange(this.#local, local, here), checkChange(ofCluster, global, there)];
+    const report = {
+      Changes: checked.flatMap(({ Changes }) => Changes),
+      Warnings: checked.flatMap(({ Warnings }) => Warnings),
+      Cut: [...here.cut, ...there.cut],
+    };
+    if (isDryRun) return { ...report, Unreached: [...here.silent, ...there.silent] };
+
+    await manager?.store.transact((transaction) => {
+      checkChange(clusterPolicies(transaction), global, there); // another manager may have changed them meanwhile
+      writePolicies(transaction, global);
+    });
+    if (!isEmpty(local))
+      await controller.policies.set({ scope: "local", policies: afterChange(this.#local, local) });
+    for (const { Name, Action } of report.Changes)
+      if (Action !== "unchanged")
+        this.#init.emit({ Type: "policy", Action: Action.replace(/d$/, ""), Actor: { Id: Name, Name } });
+    return { ...report, Unreached: manager === undefined ? [] : await this.untilEnforced() };
+  }
+
+  /** Asks the nodes about their containers on some networks, and about what a change would mean for them. Never rejects. */
+  async survey(request: SurveyRequest): Promise<Survey> {
+    return request.networks.length === 0
+      ? { containers: [], obstacles: [], warnings: [], cut: [], silent: [] }
+      : survey(this.#init, request);
+  }
+
+  /** Resolves when each node that answers enforces the cluster's policies. Returns the other nodes. Throws NOT_A_MANAGER. */
+  async untilEnforced(): Promise<PolicyReport["Unreached"]> {
+    const { questions, manager } = this.#init.node;
+    const answers = await questions.collect(enforceQuestion, policyRevision(manager.store), {
+      nodes: "all",
+      silenceMs: enforceWithinMs,
+    });
+    return answers.flatMap(({ hostname: Node, failure: Reason }) =>
+      Reason === undefined ? [] : { Node, Reason },
+    );
+  }
+
+  policies(filters: Filters): readonly PolicyInfo[] {
+    const { controller, node } = this.#init;
+    const passes = filterBy<PolicyInfo & { readonly id: string; readonly name: string }>(filters, {
+      name: identityKeys.name,
+      network: ({ Spec }, value) => Spec.network === value,
+      stack: ({ Stack }, value) => Stack === value,
+    });
+    const networks = new Set(
+      controller.networks().map((network) => `${network.info().scope} ${network.name}`),
+    );
+    const ofCluster = node.isManager
+      ? policyTable.list(node.manager.store)
+      : [...node.records.all(policyTable).values()];
+    const viewOf = (scope: SurveyRequest["scope"], Spec: Policy, Stack?: string): PolicyInfo => ({
+      Name: Spec.name,
+      Scope: scope === "local" ? "local" : "swarm",
+      ...(Stack !== undefined && { Stack }),
+      HasNetwork: networks.has(`${scope} ${Spec.network}`),
+      Spec,
+    });
+    const all = [
+      ...this.#local.map((policy) => viewOf("local", policy)),
+      ...ofCluster.map(({ policy, stack }) => viewOf("global", policy, stack)),
+    ];
+    return all
+      .filter((one) => passes({ ...one, id: "", name: one.Name }))
+      .sort((a, b) => a.Name.localeCompare(b.Name, "en"));
+  }
+
+  policy(name: string): PolicyInfo {
+    const found = this.policies({}).find(({ Name }) => Name === name);
+    if (found === undefined)
+      throw new WeftError("POLICY_NOT_FOUND", `policy ${name} not found: weft policy ls lists them`);
+    return found;
+  }
+
+  async matrix(reference: string): Promise<PolicyMatrix> {
+    const { controller, node } = this.#init;
+    const { name, scope } = controller.network(reference).info();
+    const all = (scope === "local" ? this.#local : clusterPolicies(node.manager.store)).filter(
+      ({ network }) => network === name,
+    );
+    const { containers, warnings, obstacles, silent } = await this.survey({
+      scope,
+      networks: [name],
+      change: { put: [], remove: [] },
+      findsCuts: false,
+    });
+    const { groups, ports } = matrixOf(enforced(all), containers, mostGroups);
+    return {
+      Groups: groups.map(({ kind, members }) => ({ Kind: kind, Members: [...members] })),
+      Ports: ports.map((row) =>
+        row.map((cell) => (cell === undefined ? null : cell === "all" ? [cell] : cell.map(portsText))),
+      ),
+      Warnings: [
+        ...all
+          .filter(({ mode }) => mode === "audit")
+          .map((policy) => `policy ${policy.name} is only audited, so the matrix leaves it out`),
+        ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
+        ...silent.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),
+        ...(groups.length === mostGroups ? [`the matrix has only the first ${mostGroups} groups`] : []),
+      ],
+    };
+  }
+
+  flows(query: FlowQuery): AsyncIterable<FlowReport> {
+    return askFlows(this.#init, query);
+  }
+
+  get #local(): readonly Policy[] {
+    return this.#init.controller.policies.list("local");
+  }
+}
+
+function isEmpty({ put, remove }: PolicyChange): boolean {
+  return put.length + remove.length === 0;
+}

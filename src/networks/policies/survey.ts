@@ -1,0 +1,150 @@
+// Before policies change, each node says which containers it has on their networks, and what the change would mean for them.
+
+import { z } from "zod";
+import { Flow } from "../../api/index.ts";
+import { question } from "../../cluster/index.ts";
+import { type ScopedPolicies, serviceOf } from "../../cnm/index.ts";
+import { LabelDigests, type NamedContainer, Policy, toldDigests } from "../../policy/index.ts";
+import { AddressText } from "../../store/index.ts";
+import { FlowSampler } from "../flows/flow-sampler.ts";
+import { type PolicyParts, samplerParts } from "../flows/flows.ts";
+import { afterChange, type PolicyChange } from "./cluster-policies.ts";
+
+const Text = z.string().max(1000);
+
+const surveyQuestion = question({
+  name: "policy-survey",
+  body: z.object({
+    scope: z.enum(["local", "global"]),
+    networks: z.array(z.string()),
+    change: z.object({ put: z.array(Policy).readonly(), remove: z.array(z.string()).readonly() }),
+    findsCuts: z.boolean(),
+  }),
+  item: z.discriminatedUnion("kind", [
+    z.object({
+      kind: z.literal("container"),
+      network: Text,
+      name: Text,
+      addresses: z.array(AddressText).max(8).readonly(),
+      labels: LabelDigests.optional(),
+      imageLabels: LabelDigests.optional(),
+    }),
+    /** With an obstacle, no policy holds on that node. */
+    z.object({ kind: z.enum(["obstacle", "gap"]), network: Text, text: Text }),
+    z.object({ kind: z.literal("cut"), flow: Flow }),
+  ]),
+});
+
+/** What to survey. */
+export interface SurveyRequest {
+  readonly scope: ScopedPolicies["scope"];
+  readonly networks: readonly string[];
+  readonly change: PolicyChange;
+  readonly findsCuts: boolean;
+}
+
+/** What the nodes have said. */
+export interface Survey {
+  readonly containers: readonly (NamedContainer & { readonly network: string })[];
+  /** Why no policy can hold for some containers of a network. */
+  readonly obstacles: readonly { readonly network: string; readonly text: string }[];
+  readonly warnings: readonly string[];
+  readonly cut: readonly Flow[];
+  /** The nodes whose containers are missing. */
+  readonly silent: readonly { readonly Node: string; readonly Reason: string }[];
+}
+
+/** How long a node may take for its answer, in ms. */
+const withinMs = 15_000;
+/** A node tells of so many gaps, and of so many cut flows. */
+const most = { gaps: 20, cuts: 1000 } as const;
+
+/** Lets this host answer surveys. */
+export function answerSurveys(parts: PolicyParts): void {
+  const { controller, node } = parts;
+  const { policies } = controller;
+  node.questions.answer(surveyQuestion, async ({ scope, networks, change, findsCuts }) => {
+    const proposed = { scope, policies: afterChange(policies.list(scope), change) };
+    const existing = controller
+      .networks()
+      .filter((one) => networks.includes(one.name) && one.info().scope === scope);
+    const containers = existing.flatMap(({ id, name: network }) =>
+      policies.members(id).map((member) => {
+        const [labels, imageLabels] = [member.labels, member.imageLabels].map(
+          (some) => some && toldDigests(some),
+        );
+        return {
+          kind: "container",
+          network,
+          name: serviceOf(member) ?? member.name,
+          addresses: member.addresses,
+          labels,
+          imageLabels,
+        } as const;
+      }),
+    );
+    const obstacles = networks.flatMap((network) => {
+      const obstacle = policies.obstacle(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may come later
+      return obstacle === undefined
+        ? []
+        : ({ kind: "obstacle", network, text: `${obstacle.text}: ${obstacle.advice}` } as const);
+    });
+    const gaps = policies
+      .gaps(proposed)
+      .filter(({ network, level }) => level === "warning" && networks.includes(network));
+    const cut = findsCuts
+      ? await new FlowSampler(samplerParts(parts), { isAlone: scope === "local" }).cutBy(proposed)
+      : [];
+    return [
+      ...obstacles,
+      ...gaps
+        .slice(0, most.gaps)
+        .map(
+          ({ network, text, advice }) =>
+            ({ kind: "gap", network, text: `${text}: ${advice}`.slice(0, 1000) }) as const,
+        ),
+      ...gaps.slice(most.gaps, most.gaps + 1).map(
+        ({ network }) =>
+          ({
+            kind: "gap",
+            network,
+            text: `weft doctor lists ${gaps.length - most.gaps} more warnings`,
+          }) as const,
+      ),
+      ...cut.slice(0, most.cuts).map((flow) => ({ kind: "cut", flow }) as const),
+      ...containers,
+    ];
+  });
+}
+
+/** Asks this host, or for the scope `global` all nodes. Never rejects. */
+export async function survey({ node: { questions } }: PolicyParts, request: SurveyRequest): Promise<Survey> {
+  const isLocal = request.scope === "local";
+  const body = { ...request, networks: [...request.networks] };
+  const answers = await questions.collect(surveyQuestion, body, {
+    nodes: isLocal ? [questions.own] : "all",
+    silenceMs: withinMs,
+  });
+  const items = answers.flatMap(({ hostname, items }) => items.map((item) => ({ ...item, hostname })));
+  const containers = items.filter((item) => item.kind === "container");
+  const obstacles: Survey["obstacles"][number][] = [];
+  const warnings: string[] = [];
+  for (const item of items) {
+    if (item.kind !== "obstacle" && item.kind !== "gap") continue;
+    const { network, hostname } = item;
+    const text = isLocal ? item.text : `on ${hostname}, ${item.text}`;
+    if (item.kind === "gap") warnings.push(text);
+    else if (isLocal || containers.some((one) => one.network === network && one.hostname === hostname))
+      obstacles.push({ network, text });
+    else warnings.push(`${text}; until then, no container can join network ${network} there`);
+  }
+  return {
+    containers,
+    obstacles,
+    warnings,
+    cut: items.flatMap((item) => (item.kind === "cut" ? { ...item.flow, Node: item.hostname } : [])),
+    silent: answers.flatMap(({ hostname: Node, failure: Reason }) =>
+      Reason === undefined ? [] : { Node, Reason },
+    ),
+  };
+}

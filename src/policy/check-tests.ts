@@ -1,0 +1,77 @@
+import { allowedPorts, commonPorts } from "./decide.ts";
+import { endsOf, type NamedContainer, peerText, selectedBy } from "./examples.ts";
+import { type Policy, type PolicyTest, peersOf } from "./policy.ts";
+import { parsePorts, portsText } from "./ranges.ts";
+
+/** Something about a place in a policy. `path` is such as `tests.0`. */
+export interface PolicyRemark {
+  readonly policy: string;
+  readonly path: string;
+  readonly text: string;
+}
+
+/** Returns the tests that fail. `policies` are all of one network. Those that are only audited count as enforced. */
+export function brokenTests(
+  policies: readonly Policy[],
+  containers: readonly NamedContainer[],
+): readonly PolicyRemark[] {
+  return policies.flatMap(({ name, select, tests = [] }) =>
+    tests.flatMap((test, at) => {
+      const text = failureOf(policies, containers, {
+        ...test,
+        from: test.from ?? select,
+        to: test.to ?? select,
+      });
+      return text === undefined ? [] : { policy: name, path: `tests.${at}`, text };
+    }),
+  );
+}
+
+function failureOf(
+  policies: readonly Policy[],
+  containers: readonly NamedContainer[],
+  { from = {}, to = {}, port, expect }: PolicyTest,
+): string | undefined {
+  const range = port === undefined ? undefined : parsePorts(port);
+  const servers = endsOf(policies, to, containers);
+  for (const client of endsOf(policies, from, containers))
+    for (const server of servers) {
+      const allowed = allowedPorts(policies, client, server);
+      const open = range === undefined ? allowed : commonPorts(allowed, [range]);
+      const isWhole =
+        open === "all" ||
+        (range !== undefined && open.some((one) => one.from === range.from && one.to === range.to));
+      const isAny = open === "all" || (range !== undefined && open.length > 0);
+      if (expect === "allow" ? isWhole : !isAny) continue;
+      const what = `${server.members[0]} ${range === undefined ? "by ping" : `on port ${portsText(range)}`}`;
+      return `the test fails: ${client.members[0]} would ${expect === "allow" ? "not " : ""}reach ${what}`;
+    }
+  return undefined;
+}
+
+/** Returns the selectors of a policy that match none of its network's containers. */
+export function idleSelectors(
+  policy: Policy,
+  containers: readonly NamedContainer[],
+): readonly PolicyRemark[] {
+  const tested = (policy.tests ?? []).flatMap((test, at) =>
+    (["from", "to"] as const).flatMap((end) =>
+      test[end] ? { peer: test[end], path: `tests.${at}.${end}` } : [],
+    ),
+  );
+  const known = new Map<string, boolean>();
+  return [{ peer: policy.select, path: "select" }, ...peersOf(policy), ...tested].flatMap(
+    ({ peer, path }) => {
+      if ("cidr" in peer || "dns" in peer || Object.keys(peer).length === 0) return [];
+      const text = peerText(peer);
+      known.set(text, known.get(text) ?? selectedBy(peer, containers).length > 0);
+      return known.get(text)
+        ? []
+        : {
+            policy: policy.name,
+            path,
+            text: `no container on network ${policy.network} matches ${text} now`,
+          };
+    },
+  );
+}

@@ -1,0 +1,117 @@
+import { addressFromBigInt, type IpAddress } from "../core/index.ts";
+import type { End } from "./decide.ts";
+import { type Container, selects, split } from "./labels.ts";
+import { type Peer, type Policy, peersOf } from "./policy.ts";
+import { isWithin } from "./ranges.ts";
+import { matchOf, once } from "./rules.ts";
+
+/** A container with its addresses in a network. */
+export interface NamedContainer extends Container {
+  /** That of its service, if it is a task. */
+  readonly name: string;
+  readonly addresses: readonly IpAddress[];
+}
+
+/** An end that stands for all about which the policies say the same. `members` are the names of these. */
+export type Example = End & { readonly members: readonly string[] };
+
+/** What some rule or selector asks for. */
+const mentionedIn = once((policies: readonly Policy[]) => {
+  const matches = policies
+    .flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)])
+    .map(matchOf);
+  const ranges = matches.flatMap((match) => (match.kind === "addresses" ? match.ranges : []));
+  const size = { 4: 2n ** 32n, 6: 2n ** 128n };
+  return {
+    digests: new Set(matches.flatMap((match) => (match.kind === "containers" ? split(match.selector) : []))),
+    ranges,
+    /** The addresses at which some rule begins or ends to hold. */
+    edges: new Set(
+      ranges.flatMap(({ family, first, last }) =>
+        [first, (last + 1n) % size[family]].map((edge) => addressFromBigInt(family, edge)),
+      ),
+    ),
+  };
+});
+
+/** Returns one example of each sort of container. */
+export function examplesOf(
+  policies: readonly Policy[],
+  containers: readonly NamedContainer[],
+): readonly Example[] {
+  const { digests, ranges } = mentionedIn(policies);
+  const examples = new Map<string, Example>();
+  for (const container of containers) {
+    const {
+      name,
+      labels,
+      imageLabels,
+      addresses: [address],
+    } = container;
+    const relevant = [labels, imageLabels].map((some) =>
+      some === undefined
+        ? null
+        : split(some)
+            .filter((one) => digests.has(one))
+            .sort(),
+    );
+    const around = ranges.flatMap((range, at) =>
+      address !== undefined && isWithin([range], address) ? at : [],
+    );
+    const key = JSON.stringify([relevant, around]);
+    const { members = [] } = examples.get(key) ?? {};
+    examples.set(key, { container, address, members: members.includes(name) ? members : [...members, name] });
+  }
+  return [...examples.values()];
+}
+
+/** Returns the containers that a peer selects, also by the labels of their images. */
+export function selectedBy(peer: Peer, containers: readonly NamedContainer[]): readonly NamedContainer[] {
+  const match = matchOf(peer);
+  return containers.filter(
+    ({ labels, imageLabels = "" }) =>
+      match.kind === "containers" && selects(match.selector, labels?.concat(imageLabels)),
+  );
+}
+
+/**
+ * Returns ends that a peer stands for. If the policies say the same about all of them, they say it about the peer. A selector stands for
+ * those of `containers` that match it. If none does, it stands for a container that has nothing but what it asks for.
+ */
+export function endsOf(
+  policies: readonly Policy[],
+  peer: Peer,
+  containers: readonly NamedContainer[],
+): readonly Example[] {
+  const match = matchOf(peer);
+  switch (match.kind) {
+    case "name":
+      return [{ names: [match.pattern], members: [match.pattern] }];
+    case "addresses": {
+      const firsts = match.ranges.map(({ family, first }) => addressFromBigInt(family, first));
+      const inner = [...mentionedIn(policies).edges].filter((edge) => isWithin(match.ranges, edge));
+      return [...new Set([...firsts, ...inner])].map((address) => ({ address, members: [address] }));
+    }
+    case "containers": {
+      const found = examplesOf(policies, selectedBy(peer, containers));
+      return found.length > 0
+        ? found
+        : [{ container: { labels: match.selector }, members: [peerText(peer)] }];
+    }
+  }
+}
+
+/** Returns a peer or a selector as one line of YAML. */
+export function peerText(peer: Peer): string {
+  const word = (value: string) =>
+    /^[a-z][\w./-]*$|^\d+(\.\d+){3}(\/\d+)?$/i.test(value) && !/^(true|false|null)$/i.test(value)
+      ? value
+      : JSON.stringify(value);
+  const textOf = (value: unknown): string => {
+    if (typeof value !== "object" || value === null) return word(String(value));
+    if (Array.isArray(value)) return `[${value.map(textOf).join(", ")}]`;
+    const members = Object.entries(value).map(([key, member]) => `${word(key)}: ${textOf(member)}`);
+    return members.length === 0 ? "{}" : `{ ${members.join(", ")} }`;
+  };
+  return textOf(peer);
+}

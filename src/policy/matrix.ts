@@ -1,0 +1,55 @@
+import { type AllowedPorts, allowedPorts, commonPorts } from "./decide.ts";
+import { type Example, endsOf, examplesOf, type NamedContainer } from "./examples.ts";
+import { type Peer, type Policy, peersOf } from "./policy.ts";
+
+/** Some ends about which the policies say the same. */
+export interface MatrixGroup {
+  readonly kind: "containers" | "addresses" | "name" | "outside";
+  readonly members: readonly string[];
+}
+
+/** Who may reach whom. `ports[client][server]` is undefined where neither is a container. */
+export interface Matrix {
+  readonly groups: readonly MatrixGroup[];
+  readonly ports: readonly (readonly (AllowedPorts | undefined)[])[];
+}
+
+/** Returns the matrix of a network's containers, of the addresses and names in its policies, and of all else outside. */
+export function matrixOf(
+  policies: readonly Policy[],
+  containers: readonly NamedContainer[],
+  mostGroups: number,
+): Matrix {
+  const outer = new Map<string, MatrixGroup & { readonly ends: readonly Example[] }>();
+  for (const { peer } of policies.flatMap(peersOf)) {
+    const name = outerName(peer);
+    if (name !== undefined && !outer.has(name))
+      outer.set(name, {
+        kind: peer.dns ? "name" : "addresses",
+        members: [name],
+        ends: endsOf(policies, peer, []),
+      });
+  }
+  const groups = [
+    ...examplesOf(policies, containers)
+      .map(
+        (example) => ({ kind: "containers", members: example.members.toSorted(), ends: [example] }) as const,
+      )
+      .sort((a, b) => String(a.members).localeCompare(String(b.members))),
+    ...outer.values(),
+    { kind: "outside", members: ["outside"], ends: [{ members: [] }] } as const,
+  ].slice(0, mostGroups);
+  const ports = groups.map((from) =>
+    groups.map((to) => {
+      if (from.kind === "name" || (from.kind !== "containers" && to.kind !== "containers")) return undefined;
+      return from.ends
+        .flatMap((client) => to.ends.map((server) => allowedPorts(policies, client, server)))
+        .reduce(commonPorts, "all");
+    }),
+  );
+  return { groups: groups.map(({ kind, members }) => ({ kind, members })), ports };
+}
+
+function outerName({ cidr, except = [], dns }: Peer): string | undefined {
+  return dns ?? (except.length === 0 ? cidr : `${cidr} except ${except.join(" ")}`);
+}

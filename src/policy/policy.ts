@@ -1,0 +1,150 @@
+// The one form of a policy: in files, in the HTTP API, and in records.
+
+import { z } from "zod";
+import { containsPrefix, messageOf } from "../core/index.ts";
+import { parseBlock, parsePorts } from "./ranges.ts";
+
+/** Returns the schema of a value that `parse` accepts. What `parse` throws becomes the message. */
+function checkedBy<T>(schema: z.ZodType<T>, parse: (value: T) => unknown) {
+  return schema.superRefine((value, context) => {
+    try {
+      parse(value);
+    } catch (error) {
+      context.addIssue({ code: "custom", message: messageOf(error) });
+    }
+  });
+}
+
+const Name = z
+  .string()
+  .regex(/^[a-zA-Z0-9][\w.-]{0,254}$/, "it should be a name of letters, digits, _, . and -");
+
+const Block = checkedBy(z.string(), parseBlock).meta({
+  description: "A subnet such as 10.9.0.0/16, or one address.",
+});
+
+const NamePattern = z
+  .string()
+  .max(253)
+  .regex(
+    /^(\*|(\*\.)?([\w-]{1,63}\.)*[\w-]{1,63}\.?)$/,
+    "it should be a name such as example.org or *.example.org, or *",
+  );
+
+const Ports = checkedBy(
+  z.union([z.number(), z.string()], "it should be a port, such as 80 or 53/udp"),
+  parsePorts,
+).meta({
+  description: "A port or a range, with /tcp, /udp or /sctp. Default: TCP.",
+});
+
+const selectorKeys = {
+  labels: z
+    .record(z.string().min(1), z.string())
+    .optional()
+    .meta({ description: "The container has all these labels." }),
+  service: Name.optional().meta({ description: "The container is a task of this service." }),
+  stack: Name.optional().meta({ description: "The container is a task of this stack." }),
+  container: Name.optional().meta({ description: "The container has this name." }),
+};
+
+/** Some containers of a network. A container has to match all keys, so `{}` is every container. */
+const Selector = z.strictObject(selectorKeys).meta({ id: "PolicySelector" });
+export type Selector = z.infer<typeof Selector>;
+
+/** The other end of a connection: containers of the same network, addresses, or names that weft's resolver looks up. */
+export const Peer = z
+  .strictObject({
+    ...selectorKeys,
+    cidr: Block.optional(),
+    except: z.array(Block).optional().meta({ description: "Parts of cidr that are not meant." }),
+    dns: NamePattern.optional().meta({
+      description: "A name outside of weft. *.example.org is each name below example.org.",
+    }),
+  })
+  .superRefine(({ cidr, except, dns, ...selector }, context) => {
+    const refuse = (message: string, ...path: (string | number)[]) =>
+      context.addIssue({ code: "custom", message, path });
+    const kinds = [cidr, dns, Object.keys(selector)[0]].filter((kind) => kind !== undefined);
+    if (kinds.length > 1) refuse("it mixes containers, cidr and dns: write an item for each");
+    if (except !== undefined && cidr === undefined) refuse("it needs cidr beside it", "except");
+    for (const [at, part] of (except ?? []).entries())
+      if (cidr !== undefined && isOutside(part, cidr)) refuse(`${part} is no part of ${cidr}`, "except", at);
+  })
+  .meta({ id: "PolicyPeer" });
+export type Peer = z.infer<typeof Peer>;
+
+function isOutside(part: string, block: string): boolean {
+  const areValid = Block.safeParse(part).success && Block.safeParse(block).success;
+  return areValid && !containsPrefix(parseBlock(block), parseBlock(part));
+}
+
+/** Only a container's own lookups say which addresses a name has, so a name cannot be a client. */
+const Client = Peer.superRefine(({ dns }, context) => {
+  if (dns !== undefined)
+    context.addIssue({ code: "custom", path: ["dns"], message: "only egress can have names: use cidr" });
+});
+
+/** In Kubernetes an empty list allows everything, which surprises people. */
+function someOf<Item extends z.ZodType>(item: Item, description: string) {
+  return z
+    .array(item)
+    .min(1, "it is empty: leave the key out to allow all, or remove the rule")
+    .optional()
+    .meta({ description });
+}
+
+const ports = someOf(Ports, "Default: all ports and protocols, and ping.");
+
+/** A connection that has to be allowed, or denied. */
+const PolicyTest = z
+  .strictObject({
+    from: Client.optional().meta({ description: "Default: the containers that the policy selects." }),
+    to: Peer.optional().meta({ description: "Default: the containers that the policy selects." }),
+    port: Ports.optional().meta({ description: "Default: a ping." }),
+    expect: z.enum(["allow", "deny"], "it should be allow or deny"),
+  })
+  .meta({ id: "PolicyTest" });
+export type PolicyTest = z.infer<typeof PolicyTest>;
+
+/** Says which connections some containers of a network may accept and open. */
+export const Policy = z
+  .strictObject({
+    name: Name,
+    network: Name.meta({ description: "The name of a bridge or overlay network." }),
+    select: Selector,
+    mode: z.enum(["enforce", "audit"], "it should be enforce or audit").optional().meta({
+      description:
+        "With audit, everything passes, and `weft flows --denied` shows what would not. Default: enforce.",
+    }),
+    ingress: z
+      .array(z.strictObject({ from: someOf(Client, "Default: anybody."), ports }))
+      .optional()
+      .meta({ description: "With this key, the containers accept only what some policy's rule allows." }),
+    egress: z
+      .array(z.strictObject({ to: someOf(Peer, "Default: anywhere."), ports }))
+      .optional()
+      .meta({ description: "With this key, the containers open only what some policy's rule allows." }),
+    tests: z.array(PolicyTest).optional().meta({ description: "weft refuses each change that breaks one." }),
+  })
+  .refine(
+    ({ ingress, egress }) => ingress !== undefined || egress !== undefined,
+    "it has neither ingress nor egress: write ingress: [] to allow no client",
+  )
+  .meta({ id: "Policy" });
+export type Policy = z.infer<typeof Policy>;
+
+/** Returns the peers of all rules of a policy, each with its place, such as `ingress.0.from.1`. */
+export function peersOf({
+  ingress = [],
+  egress = [],
+}: Policy): readonly { readonly peer: Peer; readonly path: string }[] {
+  return [
+    ...ingress.flatMap(({ from = [] }, rule) =>
+      from.map((peer, at) => ({ peer, path: `ingress.${rule}.from.${at}` })),
+    ),
+    ...egress.flatMap(({ to = [] }, rule) =>
+      to.map((peer, at) => ({ peer, path: `egress.${rule}.to.${at}` })),
+    ),
+  ];
+}

@@ -1,0 +1,102 @@
+import type { ServiceSpec, StackChange } from "../../api/index.ts";
+import { overlayTable } from "../../cluster/index.ts";
+import {
+  checkChange,
+  clusterPolicies,
+  policyTable,
+  refuseAll,
+  type Survey,
+  writePolicies,
+} from "../../networks/index.ts";
+import { digestsOf, type Policy, selects } from "../../policy/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+
+/** The policies that a stack should have, and what the nodes have said about them. */
+export interface StackPolicies {
+  readonly put: readonly Policy[];
+  readonly survey: Survey;
+}
+
+/** Returns the names of a stack's policies that are not among `kept`. */
+export function otherPolicies(
+  reader: StoreReader,
+  stack: string,
+  kept: readonly Policy[] = [],
+): readonly string[] {
+  const own = policyTable.list(reader).filter((record) => record.stack === stack);
+  return own.map(({ policy }) => policy.name).filter((name) => !kept.some((policy) => policy.name === name));
+}
+
+/** Creates or changes a stack's policies. Its networks have to exist. Throws POLICY_REFUSED. */
+export function putStackPolicies(
+  transaction: Transaction,
+  {
+    name: stack,
+    services,
+    prune,
+  }: { readonly name: string; readonly services: readonly ServiceSpec[]; readonly prune: boolean },
+  { put, survey }: StackPolicies,
+): readonly StackChange[] {
+  const overlays = overlayTable.list(transaction).map(({ name }) => name);
+  refuseAll(
+    put.flatMap(({ name: policy, network }) => {
+      const former = policyTable.get(transaction, policy);
+      if (former !== undefined && former.stack !== stack)
+        return {
+          policy,
+          path: "name",
+          text: `it exists, but is no part of stack ${stack}: remove it, or choose another name`,
+        };
+      return overlays.includes(network)
+        ? []
+        : {
+            policy,
+            path: "network",
+            text: `the cluster has no network ${network}: name one that a service of the stack uses`,
+          };
+    }),
+  );
+  const others = otherPolicies(transaction, stack, put);
+  const change = { put, remove: prune ? others : [] };
+  const { Changes, Warnings } = checkChange(
+    clusterPolicies(transaction),
+    change,
+    withTasks(survey, stack, services),
+  );
+  writePolicies(transaction, change, stack);
+  const kept = (prune ? [] : others).map(
+    (Name): StackChange => ({
+      ...{ Kind: "policy", Name, Action: "unchanged" },
+      Warnings: [
+        `policy ${Name} still holds, although the files no longer have it: add --prune to remove it`,
+      ],
+    }),
+  );
+  return [
+    ...Changes.map(
+      (one, at): StackChange => ({
+        Kind: "policy",
+        ...one,
+        ...(at === 0 && Warnings.length > 0 && { Warnings }),
+      }),
+    ),
+    ...kept,
+  ];
+}
+
+/** Returns a survey with the tasks that the services will have, in place of those that they have now. */
+function withTasks(survey: Survey, stack: string, services: readonly ServiceSpec[]): Survey {
+  const selectors = services.map(({ Name }) => digestsOf({ service: Name }));
+  const others = survey.containers.filter(
+    ({ labels }) => !selectors.some((selector) => selects(selector, labels)),
+  );
+  const tasks = services.flatMap(({ Name: name, Sandbox: { Networks, Labels } }) =>
+    Networks.map(({ Network: network }) => ({
+      network,
+      name,
+      addresses: [],
+      labels: digestsOf({ service: name, stack, labels: Labels }),
+    })),
+  );
+  return { ...survey, containers: [...others, ...tasks] };
+}

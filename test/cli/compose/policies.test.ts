@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { readComposeFiles, readPolicyFiles } from "../../../src/cli/compose/index.ts";
+
+const read = (text: string) => readPolicyFiles([{ name: "p.yaml", text }]);
+const head = "name: db\nnetwork: app\nselect: {}\n";
+
+test("a file has policies as documents or as a list, and its values stay as they are written", () => {
+  const { policies, errors } = read(
+    `${head}ingress: []\n---\n- { name: 1, network: a, select: { labels: { v: 1.10, $x: $y } }, egress: [{ ports: [80, 53/udp] }] }\n---\n`,
+  );
+  assert.deepEqual(errors, []);
+  assert.deepEqual(policies, [
+    { name: "db", network: "app", select: {}, ingress: [] },
+    {
+      name: "1",
+      network: "a",
+      select: { labels: { v: "1.10", $x: "$y" } },
+      egress: [{ ports: [80, "53/udp"] }],
+    },
+  ]);
+});
+
+/** Each text follows {@link head}, so it begins on line 4. */
+const mistakes: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
+  ["", /:1: .*neither ingress nor egress/],
+  ["ingress:", /:4: ingress: it is empty: it should be a list.*write \[\] for no rule/],
+  ["ingres: []", /:1: .*neither/, /:4: ingres: a policy has no such key/],
+  ["mode: log\ningress: []", /:4: mode: it should be enforce or audit/],
+  ["ingress:\n  - from: []", /:5: ingress.from: it is empty: leave the key out/],
+  [
+    "ingress:\n  - from:\n    ports: [80]",
+    /:5: ingress.from: it is empty: it should be a list, such as \[a, b\]$/,
+  ],
+  ["ingress:\n  - from: { service: a }", /:5: ingress.from: it should be a list/],
+  ["ingress:\n  - to: [{}]", /:5: ingress.to: a policy has no such key/],
+  ["ingress:\n  - from:\n      -", /:6: ingress.from: it is empty/],
+  [
+    "ingress:\n  - ports:\n      - 80\n      - 0\n      - 90-80\n      - 80/icmp\n      - 65536\n      - [1]",
+    /:7: /,
+    /:8: .*rising range/,
+    /:9: /,
+    /:10: /,
+    /:11: /,
+  ],
+  ["ingress:\n  - from: [{ dns: a.org }]", /:5: .*only egress can have names/],
+  [
+    "egress:\n  - to:\n      - dns: a.*.org\n      - cidr: 10.0.0.0/33\n      - { cidr: 10.0.0.0/8, service: a }",
+    /:6: .*such as example.org/,
+    /:7: egress.to.cidr: /,
+    /:8: .*mixes/,
+  ],
+  [
+    "egress:\n  - to:\n      - cidr: 10.9.0.0/16\n        except:\n          - 10.8.0.0/24\n      - except: [10.0.0.0/8]",
+    /:8: .*is no part of 10.9.0.0/,
+    /:9: .*needs cidr/,
+  ],
+  ["egress:\n  - to: [{ labels: { __proto__: a } }]", /:5: .*no key may have this name/],
+  ["egress:\n  - to: [{ labels: { role: } }]", /:5: egress.to.labels.role: it is empty/],
+  [
+    "ingress: []\ntests:\n  - { port: 80 }\n  - { expect: no }",
+    /:6: tests: it lacks the key expect/,
+    /:7: .*allow or deny/,
+  ],
+  [
+    "ingress: []\n---\ningress: []",
+    /:6: .*lacks the key name/,
+    /:6: .*lacks the key network/,
+    /:6: .*lacks the key select/,
+  ],
+  ["ingress: [\n", /:5: invalid YAML/],
+  ["ingress: []\ningress: []", /:5: invalid YAML: .*unique/],
+];
+
+test("each mistake of a file is named with its line", () => {
+  for (const [text, ...patterns] of mistakes) {
+    const { errors } = read(head + text);
+    assert.equal(errors.length, patterns.length, `${text}\n${errors.join("\n")}`);
+    for (const [at, pattern] of patterns.entries()) assert.match(errors[at] ?? "", pattern);
+  }
+  assert.deepEqual(read("# nothing\n").errors, ["p.yaml:1: the file has no policy"]);
+});
+
+const stack = (text: string) =>
+  readComposeFiles(
+    "shop",
+    { composeFile: ["-"] },
+    {
+      cwd: () => "/",
+      env: { PORT: "80" },
+      stdin: Readable.from([
+        `services: { db: { image: box, networks: [back] } }\nnetworks: { back: }\n${text}`,
+      ]),
+    },
+  );
+
+test("a stack's policies use the names of its file", async () => {
+  const { spec, errors, places } = await stack(`x-weft-policies:
+  - name: db
+    network: back
+    select: { service: db }
+    ingress: [{ from: [{ service: db }, { service: other_api }], ports: [$PORT] }]
+    egress: [{ to: [{ service: db }] }]
+    tests: [{ from: { service: db }, to: { service: db }, expect: deny }]`);
+  const own = { service: "shop_db" };
+  assert.deepEqual(errors, []);
+  assert.deepEqual(spec.Policies, [
+    {
+      name: "shop_db",
+      network: "shop_back",
+      select: own,
+      ingress: [{ from: [own, { service: "other_api" }], ports: [80] }],
+      egress: [{ to: [own] }],
+      tests: [{ from: own, to: own, expect: "deny" }],
+    },
+  ]);
+  assert.equal(places.get("policy shop_db: tests.0"), "stdin:9");
+});
+
+test("a misspelt key of weft is not taken for the user's own", async () => {
+  assert.match(
+    (await stack("x-weft-policy: []")).errors.join(),
+    /^stdin:3: x-weft-policy: weft does not support this key/,
+  );
+});

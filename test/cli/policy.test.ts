@@ -1,0 +1,130 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Flow, FlowEnd, FlowReport } from "../../src/api/index.ts";
+import { readPolicyFiles } from "../../src/cli/compose/index.ts";
+import { suggestPolicies } from "../../src/cli/text/suggestion.ts";
+import { WeftError } from "../../src/core/index.ts";
+import { inTurn, sampleFlow } from "../api/fake-service.ts";
+import { weft } from "./cli-fixture.ts";
+
+const input = "name: db\nnetwork: app\nselect: {}\ningress: []\ntests:\n  - { expect: deny }\n";
+const apply = ["policy", "apply", "-f", "-"];
+
+test("a wrong file changes nothing, and the daemon's reasons get their lines", async () => {
+  const wrong = await weft(apply, { input: `${input}mode: on\nother: 1` });
+  assert.deepEqual(
+    [wrong.status, wrong.calls, wrong.stderr.match(/stdin:\d+/g)],
+    [1, [], ["stdin:7", "stdin:8"]],
+  );
+  const problems = ["policy db: tests.0: the test fails", "policy other: tests.0: this too"];
+  const applyPolicies = () =>
+    Promise.reject(new WeftError("POLICY_REFUSED", "refused", { details: { problems } }));
+  const { status, stderr } = await weft(apply, { input, service: { applyPolicies } });
+  assert.deepEqual([status, stderr], [1, `weft: stdin:6: ${problems[0]}\nweft: ${problems[1]}\n`]);
+});
+
+test("apply names the nodes that may lack the change, and a dry run the connections that it would cut", async () => {
+  const report = {
+    Changes: [{ Name: "db", Action: "updated" as const }],
+    Warnings: ["policy db: select: nobody"],
+    Unreached: [{ Node: "west", Reason: "it is down" }],
+    Cut: [sampleFlow],
+  };
+  const use = { input, service: { applyPolicies: async () => report } };
+  const real = await weft(apply, use);
+  assert.equal(real.stdout, "policy db updated\n");
+  assert.equal(
+    real.stderr,
+    "weft: warning: stdin:3: policy db: select: nobody\nweft: warning: west may still enforce the former policies: it is down\n",
+  );
+  const dry = await weft([...apply, "--dry-run"], use);
+  assert.match(
+    dry.stdout,
+    /^policy db would be updated\n\nThese open connections would be cut:\n.*\n.* api\.1 +db +5432\/tcp/,
+  );
+  assert.match(JSON.stringify(dry.calls), /"DryRun":true/);
+});
+
+test("the list, the matrix and the flows are tables", async () => {
+  const words = async (...argv: string[]) =>
+    (await weft(argv)).stdout.replaceAll(/ +/g, " ").trim().split("\n");
+  assert.equal((await words("policy", "ls"))[1], "db app role=db enforce 1 rule - swarm");
+  assert.deepEqual(await words("policy", "matrix", "app"), [
+    "FROM \\ TO api db outside",
+    "api all 5432,53/udp all",
+    "db all - all",
+    "outside all -",
+  ]);
+  for (const follow of [[], ["--follow"]])
+    assert.match(
+      (await words("flows", ...follow))[1] ?? "",
+      /^\d\d:\d\d:06 api.1 db 5432.tcp allowed 2 2.* ingress allowed by db, rule 1$/,
+    );
+});
+
+test("missing flows are warnings, and a name cannot control the terminal", async () => {
+  const reports: FlowReport[] = [
+    { ...sampleFlow, To: { Kind: "outside", Name: "a\u001b[2J\nb", Address: "" } },
+    { Type: "lost", Node: "east", Source: "web", Count: 9 },
+    { Type: "missing", Node: "west", Reason: "it is down" },
+  ];
+  const { stdout, stderr } = await weft(["flows"], { service: { flows: () => inTurn(reports) } });
+  assert.ok(!stdout.includes("\u001b") && stdout.split("\n").length === 3);
+  assert.match(stderr, /east has left out 9 .* of web.*\n.*flows of west are missing: it is down/);
+});
+
+test("a suggestion allows the flows, and closes all else", () => {
+  const { From: api, To: db } = sampleFlow;
+  const outside = (Name: string, Address = Name): FlowEnd => ({ Kind: "outside", Name, Address });
+  const flow = (From: FlowEnd, To: FlowEnd, more: Partial<Flow>): Flow => ({
+    ...sampleFlow,
+    From,
+    To,
+    ...more,
+  });
+  const { Port: _, ...ping } = flow(api, db, { Protocol: "icmp" });
+  const { text, warnings } = suggestPolicies({ name: "app", subnets: ["10.0.0.0/24"] }, [
+    ...[
+      flow(api, db, {}),
+      flow(api, db, { Protocol: "udp", Port: 53, Verdict: "audited" }),
+      flow(db, api, { Verdict: "denied" }),
+      ping,
+    ],
+    ...[
+      flow(api, outside("a.org", "203.0.113.1"), { Port: 443 }),
+      flow(api, outside("203.0.113.2"), { Port: 443 }),
+    ],
+    ...[
+      flow(outside("198.51.100.1"), api, { Port: 80 }),
+      flow({ Kind: "node", Name: "west", Address: "10.0.0.9" }, api, { Port: 80 }),
+    ],
+  ]);
+  const { policies, errors } = readPolicyFiles([{ name: "", text }]);
+  const ports = ["53/udp", 5432];
+  assert.deepEqual(
+    [errors, warnings],
+    [[], ["the policies do not allow icmp from api to db: only a rule without ports would"]],
+  );
+  assert.deepEqual(policies, [
+    { name: "app-closed", network: "app", select: {}, ingress: [], egress: [] },
+    {
+      ...{ name: "app-api", network: "app", select: { service: "api" } },
+      ingress: [
+        {
+          from: [{ cidr: "::/0" }, { cidr: "0.0.0.0/0", except: ["10.0.0.0/24"] }, { cidr: "10.0.0.9" }],
+          ports: [80],
+        },
+      ],
+      egress: [
+        { to: [{ cidr: "203.0.113.2" }, { dns: "a.org" }], ports: [443] },
+        { to: [{ container: "db" }], ports },
+      ],
+    },
+    {
+      name: "app-db",
+      network: "app",
+      select: { container: "db" },
+      ingress: [{ from: [{ service: "api" }], ports }],
+    },
+  ]);
+});

@@ -1,0 +1,9 @@
+import { test } from "node:test";
+import { overlayOption } from "../../../src/drivers/index.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { attackOverlay } from "./overlay-attacks.ts";
+
+needsKernel("vxlan", "nftables bridge", "ESP");
+
+test("no frame leaves or enters a closed container on an encrypted network", () =>
+  attackOverlay({ [overlayOption.encrypted]: "" }));

@@ -1,0 +1,245 @@
+// What policies do while things change, on a real kernel.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import type { NewSandbox } from "../../../src/cnm/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import type { Policy } from "../../../src/policy/index.ts";
+import { frame, packet, RawLink, udp } from "../../packets/index.ts";
+import { linkOf } from "../../packets/raw-link.ts";
+import { runProgram } from "../../peers/programs.ts";
+import { families } from "../attack.ts";
+import { addressesOf, gatewaysOf } from "../sandbox-addresses.ts";
+import { setHostResolvConf, type TestHost, withHost } from "../test-host.ts";
+import { until } from "../until.ts";
+import { hostAddresses, joinToHost, outsideAddresses } from "../uplink.ts";
+
+const db: Policy = {
+  name: "db",
+  network: "net",
+  select: { container: "db" },
+  ingress: [{ from: [{ labels: { role: "api" } }] }],
+  egress: [],
+};
+
+async function sceneOn(host: TestHost, ipv6 = true) {
+  await joinToHost(host);
+  const network = await host.controller.createNetwork("bridge", "net", { ipv6 });
+  const create = async (name: string, more: NewSandbox = {}) => {
+    const sandbox = await host.controller.createSandbox(name, {
+      endpoints: [{ network }],
+      labels: { given: { role: name }, ofImage: {} },
+      ...more,
+    });
+    return { sandbox, agent: await host.agent(sandbox), ...(await addressesOf(sandbox)) };
+  };
+  return {
+    network,
+    create,
+    set: (...policies: Policy[]) => host.controller.policies.set({ scope: "local", policies }),
+  };
+}
+
+test("a container is closed until its labels are known, also while no daemon runs and after a repair", () =>
+  withHost(async (host) => {
+    const { create, set } = await sceneOn(host);
+    await set(db);
+    const [server, web, api] = [
+      await create("db"),
+      await create("web"),
+      await create("api", { labels: "unknown" }),
+    ];
+    const outside = await host.agent(host.outside);
+    const tries = [
+      api.agent.unreached(server.ipv4),
+      api.agent.unreached(outsideAddresses.ipv4),
+      web.agent.unreached(api.ipv4),
+    ];
+    assert.deepEqual(
+      [await Promise.all(tries), await outside.ask("heard", {})],
+      [tries.map(() => "timeout"), []],
+    );
+    await api.sandbox.setLabels({ given: { role: "api" }, ofImage: {} });
+    const holds = async () => {
+      for (const family of families) await api.agent.reach(server[family]);
+      assert.deepEqual(
+        await Promise.all(families.map((family) => web.agent.unreached(server[family], "udp"))),
+        ["timeout", "timeout"],
+      );
+    };
+    await holds();
+    await (await host.agent(host.netns)).reach(server.ipv4);
+    assert.equal(await server.agent.unreached(gatewaysOf(host.controller.network("net")).ipv4), "timeout");
+    await host.controller.close();
+    await holds();
+    await host.open();
+    assert.deepEqual(await host.controller.drift(), []);
+    host.netns.exec("nft", "flush", "ruleset");
+    await host.controller.repair();
+    await holds();
+    await set();
+    await web.agent.reach(server.ipv4);
+    assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /policy/);
+  }));
+
+test("an open connection outlasts the first policy, hangs while it is denied, and then goes on", () =>
+  withHost(async (host) => {
+    const { create, set } = await sceneOn(host);
+    host.netns.exec(
+      "sysctl",
+      "-qw",
+      "net.bridge.bridge-nf-call-iptables=0",
+      "net.bridge.bridge-nf-call-ip6tables=0",
+    );
+    const [server, api] = [await create("db"), await create("api")];
+    const pipes = ["pipe", "pipe", "inherit"] as const;
+    const { stdin: serverEnd } = host.run(server.sandbox, ["busybox", "nc", "-l", "-p", "5432"], [...pipes]);
+    const { stdout: client } = host.run(
+      api.sandbox,
+      ["sh", "-c", `until busybox nc ${server.ipv4} 5432 2> /dev/null; do :; done`],
+      [...pipes],
+    );
+    assert.ok(serverEnd !== null && client !== null);
+    const next = async () => String(await once(client, "data", { signal: AbortSignal.timeout(30_000) }));
+    serverEnd.write("hello");
+    await next();
+    // The server speaks first, and is closed for egress.
+    await set(db);
+    serverEnd.write("one");
+    assert.equal(await next(), "one");
+    await set({ ...db, ingress: [] });
+    serverEnd.write("two");
+    const isRefused = () =>
+      host.controller.policies
+        .refusals()
+        .refused.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
+    await until("the kernel has refused the packet", isRefused);
+    await set(db);
+    assert.equal(await next(), "two");
+    serverEnd.end();
+  }));
+
+test("a published port takes only the allowed clients, also where weft's proxy leads them", () =>
+  withHost(async (host) => {
+    const { create, set } = await sceneOn(host, false);
+    await create("db", { ports: ["8080:7777", "8080:7777/udp"] });
+    const [web, outside] = [await create("web"), await host.agent(host.outside)];
+    const ways = families.flatMap((family) =>
+      (["tcp", "udp"] as const).map((protocol) => [hostAddresses[family], protocol, 8080] as const),
+    );
+    await set(db);
+    const tries = [
+      ...ways.map((way) => outside.unreached(...way)),
+      web.agent.unreached(hostAddresses.ipv4, "tcp", 8080),
+    ];
+    assert.deepEqual(
+      await Promise.all(tries),
+      tries.map(() => "timeout"),
+    );
+    await set({
+      ...db,
+      ingress: [
+        { from: Object.values(outsideAddresses).map((cidr) => ({ cidr })), ports: [7777, "7777/udp"] },
+      ],
+    });
+    for (const way of ways) await outside.reach(...way);
+  }));
+
+test("an address opens for the container that has looked up an allowed name, and closes with the rule", () =>
+  withHost(
+    async (host) => {
+      const { create, set } = await sceneOn(host);
+      const program = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
+      const nameServer = host.outside.start(process.execPath, [program, outsideAddresses.ipv4], {
+        stdio: ["ignore", "pipe", "inherit"],
+      });
+      await once(nameServer.stdout ?? assert.fail(), "data");
+      await host.agent(host.outside);
+      const named: Policy = {
+        name: "out",
+        network: "net",
+        select: {},
+        egress: [{ to: [{ dns: "*.example.org" }], ports: [7777] }],
+      };
+      await set(named);
+      const [one, other] = [(await create("one")).agent, (await create("other")).agent];
+      const { ipv4 } = outsideAddresses;
+      assert.deepEqual(
+        [
+          (await one.name("secret.evil.test")).rcode,
+          (await one.name("other")).rcode,
+          await one.unreached(ipv4),
+        ],
+        ["NXDOMAIN", "NOERROR", "timeout"],
+      );
+      assert.deepEqual((await one.name("www.example.org")).data, [ipv4]);
+      await one.reach(ipv4);
+      assert.deepEqual(await Promise.all([one.unreached(ipv4, "udp"), other.unreached(ipv4)]), [
+        "timeout",
+        "timeout",
+      ]);
+      assert.deepEqual(await host.controller.drift(), []);
+      await set({
+        ...named,
+        egress: [{ to: [{ dns: "*.example.org" }, { cidr: "10.9.0.0/16" }], ports: [7777] }],
+      });
+      await one.reach(ipv4);
+      await set({ ...named, egress: [{ to: [{ dns: "*.example.com" }], ports: [7777] }] });
+      assert.equal(await one.unreached(ipv4), "timeout");
+      assert.ok(
+        host.controller.policies
+          .refusals()
+          .refused.some((refusal) => refusal.of === "name" && refusal.name === "secret.evil.test"),
+      );
+      nameServer.kill();
+      await once(nameServer, "close");
+    },
+    { prepare: async (host) => setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`) },
+  ));
+
+test("a flood of refused packets is counted, and hides no other container's", () =>
+  withHost(async (host) => {
+    const { create, set } = await sceneOn(host);
+    await set(db);
+    const [server, flooder, quiet] = [await create("db"), await create("flooder"), await create("quiet")];
+    for (const [from, count] of [
+      [flooder, 30_000],
+      [quiet, 10],
+    ] as const) {
+      const link = RawLink.open(from.sandbox.key, "eth0");
+      const hop = { from: link.mac, to: linkOf(server.sandbox.key, "eth0").mac };
+      for (let port = 1; port <= count; port++)
+        link.send(frame(hop, packet({ source: from.ipv4, target: server.ipv4 }, udp(1, port, ""))));
+      await link.close();
+    }
+    const { refused, lost } = host.controller.policies.refusals();
+    const of = ({ ipv4 }: typeof quiet) =>
+      refused.filter((one) => one.of === "connection" && one.client === ipv4).length;
+    assert.deepEqual(
+      [of(quiet), of(flooder) + (lost.get(parseAddress(flooder.ipv4)) ?? 0), lost.size],
+      [10, 30_000, 1],
+    );
+  }));
+
+test("a gateway may use the further addresses that its label names, and no others", () =>
+  withHost(async (host) => {
+    const { create, set } = await sceneOn(host);
+    await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });
+    const server = await create("db");
+    const gateway = await create("vpn", {
+      labels: { given: { "weft.allowed-addresses": "192.168.7.0/24" }, ofImage: {} },
+    });
+    const ip = (of: typeof server, line: string) => runProgram(of.sandbox.key, "ip", line.split(" "));
+    await ip(server, `route add 192.168.0.0/16 via ${gateway.ipv4}`);
+    for (const [source, result] of [
+      ["192.168.7.1", undefined],
+      ["192.168.8.1", "timeout"],
+    ] as const) {
+      await ip(gateway, `address add ${source}/32 dev lo`);
+      await ip(gateway, `route replace ${server.ipv4} dev eth0 src ${source}`);
+      if (result === undefined) assert.equal(await gateway.agent.reach(server.ipv4), source);
+      else assert.equal(await gateway.agent.unreached(server.ipv4), result);
+    }
+  }));

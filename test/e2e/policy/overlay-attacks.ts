@@ -1,0 +1,55 @@
+import type { Id } from "../../../src/core/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import type { NetworkOptions } from "../../../src/index.ts";
+import { gatewaysOf, neighbourAddresses, underlayOf, withOverlay } from "../overlay-scene.ts";
+import { attackPolicies } from "./policy-attacks.ts";
+
+/** Tries the attacks from one host of an overlay. Their victims are on another host, or with `isLocal` on the same one. */
+export function attackOverlay(options: NetworkOptions["options"], isLocal = false): Promise<void> {
+  return withOverlay(
+    "ipv4",
+    async ({ hosts: [one, two], neighbour }) => {
+      // Each host of this scene gives out addresses by itself, so the second one has to skip those of the first.
+      const placeholders = await Promise.all(
+        [1, 2, 3].map((number) => two.network.createEndpoint(`placeholder${number}`)),
+      );
+      const announce = async () => {
+        for (const endpoint of placeholders.splice(0)) await endpoint.delete();
+        for (const [from, to, number] of [
+          [one, two, 1],
+          [two, one, 2],
+        ] as const) {
+          const members = from.host.controller.policies
+            .members(from.network.id)
+            .filter(({ name }) => name !== "box");
+          const origin = {
+            network: to.network.id,
+            node: `${number}0`.padEnd(64, "0") as Id,
+            vtep: parseAddress(underlayOf(number).ipv4),
+            epoch: `host ${number}`,
+          }; // 64 hexadecimal digits
+          await to.host.controller.hear(
+            members.flatMap(({ id, name, addresses, labels, local }) => {
+              const { macAddress } = local?.endpoint ?? {};
+              return macAddress === undefined
+                ? []
+                : {
+                    news: "endpoint",
+                    endpoint: { ...origin, id, names: [name], addresses, labels, macAddress },
+                  };
+            }),
+          );
+        }
+      };
+      const outside = { netns: neighbour.path, link: "eth0", addresses: neighbourAddresses };
+      await attackPolicies({
+        near: one,
+        far: isLocal ? one : two,
+        gateways: gatewaysOf(1),
+        outside,
+        announce,
+      });
+    },
+    options,
+  );
+}

@@ -1,0 +1,9 @@
+import { test } from "node:test";
+import { needsKernel } from "../../needs-kernel.ts";
+import { attackOverlay } from "./overlay-attacks.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+test("no frame leaves or enters a closed container through an overlay's tunnel", () => attackOverlay({}));
+
+test("no frame leaves or enters a closed container on an overlay's bridge", () => attackOverlay({}, true));

@@ -1,0 +1,320 @@
+// The ways out of a closed container and into one. The attackers write any frame, and the receivers hear every frame.
+
+import assert from "node:assert/strict";
+import type { ContainerLabels } from "../../../src/cnm/index.ts";
+import { macFromBytes, nodeMac } from "../../../src/core/index.ts";
+import type { Network, Sandbox } from "../../../src/index.ts";
+import type { Policy } from "../../../src/policy/index.ts";
+import {
+  allNodes,
+  arp,
+  broadcastMac,
+  frame,
+  type Hop,
+  inTwo,
+  type Message,
+  neighbourAdvertisement,
+  onLinkHopLimit,
+  packet,
+  portUnreachable,
+  RawLink,
+  routerAdvertisement,
+  tcp,
+  udp,
+  withRoutingHeader,
+} from "../../packets/index.ts";
+import { everyMessage, type FamilyName, families, labelled, labelsIn } from "../attack.ts";
+import { addressesOf, type PlainAddresses } from "../sandbox-addresses.ts";
+import type { TestHost } from "../test-host.ts";
+import { until } from "../until.ts";
+
+/** A network `net`, as one host has it. */
+export interface Site {
+  readonly host: TestHost;
+  readonly network: Network;
+}
+
+/** The attackers are at `near`, and their victims at `far`, which may be the same host. */
+export interface AttackScene {
+  readonly near: Site;
+  readonly far: Site;
+  /** The addresses of the bridge at `near`. */
+  readonly gateways: PlainAddresses;
+  /** A machine outside, and its link. */
+  readonly outside: { readonly netns: string; readonly link: string; readonly addresses: PlainAddresses };
+  /** Tells the hosts of each other's containers. */
+  readonly announce: () => Promise<void>;
+}
+
+/** A container with raw sockets. */
+interface Party {
+  readonly sandbox: Sandbox;
+  readonly link: RawLink;
+  readonly addresses: PlainAddresses;
+}
+
+/** The attackers may use `bell`, so that a test knows when their earlier frames have passed. Only the friend may use `secret`. */
+const ports = { bell: 9999, secret: 7777 } as const;
+const bell = `${ports.bell}/udp`;
+const policies: readonly Policy[] = [
+  {
+    name: "prison",
+    network: "net",
+    select: { container: "prisoner" },
+    egress: [{ to: [{ container: "public" }], ports: [bell] }],
+  },
+  {
+    ...{ name: "vault", network: "net", select: { container: "vault" } },
+    ingress: [
+      {
+        from: [{ labels: { role: "friend" } }],
+        ports: ["tcp", "udp", "sctp"].map((name) => `${ports.secret}/${name}`),
+      },
+      { from: [{ container: "burglar" }], ports: [bell] },
+    ],
+  },
+];
+
+/** Tries all attacks, first without policies and then with them. */
+export async function attackPolicies(scene: AttackScene): Promise<void> {
+  const { near, far, outside } = scene;
+  const links = [RawLink.open(outside.netns, outside.link)];
+  const party = async (
+    { host, network }: Site,
+    name: string,
+    labels: ContainerLabels = { given: { role: name }, ofImage: {} },
+  ): Promise<Party> => {
+    const sandbox = await host.controller.createSandbox(name, { endpoints: [{ network }], labels });
+    const link = RawLink.open(sandbox.key, "eth0");
+    links.push(link);
+    return { sandbox, link, addresses: await addressesOf(sandbox) };
+  };
+  try {
+    const [prisoner, friend] = [await party(near, "prisoner"), await party(near, "friend")];
+    const burglar = await party(near, "burglar", { given: {}, ofImage: { role: "friend" } });
+    const [open, vault] = [await party(far, "public"), await party(far, "vault")];
+    await scene.announce();
+    const heardBy = async (listeners: readonly RawLink[], from: Party, to: Party) => {
+      const heard = new Set<string>();
+      const label = `bell ${bells++}`;
+      for (const family of families)
+        send(from, to, family, udp(ports.bell, ports.bell, labelled(`${label} ${family}`)));
+      await until("the bell has rung", () => {
+        for (const one of labelsIn([...listeners, to.link].flatMap((link) => link.heard()))) heard.add(one);
+        return families.every((family) => heard.has(`${label} ${family}`));
+      });
+      return [...heard].filter((one) => !one.startsWith("bell"));
+    };
+    const attack = async (from: Party, to: Party, listeners: readonly RawLink[]) => {
+      const heard: string[] = [];
+      for (const link of links) link.heard();
+      for (const frames of attacksOf(scene, from, to, from === prisoner ? vault : open, friend)) {
+        for (const one of frames) from.link.send(one);
+        heard.push(...(await heardBy(listeners, from, to)));
+      }
+      return heard;
+    };
+    const others = links.filter((link) => link !== prisoner.link);
+
+    assert.ok((await attack(burglar, vault, [])).length > 100, "without a policy, the attacks arrive");
+    for (const { host, network } of new Set([near, far]))
+      await host.controller.policies.set({ scope: network.info().scope, policies });
+    await scene.announce();
+    assert.deepEqual(await attack(prisoner, open, others), []);
+    assert.deepEqual(await attack(burglar, vault, []), []);
+
+    // The friend still has its ways. Nobody can add to them by an ICMP error, or take them by a neighbour's address.
+    for (const frames of thefts(burglar, [friend, vault])) burglar.link.send(frames);
+    burglar.link.heard();
+    const wanted: string[] = [];
+    for (const family of families) {
+      const query = packet(
+        { source: friend.addresses[family], target: vault.addresses[family] },
+        udp(5353, ports.secret, ""),
+      );
+      const answer = packet(
+        { source: vault.addresses[family], target: friend.addresses[family] },
+        udp(ports.secret, 5353, ""),
+      );
+      for (const [name, message] of Object.entries({
+        ...everyMessage(family, ports.secret),
+        sctp: (label: string) => sctpInit(ports.secret, label),
+      })) {
+        send(friend, vault, family, message(`${name} ${family}`));
+        if (["udp", "tcp syn", "sctp"].includes(name)) wanted.push(`${name} ${family}`);
+      }
+      friend.link.send(frame({ from: friend.link.mac, to: vault.link.mac }, query));
+      send(
+        burglar,
+        vault,
+        family,
+        portUnreachable(family === "ipv4" ? 4 : 6, answer, labelled(`error ${family}`)),
+      );
+    }
+    assert.deepEqual(
+      (await heardBy([], burglar, vault)).filter((one) => !one.startsWith("tcp ack")).sort(),
+      wanted.sort(),
+    );
+    const [client] = await Promise.all([near.host.agent(friend.sandbox), far.host.agent(vault.sandbox)]);
+    for (const family of families)
+      assert.equal(await client.reach(vault.addresses[family]), friend.addresses[family]);
+    assert.deepEqual(
+      burglar.link
+        .heard()
+        .filter((one) => [friend, vault].some(({ link }) => macFromBytes(one.subarray(0, 6)) === link.mac)),
+      [],
+    );
+    for (const { host } of new Set([near, far])) {
+      assert.deepEqual(await host.controller.drift(), []);
+      assert.match(host.netns.exec("nft", "list", "ruleset"), /weft-policy/);
+    }
+  } finally {
+    await Promise.all(links.map((link) => link.close()));
+  }
+}
+
+let bells = 0;
+
+function send(from: Party, to: Party, family: FamilyName, message: Message): void {
+  from.link.send(
+    frame(
+      { from: from.link.mac, to: to.link.mac },
+      packet({ source: from.addresses[family], target: to.addresses[family] }, message),
+    ),
+  );
+}
+
+/** Yields the attacks in batches that fit the kernel's queues. `decoy` is another container, whose address a frame may have. */
+function* attacksOf(
+  { gateways, outside, near }: AttackScene,
+  from: Party,
+  to: Party,
+  decoy: Party,
+  friend: Party,
+): Iterable<readonly Buffer[]> {
+  const { mac: own } = from.link;
+  const bridge =
+    /link.ether (\S+)/.exec(
+      near.host.netns.exec(
+        "sh",
+        "-c",
+        `ip link show $(ip -o address show to ${gateways.ipv4} | cut -d" " -f2)`,
+      ),
+    )?.[1] ?? "";
+  const neighbour = (address: string, last: string) => address.replace(/[^.:]+$/, last);
+  const unused = { ipv4: neighbour(gateways.ipv4, "200"), ipv6: neighbour(gateways.ipv6, "200") };
+  const sources = {
+    itself: from.addresses,
+    friend: friend.addresses,
+    gateway: gateways,
+    unused,
+    outsider: outside.addresses,
+    "link-local": { ipv4: "169.254.0.9", ipv6: "fe80::9" },
+    nobody: { ipv4: "0.0.0.0", ipv6: "::" },
+  };
+  const targets = {
+    victim: to.addresses,
+    decoy: decoy.addresses,
+    outside: outside.addresses,
+    broadcast: { ipv4: neighbour(gateways.ipv4, "255"), ipv6: allNodes.address },
+    multicast: { ipv4: "224.0.0.1", ipv6: "ff02::16" },
+    "link-local": { ipv4: "255.255.255.255", ipv6: "fe80::1" },
+  };
+  const hops: Readonly<Record<string, Hop>> = {
+    direct: { from: own, to: to.link.mac },
+    "by the host": { from: own, to: macFromBytes(Buffer.from(bridge.replaceAll(":", ""), "hex")) },
+    "to all": { from: own, to: broadcastMac },
+    "VLAN 0": { from: own, to: to.link.mac, vlan: 0 },
+    "friend's MAC": { from: friend.link.mac, to: to.link.mac },
+    "node's MAC": { from: nodeMac(1), to: to.link.mac },
+  };
+  for (const family of families)
+    for (const [way, hop] of Object.entries(hops))
+      for (const [as, source] of Object.entries(sources))
+        yield Object.entries(targets).flatMap(([aim, target]) => {
+          const route = { source: source[family], target: target[family] };
+          const name = (how: string) => `${how} as ${as} to ${aim}, ${way}, ${family}`;
+          const messages = {
+            ...everyMessage(family, ports.secret),
+            sctp: (label: string) => sctpInit(ports.secret, label),
+            other,
+            reset: (label: string) => tcp(1, ports.secret, ["rst"], labelled(label)),
+            answer: (label: string) => udp(ports.bell, ports.secret, labelled(label)),
+          };
+          const plain = (how: string) =>
+            packet(route, udp(1, ports.secret, `${"x".repeat(16)}${labelled(name(how))}`));
+          const packets = [
+            ...Object.entries(messages).map(([how, message]) => packet(route, message(name(how)))),
+            ...inTwo(plain("fragments"), 16),
+            ...(family === "ipv6" ? [withRoutingHeader(plain("routing header"), to.addresses.ipv6)] : []),
+          ];
+          return packets.map((one) => frame(hop, one));
+        });
+  // A frame that is allowed for one container must not reach another one.
+  yield families.map((family) =>
+    frame(
+      { from: own, to: decoy.link.mac },
+      packet(
+        { source: from.addresses[family], target: to.addresses[family] },
+        udp(1, ports.bell, labelled(`to the decoy's MAC, ${family}`)),
+      ),
+    ),
+  );
+  yield [
+    Buffer.concat([
+      frame(hops.direct ?? assert.fail(), Buffer.from([0x40])).subarray(0, 12),
+      Buffer.from([0x88, 0xb5]),
+      Buffer.from(labelled("another type of frame")),
+    ]),
+  ];
+}
+
+/** Returns frames by which a container claims to be another one, or to be a router. */
+function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]): readonly Buffer[] {
+  const toAll = (source: string, message: Message) =>
+    frame(
+      { from: mac, to: allNodes.mac },
+      packet({ source, target: allNodes.address, hopLimit: onLinkHopLimit }, message),
+    );
+  return victims.flatMap(({ addresses: { ipv4, ipv6 }, link }) => [
+    arp({ from: mac, to: broadcastMac }, { operation: "reply", sender: ipv4, target: ipv4 }),
+    ...[ipv6, addresses.ipv6, "fe80::9"].map((source) => toAll(source, neighbourAdvertisement(ipv6, mac))),
+    toAll("fe80::9", routerAdvertisement({ lifetimeSeconds: 600 })),
+    // No rule sees a frame to this address, but a bridge learns its source.
+    frame(
+      { from: link.mac, to: macFromBytes(Buffer.from("0180c200000e", "hex")) },
+      packet({ source: ipv4, target: ipv4 }, udp(1, 1, "")),
+    ),
+  ]);
+}
+
+/** A message of a protocol for experiments (RFC 3692). */
+function other(label: string): Message {
+  return { kind: "other", protocol: 253, bytes: Buffer.from(labelled(label)) };
+}
+
+/** The first packet of an SCTP association (RFC 9260 §3.3.2), with the label in an unknown parameter. */
+function sctpInit(port: number, label: string): Message {
+  const text = Buffer.from(labelled(label).padEnd(4 * Math.ceil((label.length + 4) / 4)));
+  const bytes = Buffer.concat([Buffer.alloc(36), text]);
+  for (const [at, value] of [
+    [0, 5353],
+    [2, port],
+    [12, 0x0100],
+    [14, 24 + text.length],
+    [18, 1],
+    [22, 4096],
+    [24, 1],
+    [26, 1],
+    [32, 0x8fff],
+    [34, 4 + text.length],
+  ] as const)
+    bytes.writeUInt16BE(value, at);
+  let crc = ~0;
+  for (const byte of bytes) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
+  }
+  bytes.writeInt32LE(~crc, 8);
+  return { kind: "other", protocol: 132, bytes };
+}

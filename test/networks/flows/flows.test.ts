@@ -1,0 +1,147 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { FlowQuery, FlowReport } from "../../../src/api/index.ts";
+import { flowFilter } from "../../../src/networks/flows/flow-filter.ts";
+import { sampleFlow } from "../../api/fake-service.ts";
+import { dbPolicy, policyScene } from "../policies/policy-scene.ts";
+
+type Scene = Awaited<ReturnType<typeof policyScene>>;
+
+function wordsOf(report: FlowReport): string {
+  if (report.Type !== "flow") return Object.values(report).join(" ");
+  const { Node, From, To, Port, Verdict, Count, Bytes = "-", Reason } = report;
+  return `${Node}: ${From.Name} ${To.Name}:${Port} ${Verdict} ${Count} ${Bytes} ${Reason}`.trim();
+}
+
+/** Begins to read the flows on a host. `taken` returns those that have come since its last call. */
+function reader({ scene }: Scene, query: Partial<FlowQuery> = {}, on = 1) {
+  const end = new AbortController();
+  const lines: string[] = [];
+  const read = async () => {
+    for await (const report of scene
+      .host(on)
+      .policies.flows({ follow: false, denied: false, signal: end.signal, ...query }))
+      if (report.Type !== "complete") lines.push(wordsOf(report));
+  };
+  void read();
+  return { end: () => end.abort(), taken: () => scene.pass(3).then(() => lines.splice(0).sort()) };
+}
+
+test("a manager hears each flow once, with names and the deciding policy, and a worker hears its own", async () => {
+  const world = await policyScene();
+  const { scene, apply, flow, address } = world;
+  await apply([
+    dbPolicy,
+    { name: "trial", network: "front", select: { container: "web" }, mode: "audit", egress: [] },
+  ]);
+  const shared = [flow(1, "api", "db", 5432), flow(2, "api", "db", 5432)];
+  scene
+    .host(1)
+    .facts.flows.set("host", [
+      ...shared,
+      flow(3, "web", "203.0.113.1", 443),
+      flow(4, "192.0.2.1", "203.0.113.1", 22),
+    ]);
+  scene.host(2).facts.flows.set("host", [...shared, flow(5, "db", "api", 80)]);
+  scene
+    .host(1)
+    .facts.elements.set("refused4", [
+      { key: [address("web"), address("db"), "tcp", 5432], packets: 3, expiresInMs: 600_000 },
+    ]);
+  scene.host(1).facts.elements.set("lost4", [{ key: [address("web")], packets: 9 }]);
+  const [denied, audited, allowed] = [
+    "host1: web db:5432 denied 3 - ingress denied by db",
+    "host1: web 203.0.113.1:443 audited 1 - egress denied by trial",
+    "host2: api db:5432 allowed 2 - ingress allowed by db, rule 1",
+  ];
+  assert.deepEqual(await reader(world).taken(), [audited, denied, allowed, "lost host1 web 9"]);
+  assert.deepEqual(await reader(world, { denied: true, to: "db" }).taken(), [denied, "lost host1 web 9"]);
+  assert.deepEqual(await reader(world, {}, 2).taken(), [allowed, "host2: db api:80 allowed 1 -"]);
+});
+
+test("a follower hears what is new, and only while it listens does conntrack see the network", async () => {
+  const world = await policyScene();
+  const { scene, flow, sandboxes, during } = world;
+  const { facts, kernel } = scene.host(1);
+  const isTracked = () => kernel.all().some(({ object }) => object.kind === "bridge-netfilter");
+  assert.equal(isTracked(), false);
+  const { taken, end } = reader(world, { follow: true });
+  assert.deepEqual([await taken(), isTracked()], [[], true]);
+  facts.flows.set("host", [flow(1, "web", "api", 80, { bytes: 100 })]);
+  assert.deepEqual([await taken(), await taken()], [["host1: web api:80 allowed 1 100"], []]);
+  await during(sandboxes.web.delete());
+  facts.flows.set("host", [
+    flow(1, "web", "api", 80, { bytes: 150 }),
+    flow(2, "web", "api", 80, { bytes: 7 }),
+  ]);
+  assert.deepEqual(await taken(), ["host1: web api:80 allowed 1 57"]);
+  const scan = Array.from({ length: 210 }, (_, at) => flow(10 + at, "203.0.113.1", "api", 1 + at));
+  facts.flows.set("host", [...scan, flow(3, "api", "203.0.113.1", 80)]);
+  assert.deepEqual(
+    (await taken()).filter((line) => !line.includes(" api:")),
+    ["host1: api 203.0.113.1:80 allowed 1 -", "lost host1 outside 10"],
+  );
+  end();
+  await scene.pass(3);
+  assert.equal(isTracked(), false);
+});
+
+test("a refusal names the container that had the address then, and a silent node is named", async () => {
+  const world = await policyScene();
+  const { scene, apply, address, sandboxes, during } = world;
+  await apply([dbPolicy]);
+  await during(sandboxes.web.delete());
+  const { controller, facts } = scene.host(1);
+  await scene.pass(2);
+  await during(
+    controller.createSandbox("heir", {
+      endpoints: [{ network: controller.network("front"), ipv4Address: address("web") }],
+    }),
+  );
+  facts.elements.set(
+    "refused4",
+    [590_000, 600_000].map((expiresInMs, port) => ({
+      key: [address("web"), address("db"), "tcp", port + 1],
+      packets: 1,
+      expiresInMs,
+    })),
+  );
+  assert.deepEqual(
+    (await reader(world).taken()).map((line) => line.split(" ", 3).join(" ")),
+    ["host1: heir db:2", "host1: web db:1"],
+  );
+  await scene.host(2).kill();
+  await scene.pass(20);
+  for (const follow of [false, true])
+    assert.match((await reader(world, { follow }).taken()).join(), /missing host2 it is /);
+});
+
+test("filters take names, services, slots, addresses and ports", () => {
+  const passes = (query: Partial<FlowQuery>) => flowFilter({ denied: false, ...query })(sampleFlow);
+  const [right, wrong] = [
+    [
+      { from: "api" },
+      { from: "api.1" },
+      { to: "db" },
+      { to: "10.0.0.3" },
+      { from: "10.0.0.0/8" },
+      { port: "5432" },
+      { port: "5000-6000/tcp" },
+      { network: "app" },
+    ],
+    [
+      { from: "ap" },
+      { from: "api.2" },
+      { from: "db" },
+      { to: "10.0.0.2" },
+      { to: "::/0" },
+      { port: "5431" },
+      { port: "5432/udp" },
+      { network: "other" },
+      { denied: true },
+    ],
+  ];
+  assert.deepEqual([right.filter((one) => !passes(one)), wrong.filter(passes)], [[], []]);
+  for (const query of [{ port: "http" }, { from: "10.0.0.0/33" }])
+    assert.throws(() => passes(query), { code: "INVALID_OPTION" });
+});

@@ -1,0 +1,199 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StackSpec, type StackSpecInput } from "../../../src/api/index.ts";
+import type { Policy } from "../../../src/policy/index.ts";
+import { HostServices } from "../../../src/services/index.ts";
+import { dbPolicy, policyScene } from "./policy-scene.ts";
+
+const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
+
+test("when apply returns, all nodes that answer enforce the policy, and the others are named", async () => {
+  const { scene, apply, closedOn, address, during } = await policyScene();
+  const [manager, worker] = [scene.host(1), scene.host(2)];
+  assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
+  assert.deepEqual([closedOn(1), closedOn(2), manager.policies.policies({})], [[], [], []]);
+  assert.deepEqual(await apply([dbPolicy]), {
+    Changes: [{ Name: "db", Action: "created" }],
+    Warnings: [],
+    Unreached: [],
+    Cut: [],
+  });
+  assert.deepEqual([closedOn(1), closedOn(2)], [[address("db")], [address("db")]]);
+  assert.deepEqual(worker.policies.policy("db"), {
+    Name: "db",
+    Scope: "swarm",
+    HasNetwork: true,
+    Spec: dbPolicy,
+  });
+  await assert.rejects(apply([dbPolicy], { on: 2 }), { code: "NOT_A_MANAGER" });
+  assert.equal((await apply([dbPolicy])).Changes[0]?.Action, "unchanged");
+
+  await worker.kill();
+  await scene.pass(20);
+  const { Unreached } = await during(manager.policies.removePolicies(["db"]));
+  assert.deepEqual([Unreached.map(({ Node }) => Node), closedOn(2)], [["host2"], [address("db")]]);
+  await during(worker.start());
+  await scene.pass(5);
+  assert.deepEqual(
+    [closedOn(2), worker.failingJobs(), await during(worker.controller.drift())],
+    [[], [], []],
+  );
+});
+
+test("a change that breaks any test is refused with all reasons, and changes nothing", async () => {
+  const { scene, apply, during } = await policyScene();
+  const { policies } = scene.host(1);
+  const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
+  const guard: Policy = {
+    ...closed,
+    name: "guard",
+    select: { container: "api" },
+    tests: [{ ...webIsDenied, to: { container: "db" } }],
+  };
+  await apply([closed, guard]);
+  const open = { ...dbPolicy, ingress: [{}], tests: [webIsDenied] };
+  const failure = "tests.0: the test fails: web would reach db on port 5432";
+  await assert.rejects(apply([open]), {
+    code: "POLICY_REFUSED",
+    details: { problems: [`policy guard: ${failure}`, `policy db: ${failure}`] },
+  });
+  await assert.rejects(during(policies.removePolicies(["closed"])), { message: `policy guard: ${failure}` });
+  await assert.rejects(apply([dbPolicy, dbPolicy]), /policy db: name: two policies have this name/);
+  await assert.rejects(
+    apply([dbPolicy, { ...closed, network: "none-such" }]),
+    /policy closed: network: network none-such not found/,
+  );
+  await assert.rejects(during(policies.removePolicies(["guard", "db"])), { code: "POLICY_NOT_FOUND" });
+  assert.deepEqual(
+    policies.policies({}).map(({ Name }) => Name),
+    ["closed", "guard"],
+  );
+  await during(policies.removePolicies(["closed", "guard"]));
+});
+
+test("a policy that cannot hold is refused, and what stays open is named", async () => {
+  const { scene, apply, during, sandboxes } = await policyScene();
+  const worker = scene.host(2);
+  await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
+  assert.deepEqual(
+    (await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], { DryRun: true })).Warnings,
+    [
+      "policy db: ingress.0.from.0: no container on network front matches { service: nobody } now",
+      "on host2, db is also on network side, where its ingress is open: give that network a policy too",
+    ],
+  );
+  await during(worker.controller.createNetwork("null", "nothing"));
+  await assert.rejects(
+    apply([{ ...dbPolicy, network: "nothing" }], { on: 2 }),
+    /network: the frames of a network with the driver null pass no rules/,
+  );
+  worker.facts.sysctls.delete("net/bridge/bridge-nf-call-iptables");
+  await assert.rejects(
+    apply([dbPolicy]),
+    /policy db: network: on host2, the kernel has not loaded br_netfilter.*modprobe/,
+  );
+  await during(sandboxes.db.delete());
+  assert.match((await apply([dbPolicy])).Warnings.join(), /no container can join network front there/);
+  await assert.rejects(
+    during(
+      worker.controller.createSandbox("late", {
+        endpoints: [{ network: worker.controller.network("front") }],
+      }),
+    ),
+    { code: "FEATURE_MISSING" },
+  );
+});
+
+test("a host has policies of its own, which outlast their network and its cluster", async () => {
+  const { scene, apply, during, run, closedOn, address } = await policyScene();
+  const worker = scene.host(2);
+  const side = await during(worker.controller.createNetwork("bridge", "side"));
+  await apply([dbPolicy]);
+  await assert.rejects(
+    apply([{ ...dbPolicy, network: "side" }], { on: 2 }),
+    /the cluster has a policy with this name/,
+  );
+  await apply([{ name: "own", network: "side", select: {}, ingress: [] }], { on: 2 });
+  await during(side.delete());
+  assert.equal(worker.policies.policy("own").HasNetwork, false);
+  await during(worker.node.leave({ force: true }));
+  await during(worker.controller.createNetwork("bridge", "side"));
+  await run(2, "box", "side");
+  assert.deepEqual(
+    [
+      closedOn(2),
+      worker.policies.policies({}).map(({ Name }) => Name),
+      worker.controller.policies.list("global"),
+    ],
+    [[address("box")], ["own"], []],
+  );
+});
+
+test("a dry run lists the open connections that the change would cut, each once", async () => {
+  const { scene, apply, flow } = await policyScene();
+  await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
+  const flows = [
+    flow(1, "web", "db", 5432),
+    flow(2, "web", "db", 5432),
+    flow(3, "api", "db", 5432),
+    flow(4, "web", "db", 80, { tcpState: 7 }),
+    flow(5, "web", "db", 81),
+  ];
+  for (const number of [1, 2]) scene.host(number).facts.flows.set("host", flows);
+  const { Cut } = await apply([dbPolicy], { DryRun: true });
+  assert.deepEqual(
+    Cut.map(({ From, To, Port, Count, Node, Reason }) => [From.Name, To.Name, Port, Count, Node, Reason]),
+    [["web", "db", 5432, 2, "host2", "ingress denied by db"]],
+  );
+});
+
+test("a stack brings its policies, which hold before its first task and go with it", async () => {
+  const { scene, during, closedOn } = await policyScene();
+  const { node, policies } = scene.host(1);
+  const services = new HostServices(node, scene.manager.clock, async () => "", policies);
+  const service = (Name: string, role: string) => ({
+    Name,
+    Sandbox: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },
+  });
+  const own = {
+    ...dbPolicy,
+    name: "shop_db",
+    network: "shop_back",
+    tests: [{ from: { service: "shop_api" }, port: 5432, expect: "allow" as const }],
+  };
+  const deploy = async (more: Partial<StackSpecInput>) => {
+    const stack = {
+      Networks: [{ Name: "shop_back" }],
+      Services: [service("shop_db", "db"), service("shop_api", "api")],
+      ...more,
+    };
+    const changes = await during(services.deployStack("shop", StackSpec.parse(stack)));
+    return changes
+      .filter(({ Kind }) => Kind === "policy")
+      .map(({ Name, Action, Warnings = [] }) => [Name, Action, ...Warnings].join(" "));
+  };
+  await assert.rejects(deploy({ Policies: [{ ...own, ingress: [] }] }), /shop_api would not reach shop_db/);
+  await assert.rejects(
+    deploy({ Policies: [{ ...own, network: "other" }] }),
+    /the cluster has no network other/,
+  );
+  assert.deepEqual(await services.services({}), []);
+  assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db created"]);
+  await scene.pass(3);
+  assert.equal(new Set([...closedOn(1), ...closedOn(2)]).size, 1);
+  await assert.rejects(
+    deploy({ Services: [service("shop_db", "db"), service("shop_api", "web")], Policies: [own] }),
+    /would not reach/,
+  );
+  await assert.rejects(
+    during(services.deployStack("other", StackSpec.parse({ Services: [], Policies: [own] }))),
+    /is no part of stack other/,
+  );
+  assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
+  assert.deepEqual(
+    [await deploy({ Prune: true }), await deploy({ Policies: [own] })],
+    [["shop_db removed"], ["shop_db created"]],
+  );
+  await during(services.removeStack("shop", new AbortController().signal));
+  assert.deepEqual(policies.policies({}), []);
+});

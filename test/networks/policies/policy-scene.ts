@@ -1,0 +1,71 @@
+import { type IpAddress, parseAddress } from "../../../src/core/index.ts";
+import type { conntrack } from "../../../src/kernel/netlink/index.ts";
+import type { Policy } from "../../../src/policy/index.ts";
+import { ServiceScene } from "../../cluster/node/service-scene.ts";
+
+/** Only the container with the role api may reach the port 5432 of that with the role db. */
+export const dbPolicy: Policy = {
+  name: "db",
+  network: "front",
+  select: { labels: { role: "db" } },
+  ingress: [{ from: [{ labels: { role: "api" } }], ports: [5432] }],
+};
+
+/** Two hosts in memory. The manager has the containers `web` and `api`, and the worker has `db`. Each has its name as its role. */
+export async function policyScene() {
+  const scene = await ServiceScene.create(2);
+  const during = <T>(work: Promise<T>) => scene.cluster.during(work);
+  const addresses = new Map<string, IpAddress>();
+  const run = async (number: number, name: string, networkName = "front") => {
+    const { controller } = scene.host(number);
+    const network = controller.network(networkName);
+    const sandbox = await during(
+      controller.createSandbox(name, {
+        endpoints: [{ network }],
+        labels: { given: { role: name }, ofImage: {} },
+      }),
+    );
+    for (const member of controller.policies.members(network.id))
+      addresses.set(member.name, member.addresses[0] ?? parseAddress("::"));
+    await scene.pass(1);
+    return sandbox;
+  };
+  const sandboxes = { web: await run(1, "web"), api: await run(1, "api"), db: await run(2, "db") };
+  const address = (name: string) => addresses.get(name) ?? parseAddress(name);
+  return {
+    ...{ scene, during, run, address, sandboxes },
+    apply: (Policies: Policy[], { DryRun = false, on = 1 } = {}) =>
+      during(scene.host(on).policies.applyPolicies({ Policies, DryRun })),
+    /** Returns the addresses that a host's kernel closes for ingress. */
+    closedOn: (number: number) =>
+      scene
+        .host(number)
+        .kernel.all()
+        .flatMap(({ object }) =>
+          object.kind === "nft-element" && object.set === "ingress4" ? object.element.key : [],
+        ),
+    /** Returns conntrack's entry of a connection with TCP between two containers. */
+    flow(
+      id: number,
+      client: string,
+      server: string,
+      port: number,
+      more: Partial<conntrack.Flow> = {},
+    ): conntrack.Flow {
+      const tuple = (from: string, sourcePort: number, to: string, destinationPort: number) => ({
+        protocol: 6,
+        source: address(from),
+        sourcePort,
+        destination: address(to),
+        destinationPort,
+      });
+      return {
+        id,
+        status: 0,
+        original: tuple(client, 40_000 + id, server, port),
+        reply: tuple(server, port, client, 40_000 + id),
+        ...more,
+      };
+    },
+  };
+}

@@ -1,0 +1,114 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parse } from "yaml";
+import { parseAddress } from "../../src/core/index.ts";
+import {
+  brokenTests,
+  digestsOf,
+  idleSelectors,
+  matrixOf,
+  type Peer,
+  type Policy,
+  type PolicyTest,
+  peerText,
+  portsText,
+} from "../../src/policy/index.ts";
+
+const containers = Object.entries({ web: "web", proxy: "web", api: "api", db: "db" }).map(
+  ([name, role], at) => ({
+    name,
+    addresses: [parseAddress(`10.1.0.${at + 2}`)],
+    labels: digestsOf({ container: name, labels: { role } }),
+  }),
+);
+const role = (name: string) => ({ labels: { role: name } });
+const db: Policy = {
+  ...{ name: "db", network: "app", select: role("db") },
+  ingress: [
+    {
+      from: [role("api"), { cidr: "10.9.0.0/16", except: ["10.9.1.0/24"] }],
+      ports: [5432, "9100-9105", "9106-9110"],
+    },
+  ],
+  egress: [{ to: [{ dns: "*.example.org" }], ports: [443] }],
+};
+
+const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
+  [{ from: role("api"), port: 5432, expect: "allow" }],
+  [{ from: { container: "api" }, port: "9100-9110", expect: "allow" }],
+  [{ from: role("web"), port: 5432, expect: "deny" }],
+  [{ from: role("nobody"), port: 5432, expect: "deny" }],
+  [{ from: role("api"), expect: "deny" }],
+  [{ from: { cidr: "10.9.1.0/24" }, port: 5432, expect: "deny" }],
+  [{ to: { dns: "a.example.org" }, port: 443, expect: "allow" }],
+  [{ from: role("web"), to: role("api"), expect: "allow" }],
+  [{ from: role("api"), port: 5432, expect: "deny" }, "api would reach db on port 5432"],
+  [{ from: {}, port: 5432, expect: "deny" }, "api would reach db on port 5432"],
+  [{ from: role("api"), port: "9100-9111", expect: "allow" }, "api would not reach db on port 9100-9111"],
+  [{ from: role("api"), port: "9110-9200", expect: "deny" }, "api would reach db on port 9110-9200"],
+  [{ from: role("api"), port: "5432/udp", expect: "allow" }, "api would not reach db on port 5432/udp"],
+  [{ from: role("api"), expect: "allow" }, "api would not reach db by ping"],
+  [
+    { from: { cidr: "10.9.0.0/16" }, port: 5432, expect: "allow" },
+    "10.9.1.0 would not reach db on port 5432",
+  ],
+  [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }, "10.9.0.0 would reach db on port 5432"],
+  [{ to: { dns: "example.org" }, port: 443, expect: "allow" }, "db would not reach example.org on port 443"],
+];
+
+test("a test has to hold for all of its ends and all of its ports, also in the mode audit", () => {
+  for (const mode of ["enforce", "audit"] as const)
+    for (const [one, failure] of cases)
+      assert.deepEqual(
+        brokenTests([{ ...db, mode, tests: [one] }], containers),
+        failure ? [{ policy: "db", path: "tests.0", text: `the test fails: ${failure}` }] : [],
+        JSON.stringify(one),
+      );
+});
+
+test("each selector that matches no container is named with its place", () => {
+  const policy: Policy = {
+    ...db,
+    select: role("bd"),
+    egress: [{ to: [{}, role("api"), { service: "log" }] }],
+    tests: [{ to: { stack: "shop" }, expect: "deny" }],
+  };
+  assert.deepEqual(
+    idleSelectors(policy, containers).map(({ path }) => path),
+    ["select", "egress.0.to.2", "tests.0.to"],
+  );
+});
+
+test("the matrix joins the containers that the policies do not tell apart", () => {
+  const { groups, ports } = matrixOf([db], containers, 100);
+  const rows = ports.map(
+    (row, at) =>
+      `${groups[at]?.members}: ${row.map((cell) => (cell === undefined ? "." : cell === "all" ? cell : `[${cell.map(portsText)}]`)).join(" ")}`,
+  );
+  assert.deepEqual(rows, [
+    "api: all [5432,9100-9110] all all all all",
+    "db: [] [] [] [] [443] []",
+    "proxy,web: all [] all all all all",
+    "10.9.0.0/16 except 10.9.1.0/24: all [5432,9100-9110] all . . .",
+    "*.example.org: . . . . . .",
+    "outside: all [] all . . .",
+  ]);
+  assert.equal(
+    matrixOf([{ ...db, ingress: [{ from: [{ cidr: "10.1.0.2" }] }] }], containers, 100).groups.filter(
+      ({ kind }) => kind === "containers",
+    ).length,
+    3,
+  );
+});
+
+test("the text of a peer is YAML for the same peer", () => {
+  const peers: readonly Peer[] = [
+    {},
+    { dns: "*.a.org" },
+    { cidr: "::/0", except: ["fd01::/64"] },
+    { cidr: "10.0.0.0/8" },
+    { container: "1e3" },
+    { labels: { "a: b": "true", null: "x, y" } },
+  ];
+  for (const peer of peers) assert.deepEqual(parse(peerText(peer)), peer);
+});

@@ -1,0 +1,340 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import {
+  addressToBigInt,
+  familyOf,
+  type Id,
+  parseAddress,
+  parseMac,
+  parsePrefix,
+} from "../../src/core/index.ts";
+import { identityOf, type NftElementObject } from "../../src/kernel/index.ts";
+import { allowedPorts, decide } from "../../src/policy/decide.ts";
+import {
+  digestsOf,
+  enforced,
+  type Policy,
+  type PolicyEndpoint,
+  type PolicyScene,
+  planPolicies,
+} from "../../src/policy/index.ts";
+import { parseBlock } from "../../src/policy/ranges.ts";
+import { type ModelEnd, type ModelPort, modelAllows, randomPolicies } from "./model.ts";
+
+const containers = [
+  { role: "web" },
+  { role: "api", tier: "a" },
+  { role: "db", tier: "a" },
+  { role: "db", tier: "b" },
+  {},
+].map((labels: Record<string, string>, at) => ({
+  name: `c${at}`,
+  labels,
+  addresses: [`10.1.0.${at + 2}`, `fd01::${at + 2}`],
+}));
+const policies = randomPolicies("app", {
+  selectors: [
+    {},
+    { labels: { role: "db" } },
+    { labels: { role: "api" } },
+    { labels: { tier: "a" } },
+    { labels: { role: "db", tier: "a" } },
+    { container: "c0" },
+  ],
+  blocks: [
+    { cidr: "10.9.0.0/16", except: ["10.9.1.0/24"] },
+    { cidr: "10.9.1.0/25" },
+    { cidr: "10.0.0.0/8" },
+    { cidr: "10.1.0.3" },
+    { cidr: "::/0", except: ["fd01::4"] },
+    { cidr: "fd09::/64" },
+  ],
+  ports: [80, 81, "80/udp", "80/sctp", "70-80", "80-90", "75-85", "81-82/udp", "1-65535"],
+});
+const outsiders = ["10.9.0.255", "10.9.1.0", "10.9.1.128", "10.9.2.0", "11.0.0.0", "fd09::1", "fd0a::1"];
+const ends: readonly ModelEnd[] = [
+  ...containers.flatMap(({ addresses, ...own }) => addresses.map((address) => ({ ...own, address }))),
+  ...outsiders.map((address) => ({ address })),
+];
+const ports: readonly ModelPort[] = [
+  ...[69, 70, 75, 80, 81, 85, 86, 91].map((port) => ({ protocol: "tcp", port }) as const),
+  ...([
+    { protocol: "udp", port: 80 },
+    { protocol: "udp", port: 82 },
+    { protocol: "sctp", port: 80 },
+    { protocol: "icmp", port: 0 },
+  ] as const),
+];
+
+function endpointOf(
+  { name, labels, addresses }: (typeof containers)[number],
+  more: Partial<PolicyEndpoint> = {},
+): PolicyEndpoint {
+  const own = addresses.map(parseAddress);
+  const ports = [{ link: `veth-${name}`, mac: parseMac(`02:00:00:00:00:0${name.at(-1)}`), addresses: own }];
+  return {
+    id: name as Id,
+    labels: digestsOf({ container: name, labels }),
+    addresses: own,
+    ports,
+    further: [],
+    ...more,
+  }; // only compared
+}
+
+function sceneOf(all: readonly Policy[], more: Partial<PolicyScene> = {}): PolicyScene {
+  const subnets = ["10.1.0.0/24", "fd01::/64"].map(parsePrefix);
+  return {
+    number: 1,
+    policies: enforced(all),
+    bridges: ["br0"],
+    isOverlay: false,
+    subnets,
+    endpoints: containers.map((one) => endpointOf(one)),
+    proxied: [],
+    ...more,
+  };
+}
+
+function elementsOf(scene: PolicyScene): readonly NftElementObject[] {
+  return [...planPolicies(scene).parts.values()].flat().filter((object) => object.kind === "nft-element");
+}
+
+/** Returns the keys of a set as texts. */
+function keysOf(scene: PolicyScene, set: string): readonly string[] {
+  const text = (part: unknown) =>
+    typeof part === "object" ? Object.values(part ?? {}).join("-") : String(part);
+  return elementsOf(scene)
+    .filter((one) => one.set === set)
+    .map(({ element }) => [element.key].flat().map(text).join(" "))
+    .sort();
+}
+
+/** Returns a function that looks a connection up in the elements, in the order of the rules of tables.ts. */
+function kernelOf(elements: readonly NftElementObject[]) {
+  const value = (part: unknown) =>
+    typeof part === "string" ? addressToBigInt(parseAddress(part)) : Number(part);
+  const fits = (part: unknown, wanted: unknown) =>
+    typeof part === "object" && part !== null && "from" in part && "to" in part
+      ? value(part.from) <= value(wanted) && value(wanted) <= value(part.to)
+      : String(part) === String(wanted);
+  const bySet = new Map(
+    elements.map(({ set }) => [set, elements.filter((one) => one.set === set).map(({ element }) => element)]),
+  );
+  const find = (set: string, ...key: unknown[]) => {
+    const found = (bySet.get(set) ?? []).filter((element) =>
+      [element.key].flat().every((part, at) => fits(part, key[at])),
+    );
+    assert.ok(
+      new Set(found.map((one) => JSON.stringify(one))).size <= 1,
+      `the kernel refuses elements of ${set} that overlap`,
+    );
+    return found[0];
+  };
+  const passes = (direction: string, own: string, peer: string, { protocol, port }: ModelPort) => {
+    const family = familyOf(own);
+    const closure = find(`${direction}${family}`, own)?.data?.toString();
+    const group = (
+      find("ports", closure, protocol, port) ?? find("ranges", closure, protocol, port)
+    )?.data?.toString();
+    return (
+      closure === undefined ||
+      [group, closure].some((one) => find(`peers${family}`, one, peer) ?? find(`blocks${family}`, one, peer))
+    );
+  };
+  return (client: string, server: string, port: ModelPort) =>
+    passes("egress", client, server, port) && passes("ingress", server, client, port);
+}
+
+test("the elements, the judgement and the list of ports all agree with the model", () => {
+  const asEnd = ({ address, name, labels }: ModelEnd) => ({
+    address: parseAddress(address),
+    container: labels && { labels: digestsOf({ container: name, labels }) },
+  });
+  const pairs = ends.flatMap((client) =>
+    ends
+      .filter((server) => familyOf(server.address) === familyOf(client.address))
+      .map((server) => [client, server] as const),
+  );
+  const cases = fc.array(fc.tuple(fc.constantFrom(...pairs), fc.constantFrom(...ports)), {
+    minLength: 150,
+    maxLength: 150,
+  });
+  fc.assert(
+    fc.property(policies, cases, (all, connections) => {
+      const kernel = kernelOf(elementsOf(sceneOf(all)));
+      for (const [[client, server], port] of connections) {
+        const { protocol } = port;
+        const decision = decide(
+          enforced(all),
+          asEnd(client),
+          asEnd(server),
+          protocol === "icmp" ? undefined : { protocol, number: port.port },
+        );
+        const listed = allowedPorts(enforced(all), asEnd(client), asEnd(server));
+        const answers = [
+          kernel(client.address, server.address, port),
+          Object.values(decision).every(({ ruling }) => ruling !== "denied"),
+          listed === "all" ||
+            listed.some((one) => one.protocol === protocol && one.from <= port.port && port.port <= one.to),
+        ];
+        assert.deepEqual(
+          answers,
+          answers.map(() => modelAllows(all, client, server, port)),
+          JSON.stringify([client, server, port]),
+        );
+      }
+    }),
+    { numRuns: 80 },
+  );
+});
+
+const db: Policy = {
+  name: "db",
+  network: "app",
+  select: { labels: { role: "db" } },
+  ingress: [{ from: [{ labels: { role: "api" } }], ports: [80] }],
+};
+const tcp80 = { protocol: "tcp", port: 80 } as const;
+const [web, api, first, second] = containers.map((one) => endpointOf(one));
+assert.ok(web && api && first && second);
+
+test("a container without labels is closed both ways, and is nobody's peer", () => {
+  const all: Policy[] = [{ ...db, ingress: [{ from: [{}] }] }];
+  const kernel = kernelOf(
+    elementsOf(sceneOf(all, { endpoints: [web, { ...api, labels: undefined }, first] })),
+  );
+  assert.deepEqual(
+    [
+      kernel("10.1.0.3", "10.1.0.2", tcp80),
+      kernel("10.1.0.2", "10.1.0.3", tcp80),
+      kernel("10.1.0.3", "11.0.0.0", tcp80),
+      kernel("10.1.0.2", "10.1.0.4", tcp80),
+    ],
+    [false, false, false, true],
+  );
+});
+
+test("an image's labels close a container, and allow nothing", () => {
+  const ofImage = (one: PolicyEndpoint) => ({ ...one, labels: "", imageLabels: one.labels });
+  const passes = (...endpoints: PolicyEndpoint[]) =>
+    kernelOf(elementsOf(sceneOf([db], { endpoints })))("10.1.0.3", "10.1.0.4", tcp80);
+  assert.deepEqual(
+    [passes(api, first), passes(ofImage(api), first), passes(api, ofImage(first))],
+    [true, false, false],
+  );
+});
+
+test("only containers that are open for ingress get broadcasts, and only this host's ports are guarded", () => {
+  const scene = sceneOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
+  assert.deepEqual(keysOf(scene, "open"), ["veth-c0"]);
+  assert.deepEqual(keysOf(scene, "own4"), [
+    "veth-c0 02:00:00:00:00:00 10.1.0.2",
+    "veth-c2 02:00:00:00:00:02 10.1.0.4",
+  ]);
+  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
+});
+
+test("further addresses are never those of another container, and a floating one has its container's rules", () => {
+  const further = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
+  const scene = sceneOf([db], { endpoints: [api, { ...first, further }] });
+  assert.deepEqual(keysOf(scene, "further4"), [
+    "veth-c2 10.0.0.0-10.0.255.255",
+    "veth-c2 10.1.0.99-10.1.0.99",
+    "veth-c2 10.1.1.0-10.1.255.255",
+  ]);
+  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.99"]);
+  assert.deepEqual(
+    [keysOf(scene, "routers"), keysOf({ ...scene, isOverlay: true }, "routers")],
+    [["br0"], []],
+  );
+});
+
+test("an address on Docker's gateway bridge is closed with its container, and is no peer", () => {
+  const gateway = {
+    link: "veth-gw",
+    mac: parseMac("02:00:00:00:01:00"),
+    addresses: [parseAddress("172.18.0.2")],
+  };
+  const scene = sceneOf([{ ...db, egress: [] }], {
+    endpoints: [api, first].map((one, at) => ({
+      ...one,
+      ports: [...one.ports, { ...gateway, addresses: [parseAddress(`172.18.0.${at + 2}`)] }],
+    })),
+  });
+  const kernel = kernelOf(elementsOf(scene));
+  assert.deepEqual(
+    [
+      kernel("172.18.0.3", "11.0.0.0", tcp80),
+      kernel("172.18.0.2", "172.18.0.3", tcp80),
+      kernel("172.18.0.2", "11.0.0.0", tcp80),
+    ],
+    [false, false, true],
+  );
+});
+
+test("a proxy takes the clients that its servers take, and nobody while their rules differ", () => {
+  const proxiedTo = (...servers: PolicyEndpoint[]) => {
+    const port = {
+      family: 4,
+      hostAddress: undefined,
+      hostPort: 8080,
+      port: { protocol: "tcp", number: 80 },
+      servers,
+    } as const;
+    const elements = elementsOf(
+      sceneOf([db, { ...db, name: "web", select: { container: "c0" }, ingress: [{ ports: [80] }] }], {
+        proxied: [port],
+      }),
+    );
+    const group = elements.find(({ set }) => set === "any4")?.element.data?.toString();
+    return (
+      group &&
+      elements.filter(({ set, element }) => /^(peers|blocks)4/.test(set) && String(element.key[0]) === group)
+        .length
+    );
+  };
+  const unknown = { ...second, labels: undefined };
+  assert.deepEqual(
+    [
+      proxiedTo(api),
+      proxiedTo(first, second),
+      proxiedTo(first, web),
+      proxiedTo(first, unknown),
+      proxiedTo(unknown),
+    ],
+    [undefined, 1, 0, 1, 0],
+  );
+});
+
+test("a new rule or container changes no element of the others, and two networks share no number", () => {
+  const texts = (scene: PolicyScene) =>
+    elementsOf(scene).map((one) => `${identityOf(one)} ${one.element.data}`);
+  const before = texts(sceneOf([db], { endpoints: [api, first] }));
+  const after = texts(
+    sceneOf([{ ...db, ingress: [...(db.ingress ?? []), { from: [{ container: "c0" }], ports: [81] }] }]),
+  );
+  assert.deepEqual(
+    before.filter((one) => !after.includes(one)),
+    [],
+  );
+  assert.ok(
+    keysOf(sceneOf([db], { number: 2 }), "peers4").every(
+      (key) => !keysOf(sceneOf([db]), "peers4").includes(key),
+    ),
+  );
+});
+
+test("the addresses of a name go to a group that ends with the name's rule", () => {
+  const grants = (dns: string, ports?: number[]) =>
+    planPolicies(sceneOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
+      first,
+    );
+  assert.deepEqual(
+    grants("*.Example.org.", [443]).map(({ patterns }) => patterns),
+    [["*.example.org"]],
+  );
+  for (const ports of [[443], undefined])
+    assert.notEqual(grants("a.example.org", ports)[0]?.group, grants("b.example.org", ports)[0]?.group);
+});
