@@ -48,7 +48,6 @@ async function trafficFigures(
     return { client: client.netns, address: server.address };
   };
   try {
-    const before = await wayOn(plain, "none");
     const ways = {
       "no policy, beside networks with some": await wayOn(host, "none"),
       "10 rules": await wayOn(host, "few"),
@@ -64,6 +63,8 @@ async function trafficFigures(
       ["close", "new connections"],
     ] as const)
       for (const [name, way] of Object.entries(ways)) {
+        // A client that has just closed thousands of connections is short of ports, so each comparison gets a new one.
+        const before = await wayOn(plain, `none${figures.length}`);
         const [own, peer] = await inTurns(
           2 * rounds,
           [way, before],

@@ -95,6 +95,7 @@ export function once<Argument extends object, Result>(
 const readAll = once((policies: readonly Policy[]) => ({
   all: policies.map(readPolicy),
   closures: new Map<string, Closure>(),
+  ofContainers: new WeakMap<Container, Readonly<Record<Direction, Closure | undefined>>>(),
 }));
 
 /** Returns the policies that are not only audited. */
@@ -105,10 +106,24 @@ export const enforced = once((policies: readonly Policy[]): readonly Policy[] =>
 /** Returns what holds for a container in one direction, or undefined if it is open. `policies` are all of its network. */
 export function closureOf(
   policies: readonly Policy[],
-  { labels, imageLabels = "" }: Container,
+  container: Container,
   direction: Direction,
 ): Closure | undefined {
   if (policies.length === 0) return undefined;
+  const { ofContainers } = readAll(policies);
+  const both = ofContainers.get(container) ?? {
+    egress: findClosure(policies, container, "egress"),
+    ingress: findClosure(policies, container, "ingress"),
+  };
+  ofContainers.set(container, both);
+  return both[direction];
+}
+
+function findClosure(
+  policies: readonly Policy[],
+  { labels, imageLabels = "" }: Container,
+  direction: Direction,
+): Closure | undefined {
   const { all, closures } = readAll(policies);
   const closing = all.filter(
     (one) => one[direction] !== undefined && selects(one.selector, labels?.concat(imageLabels)),

@@ -35,7 +35,7 @@ const {
 } = nftables;
 
 /** How long an address stays open after its name was looked up, or after its last packet, in seconds. */
-export const learntSeconds = 3600;
+const learntSeconds = 3600;
 /** How long the kernel remembers a refused connection, in seconds. */
 export const refusalSeconds = 600;
 /** Each source gets so many new refusals remembered. A flood then leaves room for those of the others. */

@@ -74,6 +74,11 @@ test("the lines of docs/guides/lab.md do what it shows, typed one after the othe
     await typeAll("docs/guides/lab.md", sessions);
   }));
 
+test("the lines of docs/guides/policy.md do what it shows, typed one after the other", () =>
+  withHost(async (sessions) => {
+    await typeAll("docs/guides/policy.md", sessions);
+  }));
+
 /** Types on a node of the lab. `WEFT-1-…` stands for the join token that a node has printed last. */
 function sessionOn(node: string, host: Session, last: { token: string }): Session {
   return {

@@ -218,8 +218,7 @@ export function nameHandlers(
   };
   const restrict = async ({ spec }: HeldObject) => {
     const { sandbox, ...rules } = spec as NameRulesSpec; // only restricted() makes this type
-    dns.restrict(sandbox, rules);
-    await dns.flush();
+    dns.restrict(sandbox, rules); // the worker applies messages in order, so the rules precede the sandbox's listener
   };
   const publish = async ({ spec }: HeldObject) => {
     const named = spec as NameSpec; // only published() makes this type

@@ -15,6 +15,7 @@ import {
 import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import type { NetworkRecord } from "../records/records.ts";
+import type { LocalMember } from "./member.ts";
 import { furtherOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 
@@ -84,8 +85,6 @@ function gapsOfBridge(context: CnmContext, network: NetworkRecord): readonly Fin
   const text = `the other machines on ${underlay.port ?? underlay.link} can send under a container's address`;
   return [{ text, advice: "use a network without a parent if you do not trust them" }];
 }
-
-type LocalMember = ReturnType<typeof localMembers>[number];
 
 function gapsOfMember(
   context: CnmContext,

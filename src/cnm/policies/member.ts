@@ -14,6 +14,9 @@ export interface Member extends Container {
   readonly node?: Id;
 }
 
+/** A container of this host. */
+export type LocalMember = Member & Required<Pick<Member, "local">>;
+
 /** Returns the service whose task a container is. A task's name begins with that of its service, and its labels confirm it. */
 export function serviceOf({ name, labels }: Member): string | undefined {
   const beginnings = [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index));

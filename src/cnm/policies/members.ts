@@ -3,8 +3,14 @@
 import { addressPart, type Id, isNodeMac, type Prefix } from "../../core/index.ts";
 import { type Container, digestsOf, furtherAddresses, once, type Policy } from "../../policy/index.ts";
 import type { CnmContext } from "../context.ts";
-import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
-import type { Member } from "./member.ts";
+import type {
+  EndpointRecord,
+  NetworkRecord,
+  PolicyRecord,
+  RemoteRecord,
+  SandboxRecord,
+} from "../records/records.ts";
+import type { LocalMember, Member } from "./member.ts";
 
 /** Returns the policies that a network has. A proposed change has other ones than the records. */
 export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
@@ -43,27 +49,39 @@ export function furtherOf({ labels }: SandboxRecord): readonly Prefix[] {
   }
 }
 
-/** Returns this host's containers on a network, also those that are leaving it. */
-export function localMembers(
-  { tables }: CnmContext,
-  network: Id,
-): readonly (Member & Required<Pick<Member, "local">>)[] {
-  const members = [];
-  for (const endpoint of tables.endpoints.all()) {
-    const { id, join } = endpoint;
-    const sandbox =
-      endpoint.network === network && join?.answer !== undefined
-        ? tables.sandboxes.get(join.sandbox)
-        : undefined;
-    if (sandbox === undefined) continue;
+/** Records never change, so the same records give the same member. The plans then know that it needs no new elements. */
+const localMember = once((endpoint: EndpointRecord) =>
+  once((sandbox: SandboxRecord): LocalMember => {
     const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
-    members.push({
-      id,
+    return {
+      id: endpoint.id,
       name: sandbox.containerId,
       addresses,
       ...containerOf(sandbox),
       local: { endpoint, sandbox },
-    });
+    };
+  }),
+);
+const remoteMember = once(
+  ({ id, names: [name = ""], addresses, labels, node }: RemoteRecord): Member => ({
+    id,
+    name,
+    addresses,
+    labels,
+    node,
+  }),
+);
+
+/** Returns this host's containers on a network, also those that are leaving it. */
+export function localMembers({ tables }: CnmContext, network: Id): readonly LocalMember[] {
+  const members = [];
+  for (const endpoint of tables.endpoints.all()) {
+    const { join } = endpoint;
+    const sandbox =
+      endpoint.network === network && join?.answer !== undefined
+        ? tables.sandboxes.get(join.sandbox)
+        : undefined;
+    if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));
   }
   return members;
 }
@@ -73,5 +91,5 @@ export function remoteMembers({ tables }: CnmContext, network: Id): readonly Mem
   return tables.remotes
     .of(network)
     .filter(({ labels, macAddress }) => labels !== undefined && !isNodeMac(macAddress))
-    .map(({ id, names: [name = ""], addresses, labels, node }) => ({ id, name, addresses, labels, node }));
+    .map(remoteMember);
 }

@@ -2,13 +2,14 @@
 // can forget it.
 
 import { deepEqual, type Id } from "../../core/index.ts";
+import type { DriverBridging } from "../../drivers/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../kernel/index.ts";
-import { enforced, type PolicyPlan, planPolicies, planTracking } from "../../policy/index.ts";
+import { enforced, once, type PolicyPlan, planPolicies, planTracking } from "../../policy/index.ts";
 import type { Changes, OwnerId, PlannedObject, Wanted } from "../../reconciler/index.ts";
 import { type CnmContext, driverOf, endpointOwner, policyOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { restricted } from "../names/resolver.ts";
-import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
+import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { localMembers, policyRecordOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 import type { Planned, Stay } from "./policy-state.ts";
@@ -54,11 +55,19 @@ export function policyChanges(context: CnmContext, changes: Changes): Changes {
   for (const owner of wanted.keys()) state.owners.add(owner);
   for (const owner of state.owners) {
     const [now, next = []] = [reconciler.desired.wantedBy(owner), wanted.get(owner)];
-    if (!deepEqual(now, next)) differences.set(owner, next);
+    if (!isSame(now, next)) differences.set(owner, next);
     else if (next.length === 0) state.owners.delete(owner);
-    else wanted.set(owner, now); // the next comparison then costs nothing
   }
   return differences;
+}
+
+/** The lists of the reconciler that were found equal to others. A list of 10,000 elements is then compared only once. */
+const equals = new WeakMap<readonly Wanted[], readonly Wanted[]>();
+
+function isSame(now: readonly Wanted[], next: readonly Wanted[]): boolean {
+  if (equals.get(now) !== next && !deepEqual(now, next)) return false;
+  equals.set(now, next);
+  return true;
 }
 
 /** The names of so many departed containers are kept. */
@@ -72,15 +81,23 @@ function noteDepartures({ policyState: state, clock }: CnmContext, { stays }: Pl
   if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-mostDeparted);
 }
 
+/** A part that has not changed stays the same list, so its comparison costs nothing. */
+const asWanted = once((objects: readonly PlannedObject[]): readonly Wanted[] =>
+  objects.map((object) => ({ object })),
+);
+
+/** A bridge learns from some frames that no rule sees. So a container could take the frames for its neighbour's MAC address. */
+const fixedEntry = once((bridging: DriverBridging) =>
+  once(({ id, macAddress: mac }: EndpointRecord): readonly KernelObject[] =>
+    mac === undefined ? [] : [{ kind: "fdb", netns: hostNetns, link: bridging.portOf(id), mac }],
+  ),
+);
+
 function planAll(context: CnmContext, changes: Changes): Planned {
   const { tables, reconciler, policyState } = context;
   const wanted = new Map<OwnerId, readonly Wanted[]>();
   const want = (id: Id, part: string, objects: readonly PlannedObject[]) => {
-    if (objects.length > 0)
-      wanted.set(
-        policyOwner(id, part),
-        objects.map((object) => ({ object })),
-      );
+    if (objects.length > 0) wanted.set(policyOwner(id, part), asWanted(objects));
   };
   const byNetwork = new Map<Id, PolicyPlan>();
   const sandboxes = new Set<SandboxRecord>();
@@ -110,19 +127,11 @@ function planAll(context: CnmContext, changes: Changes): Planned {
 
     const record = policyRecordOf(context, network);
     if (record === undefined || enforced(record.policies).length === 0) continue;
-    const plan = planPolicies(sceneOf(context, network, record, locals, claims));
+    const plan = planPolicies(sceneOf(context, network, bridging, record, locals, claims));
     byNetwork.set(id, plan);
     for (const [part, objects] of plan.parts) want(id, part, objects);
-    // A bridge learns from some frames that no rule sees. So a container could take the frames for its neighbour's MAC address.
-    for (const {
-      local: {
-        endpoint: { id: endpoint, macAddress: mac },
-      },
-    } of linked)
-      if (mac !== undefined)
-        want(id, `entry of ${endpoint}`, [
-          { kind: "fdb", netns: hostNetns, link: bridging.portOf(endpoint), mac },
-        ]);
+    for (const { local } of linked)
+      want(id, `entry of ${local.endpoint.id}`, fixedEntry(bridging)(local.endpoint));
   }
 
   const policiesOf = recordedPolicies(context);

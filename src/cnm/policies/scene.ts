@@ -1,21 +1,20 @@
 import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../core/index.ts";
-import { dockerGatewayBridge } from "../../drivers/index.ts";
+import { type DriverBridging, dockerGatewayBridge } from "../../drivers/index.ts";
 import {
   type Container,
   enforced,
+  once,
   type PolicyEndpoint,
   type PolicyScene,
   type ProxiedPort,
 } from "../../policy/index.ts";
 import { isUnspecified, type PortBinding } from "../../ports/index.ts";
-import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
+import { attachmentsOf, type CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { gatewayFor, inGatewayOrder } from "../endpoints/gateway.ts";
 import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
-import type { Member } from "./member.ts";
-import { furtherOf, type localMembers, recordedPolicies, remoteMembers } from "./members.ts";
-
-type LocalMember = ReturnType<typeof localMembers>[number];
+import type { LocalMember, Member } from "./member.ts";
+import { furtherOf, recordedPolicies, remoteMembers } from "./members.ts";
 
 /**
  * The addresses on Docker's gateway bridge and the ports of the host that some network's scene has. Docker does not say when it takes
@@ -27,32 +26,32 @@ function claim(claims: Claims, key: string): boolean {
   return claims.size < claims.add(key).size;
 }
 
+const localEndpoint = once((bridging: DriverBridging) =>
+  once(({ local: { endpoint, sandbox }, ...member }: LocalMember): PolicyEndpoint => {
+    const { macAddress: mac } = endpoint;
+    const ports =
+      mac === undefined ? [] : [{ link: bridging.portOf(endpoint.id), mac, addresses: member.addresses }];
+    return { ...member, ports, further: furtherOf(sandbox) };
+  }),
+);
+const remoteEndpoint = once((member: Member): PolicyEndpoint => ({ ...member, ports: [], further: [] }));
+
 /** Returns what planPolicies() needs to know of a network. `locals` are its containers on this host. */
 export function sceneOf(
   context: CnmContext,
   network: NetworkRecord,
+  bridging: DriverBridging,
   { number, policies }: PolicyRecord,
   locals: readonly LocalMember[],
   claims: Claims,
 ): PolicyScene {
-  const { bridging } = driverOf(context, network.driver);
-  const bridge = bridging?.bridgeOf(driverNetwork(network));
-  const own = locals.map(({ local: { endpoint, sandbox }, ...member }): PolicyEndpoint => {
-    const { macAddress: mac } = endpoint;
-    const port = mac && bridging && { link: bridging.portOf(endpoint.id), mac, addresses: member.addresses };
-    const gateway =
-      sandbox.gatewayPort && engineNetworkOf(context, sandbox) === network.id
-        ? sandbox.gatewayPort
-        : undefined;
-    const claimed = gateway && {
-      ...gateway,
-      addresses: gateway.addresses.filter((address) => claim(claims, address)),
-    };
-    return {
-      ...member,
-      ports: [port, claimed].filter((one) => one !== undefined),
-      further: furtherOf(sandbox),
-    };
+  const bridge = bridging.bridgeOf(driverNetwork(network));
+  const own = locals.map((member): PolicyEndpoint => {
+    const [endpoint, { sandbox }] = [localEndpoint(bridging)(member), member.local];
+    if (sandbox.gatewayPort === undefined || engineNetworkOf(context, sandbox) !== network.id)
+      return endpoint;
+    const addresses = sandbox.gatewayPort.addresses.filter((address) => claim(claims, address));
+    return { ...endpoint, ports: [...endpoint.ports, { ...sandbox.gatewayPort, addresses }] };
   });
   const taken = new Set(locals.flatMap(({ addresses }) => addresses));
   const remotes = remoteMembers(context, network.id).filter(
@@ -65,13 +64,10 @@ export function sceneOf(
   return {
     number,
     policies: enforced(policies),
-    bridges: [
-      bridge?.name ?? "",
-      ...(own.some(({ ports }) => ports.length > 1) ? [dockerGatewayBridge] : []),
-    ],
-    isOverlay: bridge?.nodeMac !== undefined,
+    bridges: [bridge.name, ...(own.some(({ ports }) => ports.length > 1) ? [dockerGatewayBridge] : [])],
+    isOverlay: bridge.nodeMac !== undefined,
     subnets: network.pools.map(({ pool }) => pool),
-    endpoints: [...own, ...remotes.map((remote) => ({ ...remote, ports: [], further: [] }))],
+    endpoints: [...own, ...remotes.map(remoteEndpoint)],
     proxied: proxied.filter(({ family, hostAddress, hostPort, port }) =>
       claim(claims, `${family} ${hostAddress} ${hostPort} ${port.protocol}`),
     ),

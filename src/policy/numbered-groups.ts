@@ -1,0 +1,51 @@
+import type { PeerGroup } from "./grants.ts";
+import { type LabelDigests, selects, split } from "./labels.ts";
+
+/** The numbers of one network have so many bits, after those of the network's own number. */
+const numberBits = 22;
+/** How many networks of one host can have policies. */
+export const mostNetworks = 2 ** (32 - numberBits) - 1;
+
+/** Gives each group of a network a number. It follows from the group's key, so it outlasts changes of other groups, and restarts. */
+export class NumberedGroups {
+  readonly #first: number;
+  readonly #numbers = new Map<string, number>();
+  readonly #groups = new Map<number, PeerGroup>();
+
+  constructor(network: number) {
+    this.#first = network * 2 ** numberBits;
+  }
+
+  numberOf(group: PeerGroup): number {
+    const known = this.#numbers.get(group.key);
+    if (known !== undefined) return known;
+    let number = group.hash;
+    while (this.#groups.has(this.#first + (number % 2 ** numberBits))) number++;
+    number = this.#first + (number % 2 ** numberBits);
+    this.#numbers.set(group.key, number);
+    this.#groups.set(number, group);
+    return number;
+  }
+
+  all(): Iterable<readonly [number, PeerGroup]> {
+    return this.#groups;
+  }
+
+  /** Returns a function that finds the numbers of a container's groups, without a look at each group. */
+  byLabels(): (labels: LabelDigests | undefined) => readonly number[] {
+    const byFirstDigest = new Map<string, (readonly [LabelDigests, number])[]>();
+    for (const [number, { selectors }] of this.#groups)
+      for (const selector of selectors) {
+        const [first = ""] = split(selector);
+        const others = byFirstDigest.get(first) ?? [];
+        byFirstDigest.set(first, others);
+        others.push([selector, number]);
+      }
+    return (labels) => {
+      const candidates = ["", ...split(labels ?? "")].flatMap((digest) => byFirstDigest.get(digest) ?? []);
+      return [
+        ...new Set(candidates.filter(([selector]) => selects(selector, labels)).map(([, number]) => number)),
+      ];
+    };
+  }
+}

@@ -1,0 +1,97 @@
+// The part of a plan that follows from the rules. It stays the same while containers of known sorts come and go.
+
+import { addressFromBigInt, type PrefixRange } from "../core/index.ts";
+import type { KernelObject } from "../kernel/index.ts";
+import { type Grants, grantsOf, groupOn, type PeerGroup } from "./grants.ts";
+import type { LabelDigests } from "./labels.ts";
+import { NumberedGroups } from "./numbered-groups.ts";
+import type { Policy } from "./policy.ts";
+import { keyPartOf } from "./ranges.ts";
+import { type Closure, closureOf, directions } from "./rules.ts";
+import type { PolicyScene, ProxiedPort } from "./scene.ts";
+import { element } from "./tables.ts";
+
+/** The result of {@link planRules}. */
+export interface RulesPlan {
+  readonly closures: ReadonlySet<Closure>;
+  readonly parts: ReadonlyMap<string, readonly KernelObject[]>;
+  readonly groups: NumberedGroups;
+  /** Returns the numbers of the groups of which a container is a member. */
+  readonly groupsWith: (labels: LabelDigests | undefined) => readonly number[];
+}
+
+/** Each start of a container needs the plan, and a network can have 10,000 rules. */
+const lastPlans = new WeakMap<readonly Policy[], { readonly key: string; readonly plan: RulesPlan }>();
+
+/** Returns the elements for the ports and the addresses in those rules that hold for some container of a scene. */
+export function planRules({ number, policies, endpoints, proxied }: PolicyScene): RulesPlan {
+  const closures = new Set<Closure>();
+  for (const endpoint of endpoints)
+    for (const direction of directions) {
+      const closure = closureOf(policies, endpoint, direction);
+      if (closure !== undefined) closures.add(closure);
+    }
+  const sorted = [...closures].sort((a, b) => (a.key < b.key ? -1 : 1));
+  const closedPorts = proxied.flatMap((port) => {
+    const group = clientsOf(policies, port);
+    return group === undefined ? [] : { ...port, servers: [], group };
+  });
+  const key = JSON.stringify([
+    number,
+    sorted.map((one) => one.key),
+    closedPorts.map((port) => ({ ...port, group: port.group.key })),
+  ]);
+  const last = lastPlans.get(policies);
+  if (last?.key === key) return last.plan;
+
+  const groups = new NumberedGroups(number);
+  const parts = new Map<string, readonly KernelObject[]>();
+  for (const closure of sorted) parts.set(`ports of ${closure.key}`, portElements(grantsOf(closure), groups));
+  parts.set(
+    "proxied ports",
+    closedPorts.map((port) => proxiedElement(port, groups.numberOf(port.group))),
+  );
+  parts.set(
+    "addresses",
+    [...groups.all()].flatMap(([group, { ranges }]) => ranges.map((range) => rangeElement(group, range))),
+  );
+  const plan = { closures, parts, groups, groupsWith: groups.byLabels() };
+  lastPlans.set(policies, { key, plan });
+  return plan;
+}
+
+/** Single ports stay out of the map of ranges, whose lookups get slower with its size. */
+function portElements({ onAllPorts, onSomePorts }: Grants, groups: NumberedGroups): readonly KernelObject[] {
+  const closure = groups.numberOf(onAllPorts);
+  return onSomePorts.map(({ ports: { protocol, from, to }, group }) => {
+    const data = [groups.numberOf(group)];
+    return from === to
+      ? element("ports", [closure, protocol, from], { data })
+      : element("ranges", [closure, protocol, { from, to }], { data });
+  });
+}
+
+function rangeElement(group: number, range: PrefixRange): KernelObject {
+  const { family, first, last } = range;
+  return first === last
+    ? element(`peers${family}`, [group, addressFromBigInt(family, first)])
+    : element(`blocks${family}`, [group, keyPartOf(range)]);
+}
+
+/** Returns who may use a proxy's port. It may lead a client to any of the servers, so it takes nobody while their rules for the port differ. */
+function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
+  const closures = new Set(servers.flatMap((server) => closureOf(policies, server, "ingress") ?? []));
+  // A task whose labels are still unknown gets no clients, and must not close the port for the other tasks.
+  const known = [...closures].filter((closure) => closure.policies.length > 0 || servers.length === 1);
+  const [first, ...others] = known.map((closure) => groupOn(closure, port));
+  return others.every(({ key }) => key === first?.key)
+    ? first
+    : groupOn({ key: "", policies: [], rules: [] }, port);
+}
+
+function proxiedElement({ family, hostAddress, hostPort, port }: ProxiedPort, group: number): KernelObject {
+  const [key, data] = [[port.protocol, hostPort], [group]];
+  return hostAddress === undefined
+    ? element(`any${family}`, key, { data })
+    : element(`proxied${family}`, [hostAddress, ...key], { data });
+}
