@@ -26,6 +26,9 @@ const policyFile = {
   title: "weft's network policies",
   ...z.toJSONSchema(z.union([Policy, z.array(Policy)]), { io: "input" }),
 };
+// The command reads each value of a label as it is written, also a number.
+for (const name of ["PolicySelector", "PolicyPeer"])
+  policyFile.$defs[name].properties.labels.additionalProperties.type = ["string", "number", "boolean"];
 hold(
   new URL("../docs/reference/policy.schema.json", import.meta.url),
   `${JSON.stringify(policyFile, null, 2)}\n`,

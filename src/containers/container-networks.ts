@@ -17,6 +17,8 @@ export interface Description {
   readonly imageLabels?: readonly string[];
   /** The host's ports that the engine publishes by itself. They count only with `labels`. */
   readonly engineBindings?: readonly PortBinding[];
+  /** The names of all networks of the container, also the engine's own. They count only with `labels`. */
+  readonly networks?: readonly string[];
   /** The name servers for names that weft does not know. Default: the present ones. */
   readonly dns?: readonly string[];
   /** The addresses in the container's `--dns` and `--add-host`. Default: the present ones. */
@@ -96,6 +98,7 @@ export class ContainerNetworks {
       labels,
       imageLabels = [],
       engineBindings,
+      networks = [],
       dns,
       machines,
       ports,
@@ -119,6 +122,7 @@ export class ContainerNetworks {
         Aliases: [...(aliases[one.Network] ?? one.Aliases ?? [])],
       })),
     };
+    const engineNetworks = networks.filter((one) => !record.networks.some(({ Network }) => Network === one));
     const isRenamed = name !== record.name;
     if (isRenamed) this.#registry.claim(name, id);
     try {
@@ -132,7 +136,8 @@ export class ContainerNetworks {
       await sandbox?.rename(name);
       // The labels open the container. So weft has to know each of its ways out first.
       if (labels !== undefined && sandbox?.info().handover === true) await sandbox.followEngine();
-      if (labels !== undefined) await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), engineBindings);
+      if (labels !== undefined)
+        await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), { engineBindings, engineNetworks });
       if (!deepEqual(described, record)) await this.#registry.put(described);
     } catch (error) {
       if (isRenamed) this.#registry.unclaim(name, id);

@@ -1,4 +1,12 @@
-import { type Id, shortId, systemClock, systemRandom, throwAll, WeftError } from "../core/index.ts";
+import {
+  deepEqual,
+  type Id,
+  shortId,
+  systemClock,
+  systemRandom,
+  throwAll,
+  WeftError,
+} from "../core/index.ts";
 import { type DnsCounters, newCounters } from "./counters.ts";
 import { FairShare } from "./fair-share.ts";
 import { discardFd } from "./fd.ts";
@@ -43,6 +51,7 @@ export class DnsHost {
     counters: this.#counters,
     limits: defaultForwardLimits,
   });
+  readonly #forwardings = new Map<Id, Forwarding>();
   readonly #filters = new Map<Id, NameFilter>();
   readonly #report: NameFilterInit["report"];
 
@@ -68,12 +77,17 @@ export class DnsHost {
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
   forward(sandbox: Id, forwarding: Forwarding): void {
-    this.#forwarder.set(sandbox, forwarding);
+    this.#forwardings.set(sandbox, forwarding);
+    this.#forwarder.set(sandbox, {
+      ...forwarding,
+      servers: this.#filters.get(sandbox)?.rules.servers ?? forwarding.servers,
+    });
   }
 
   /** Sets which names of the outside `sandbox` may look up. Without rules it may look up all. The rules outlast {@link stop}. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
     const filter = this.#filters.get(sandbox);
+    const hasOtherServers = !deepEqual(filter?.rules.servers, rules?.servers);
     filter?.set(rules ?? { patterns: [], others: "forward" });
     if (rules === undefined) this.#filters.delete(sandbox);
     else if (filter === undefined)
@@ -81,6 +95,8 @@ export class DnsHost {
         sandbox,
         new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
       );
+    const forwarding = this.#forwardings.get(sandbox);
+    if (hasOtherServers && forwarding !== undefined) this.forward(sandbox, forwarding);
   }
 
   /** See {@link Forwarder.flushCache}. */
@@ -127,6 +143,7 @@ export class DnsHost {
    */
   async stop(id: Id): Promise<void> {
     this.#forwarder.remove(id);
+    this.#forwardings.delete(id);
     const server = this.#sandboxes.get(id)?.server;
     this.#sandboxes.delete(id);
     const running = await server?.catch(() => undefined); // the caller of `serve` got this error

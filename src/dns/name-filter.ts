@@ -1,5 +1,6 @@
 import { addressFromBytes, type Id, type IpAddress, matchesName } from "../core/index.ts";
 import { answerRecords } from "./answer-records.ts";
+import type { UpstreamServer } from "./forward/upstream-server.ts";
 import { rcode, recordType } from "./protocol.ts";
 import { copyQuery } from "./query.ts";
 import type { Forward, ForwardRequest, Reply } from "./responder.ts";
@@ -11,6 +12,8 @@ export interface NameRules {
   readonly patterns: readonly string[];
   /** What happens to a query for another name. It waits while the sandbox's labels are unknown. */
   readonly others: "forward" | "forward and report" | "refuse" | "wait";
+  /** They replace the sandbox's own upstream servers. */
+  readonly servers?: readonly UpstreamServer[] | undefined;
 }
 
 /** A name of the outside that a sandbox has asked for. */
@@ -52,6 +55,10 @@ export class NameFilter {
   constructor(init: NameFilterInit, rules: NameRules) {
     this.#init = init;
     this.#rules = rules;
+  }
+
+  get rules(): NameRules {
+    return this.#rules;
   }
 
   /** Replaces the rules. The waiting queries go on with the new ones. */

@@ -15,6 +15,7 @@ export const podmanSocket = "/run/podman/podman.sock";
 const Inspected = z.object({
   Image: z.string().default(""),
   Config: LabelledConfig,
+  NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
   HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
 
@@ -56,6 +57,7 @@ export async function describePodmanContainer(
   return {
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
+    networks: Object.keys(inspected.NetworkSettings?.Networks ?? {}),
     machines: machinesIn(inspected.HostConfig),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
   } satisfies Description;

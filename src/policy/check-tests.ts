@@ -1,7 +1,7 @@
 import { allowedPorts, commonPorts } from "./decide.ts";
 import { endsOf, type NamedContainer, peerText, selectedBy } from "./examples.ts";
 import { type Policy, type PolicyTest, peersOf } from "./policy.ts";
-import { parsePorts, portsText } from "./ranges.ts";
+import { type PortRange, parsePorts, portsText } from "./ranges.ts";
 
 /** Something about a place in a policy. `path` is such as `tests.0`. */
 export interface PolicyRemark {
@@ -9,6 +9,9 @@ export interface PolicyRemark {
   readonly path: string;
   readonly text: string;
 }
+
+/** One test may compare so many ends with peers. That takes about a second, in which the daemon does nothing else. */
+const mostSteps = 5_000_000;
 
 /** Returns the tests that fail. `policies` are all of one network. Those that are only audited count as enforced. */
 export function brokenTests(
@@ -28,13 +31,20 @@ export function brokenTests(
 }
 
 function failureOf(
-  policies: readonly Policy[],
+  all: readonly Policy[],
   containers: readonly NamedContainer[],
   { from = {}, to = {}, port, expect }: PolicyTest,
 ): string | undefined {
   const range = port === undefined ? undefined : parsePorts(port);
-  const servers = endsOf(policies, to, containers);
-  for (const client of endsOf(policies, from, containers))
+  const policies = all.map((policy) => onlyAbout(range, policy));
+  const clients = endsOf(policies, from, containers);
+  // With the pattern *, a container opens any address for which somebody has a name.
+  const servers = endsOf(policies, to, containers).map((end) =>
+    expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
+  );
+  if (clients.length * servers.length * policies.flatMap(peersOf).length > mostSteps)
+    return "the test meets too many rules: give it a smaller cidr, or fewer ports";
+  for (const client of clients)
     for (const server of servers) {
       const allowed = allowedPorts(policies, client, server);
       const open = range === undefined ? allowed : commonPorts(allowed, [range]);
@@ -47,6 +57,13 @@ function failureOf(
       return `the test fails: ${client.members[0]} would ${expect === "allow" ? "not " : ""}reach ${what}`;
     }
   return undefined;
+}
+
+/** Returns a policy without the rules about other ports. */
+function onlyAbout(range: PortRange | undefined, { ingress, egress, ...policy }: Policy): Policy {
+  const concerns = ({ ports }: { readonly ports?: readonly (string | number)[] | undefined }) =>
+    ports === undefined || (range !== undefined && commonPorts(ports.map(parsePorts), [range]).length > 0);
+  return { ...policy, ingress: ingress?.filter(concerns), egress: egress?.filter(concerns) };
 }
 
 /** Returns the selectors of a policy that match none of its network's containers. */

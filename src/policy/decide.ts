@@ -3,8 +3,8 @@
 import { type IpAddress, matchesName, protocolNumbers } from "../core/index.ts";
 import { type Container, selects } from "./labels.ts";
 import type { Policy } from "./policy.ts";
-import { isWithin, type PortRange, portProtocols } from "./ranges.ts";
-import { closureOf, type Direction, type PeerMatch, type Rule } from "./rules.ts";
+import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
+import { closureOf, type Direction, once, type PeerMatch, type Rule } from "./rules.ts";
 
 /** One end of a connection, as the policies of one network see it. */
 export interface End {
@@ -66,12 +66,18 @@ function hasPeer({ peers }: Rule, end: End): boolean {
   return peers.some((peer) => matches(peer, end));
 }
 
-function matches(peer: PeerMatch, { address, container, names = [] }: End): boolean {
+/** An end may meet 10,000 rules. */
+const pointsOf = once(({ address }: End) => (address === undefined ? [] : [pointOf(address)]));
+
+function matches(peer: PeerMatch, end: End): boolean {
+  const { container, names = [] } = end;
   switch (peer.kind) {
     case "containers":
       return selects(peer.selector, container?.labels);
-    case "addresses":
-      return address === undefined ? peer.key === "anybody" : isWithin(peer.ranges, address);
+    case "addresses": {
+      const [point] = pointsOf(end);
+      return point === undefined ? peer.key === "anybody" : isWithin(peer.ranges, point);
+    }
     case "name":
       return names.some((name) => matchesName(peer.pattern, name));
   }

@@ -1,9 +1,9 @@
-import { addressFromBigInt, type IpAddress } from "../core/index.ts";
+import { addressFromBigInt, type IpAddress, matchesName, parseAddress } from "../core/index.ts";
 import type { End } from "./decide.ts";
 import { type Container, selects, split } from "./labels.ts";
 import { type Peer, type Policy, peersOf } from "./policy.ts";
-import { isWithin } from "./ranges.ts";
-import { matchOf, once } from "./rules.ts";
+import { isWithin, pointOf } from "./ranges.ts";
+import { matchOf, once, patternsOf } from "./rules.ts";
 
 /** A container with its addresses in a network. */
 export interface NamedContainer extends Container {
@@ -15,6 +15,9 @@ export interface NamedContainer extends Container {
 /** An end that stands for all about which the policies say the same. `members` are the names of these. */
 export type Example = End & { readonly members: readonly string[] };
 
+/** Nobody knows the addresses of a name before its lookup. This one stands for any on the Internet. */
+const publicAddress = parseAddress("1.0.0.0");
+
 /** What some rule or selector asks for. */
 const mentionedIn = once((policies: readonly Policy[]) => {
   const matches = policies
@@ -25,11 +28,10 @@ const mentionedIn = once((policies: readonly Policy[]) => {
   return {
     digests: new Set(matches.flatMap((match) => (match.kind === "containers" ? split(match.selector) : []))),
     ranges,
+    patterns: patternsOf(matches),
     /** The addresses at which some rule begins or ends to hold. */
-    edges: new Set(
-      ranges.flatMap(({ family, first, last }) =>
-        [first, (last + 1n) % size[family]].map((edge) => addressFromBigInt(family, edge)),
-      ),
+    edges: ranges.flatMap(({ family, first, last }) =>
+      [first, (last + 1n) % size[family]].map((value) => ({ family, value })),
     ),
   };
 });
@@ -55,9 +57,8 @@ export function examplesOf(
             .filter((one) => digests.has(one))
             .sort(),
     );
-    const around = ranges.flatMap((range, at) =>
-      address !== undefined && isWithin([range], address) ? at : [],
-    );
+    const point = address && pointOf(address);
+    const around = ranges.flatMap((range, at) => (point && isWithin([range], point) ? at : []));
     const key = JSON.stringify([relevant, around]);
     const { members = [] } = examples.get(key) ?? {};
     examples.set(key, { container, address, members: members.includes(name) ? members : [...members, name] });
@@ -85,12 +86,28 @@ export function endsOf(
 ): readonly Example[] {
   const match = matchOf(peer);
   switch (match.kind) {
-    case "name":
-      return [{ names: [match.pattern], members: [match.pattern] }];
+    case "name": {
+      const covered = mentionedIn(policies).patterns.filter((pattern) => matchesName(match.pattern, pattern));
+      return [...new Set([match.pattern, ...covered])].map((name) => ({
+        address: publicAddress,
+        names: [name],
+        members: [name],
+      }));
+    }
     case "addresses": {
-      const firsts = match.ranges.map(({ family, first }) => addressFromBigInt(family, first));
-      const inner = [...mentionedIn(policies).edges].filter((edge) => isWithin(match.ranges, edge));
-      return [...new Set([...firsts, ...inner])].map((address) => ({ address, members: [address] }));
+      const firsts = match.ranges.map(({ family, first }) => ({ family, value: first }));
+      const inner = mentionedIn(policies).edges.filter((edge) => isWithin(match.ranges, edge));
+      const addresses = new Set(
+        [...firsts, ...inner].map(({ family, value }) => addressFromBigInt(family, value)),
+      );
+      const held = containers.flatMap((container) => {
+        const inside = container.addresses.filter((address) => isWithin(match.ranges, pointOf(address)));
+        return inside.length === 0 ? [] : { ...container, addresses: inside };
+      });
+      return [
+        ...examplesOf(policies, held),
+        ...[...addresses].map((address) => ({ address, members: [address] })),
+      ];
     }
     case "containers": {
       const found = examplesOf(policies, selectedBy(peer, containers));

@@ -3,7 +3,7 @@
 // May import: kernel, store, core.
 
 export { brokenTests, idleSelectors, type PolicyRemark } from "./check-tests.ts";
-export { type Decision, decide, type End, portOf, rulingText } from "./decide.ts";
+export { type Decision, decide, type End, type Port, portOf, rulingText } from "./decide.ts";
 export { type NamedContainer, peerText } from "./examples.ts";
 export { allowedAddressesLabel, furtherAddresses } from "./further-addresses.ts";
 export { type Container, digestsOf, LabelDigests, labelsOf, selects, toldDigests } from "./labels.ts";

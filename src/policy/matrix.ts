@@ -23,7 +23,7 @@ export function matrixOf(
   const outer = new Map<string, MatrixGroup & { readonly ends: readonly Example[] }>();
   for (const { peer } of policies.flatMap(peersOf)) {
     const name = outerName(peer);
-    if (name !== undefined && !outer.has(name))
+    if (name !== undefined && !outer.has(name) && outer.size < mostGroups)
       outer.set(name, {
         kind: peer.dns ? "name" : "addresses",
         members: [name],

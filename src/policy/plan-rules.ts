@@ -82,7 +82,9 @@ function rangeElement(group: number, range: PrefixRange): KernelObject {
 function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
   const closures = new Set(servers.flatMap((server) => closureOf(policies, server, "ingress") ?? []));
   // A task whose labels are still unknown gets no clients, and must not close the port for the other tasks.
-  const known = [...closures].filter((closure) => closure.policies.length > 0 || servers.length === 1);
+  const known = [...closures].filter(
+    (closure) => closure.policies.length > 0 || servers.every(({ labels }) => labels === undefined),
+  );
   const [first, ...others] = known.map((closure) => groupOn(closure, port));
   return others.every(({ key }) => key === first?.key)
     ? first

@@ -88,12 +88,15 @@ function memberElements(
 function guardElements({ ports }: PolicyEndpoint, further: readonly PrefixRange[]): readonly KernelObject[] {
   return ports.flatMap((port, nth) => [
     ...guardPort(port, nth === 0 ? further : []),
-    ...port.addresses.map((address) => element(`same${familyOf(address)}`, [address, address])),
+    // A gateway sends ICMP errors about the connections of others, so its addresses stay out of this set.
+    ...(further.length > 0 ? [] : port.addresses).map((address) =>
+      element(`same${familyOf(address)}`, [address, address]),
+    ),
   ]);
 }
 
 function networkObjects(
-  { bridges, subnets, isOverlay }: PolicyScene,
+  { bridges, subnets, isOverlay, nodes, meshed }: PolicyScene,
   hasRouter: boolean,
 ): readonly KernelObject[] {
   return [
@@ -101,6 +104,12 @@ function networkObjects(
     ...guardNetwork(subnets),
     ...bridges.map((bridge) => element("bridges", [bridge])),
     ...subnets.map((subnet) => element(`subnets${familyOf(subnet)}`, [subnet])),
-    ...(hasRouter && !isOverlay ? [element("routers", bridges.slice(0, 1))] : []),
+    ...(hasRouter && !isOverlay
+      ? subnets.map((subnet) => element(`routers${familyOf(subnet)}`, [...bridges.slice(0, 1), subnet]))
+      : []),
+    ...nodes.map((address) => element(`nodes${familyOf(address)}`, [address])),
+    ...meshed.map(({ address, port }) =>
+      element(`meshed${familyOf(address)}`, [address, port.protocol, port.number]),
+    ),
   ];
 }

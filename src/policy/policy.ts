@@ -29,7 +29,8 @@ const NamePattern = z
   .regex(
     /^(\*|(\*\.)?([\w-]{1,63}\.)*[\w-]{1,63}\.?)$/,
     "it should be a name such as example.org or *.example.org, or *",
-  );
+  )
+  .refine((name) => !/^[\d.]+$/.test(name), "it is an address: write cidr in place of dns");
 
 const Ports = checkedBy(
   z.union([z.number(), z.string()], "it should be a port, such as 80 or 53/udp"),

@@ -4,6 +4,7 @@ import {
   addressFromBigInt,
   addressToBigInt,
   bitsOf,
+  type Family,
   familyOf,
   type IpAddress,
   type Prefix,
@@ -71,9 +72,19 @@ export function merged(ranges: readonly PrefixRange[]): readonly PrefixRange[] {
   return result;
 }
 
+/** An address as a number. */
+export interface Point {
+  readonly family: Family;
+  readonly value: bigint;
+}
+
+/** Returns an address in the form in which ranges have their ends. */
+export function pointOf(address: IpAddress): Point {
+  return { family: familyOf(address), value: addressToBigInt(address) };
+}
+
 /** Whether one of the ranges has the address. */
-export function isWithin(ranges: readonly PrefixRange[], address: IpAddress): boolean {
-  const [family, value] = [familyOf(address), addressToBigInt(address)];
+export function isWithin(ranges: readonly PrefixRange[], { family, value }: Point): boolean {
   return ranges.some((range) => range.family === family && range.first <= value && value <= range.last);
 }
 

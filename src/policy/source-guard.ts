@@ -49,6 +49,8 @@ const icmpv6 = {
   redirect: 137,
   reports: [131, 132, 143],
 } as const;
+/** The bytes of a solicitation or an advertisement with one option (RFC 4861 §4.3, §4.4). */
+const longestDiscovery = 32;
 const hasType = (type: nftables.Operand) => match(payload("icmpv6 type"), "==", type);
 /** An extension header could hide the fields that the rules read. */
 const isPlain = [
@@ -101,17 +103,16 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     [...isReport, match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), accept],
     [drop],
   ],
-  // A container is no router, and tells its neighbours only of its own addresses.
+  // These packets belong to no connection, so no policy judges them. They get no room for other data.
   discovery: [
     [match(payload("ip6 nexthdr"), "!=", "icmpv6"), drop],
-    advertised.given,
-    advertised.further,
-    [match(payload("icmpv6 type"), "!=", icmpv6.solicitation), drop],
-    [match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), accept],
-    from6.given,
-    from6.further,
+    [match(payload("ip6 length"), ">", longestDiscovery), drop],
+    [match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), goTo("discovered")],
+    ...[from6.given, from6.further].map((rule) => rule.with(-1, goTo("discovered"))),
     [drop],
   ],
+  // A container is no router, and tells its neighbours only of its own addresses.
+  discovered: [[hasType(icmpv6.solicitation), accept], advertised.given, advertised.further, [drop]],
   // A frame to another address would be judged as if it were for somebody else.
   target: [
     to4.given,
@@ -120,6 +121,7 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     to6.further,
     [match(payload("ether type"), "==", "arp"), accept],
     [...neighbourDiscovery[0], accept],
+    [...isReport, drop], // only the bridge needs it
     [match(oifname, "!=", set("open")), drop],
     [match(payload("ip daddr"), "==", ["224.0.0.0/4", "255.255.255.255"]), accept],
     [match(payload("ip daddr"), "in", set("broadcasts")), accept],

@@ -58,6 +58,11 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     any: { key: ["inet_proto", "inet_service"], data: ["classid"] },
     /** Each address of this host's containers, twice. A rule cannot compare two fields in another way. */
     same: { key: [address, address] },
+    /** The addresses of the other nodes on overlays, and the ports of this host's tasks to which the routing mesh leads. */
+    nodes: { key: [address] },
+    meshed: { key: [address, "inet_proto", "inet_service"] },
+    /** The bridges on which some container has further addresses, each with its own subnet; see zones.ts. */
+    routers: { key: ["ifname", address], interval: true },
     /** The subnets of the networks with policies. */
     subnets: { key: [address], interval: true },
     /** Client, server, protocol and port of what was refused lately, with a counter. */
@@ -85,7 +90,6 @@ const sets = {
   /** See zones.ts. */
   overlays: { key: ["ifname"] },
   macs: { key: ["ether_addr"] },
-  routers: { key: ["ifname"] },
   ...numbered(4, setsOf("ipv4_addr")),
   ...numbered(6, setsOf("ipv6_addr")),
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
@@ -122,6 +126,12 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
       ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), goBack]]
       : []),
   ];
+  // Another node has judged the real client, and sends under its own address for its proxy, its programs and its containers.
+  const isByMesh = [
+    match(client, "in", set(`nodes${family}`)),
+    match(concat(server, ...port), "in", set(`meshed${family}`)),
+    goBack,
+  ];
   return {
     [name]: [
       [lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
@@ -129,9 +139,17 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
       [goTo(`${name}-peer`)],
     ],
     [`${name}-port`]: [...isMember, [lookUp(own, name), goTo(`${name}-peer`)], [drop]],
-    [`${name}-peer`]: [...isMember, [goTo(`refuse${family}`)]],
+    [`${name}-peer`]: [
+      ...isMember,
+      ...(direction === "ingress" ? [isByMesh] : []),
+      [goTo(`refuse${family}`)],
+    ],
   };
 }
+
+/** SYN among TCP's flags (RFC 9293 §3.1), and the ports below those that Linux gives to clients (ip(7)). */
+const synFlag = 0x02;
+const serverPorts = { from: 0, to: 32_767 } as const;
 
 /** The chains for the packets of one family. */
 function familyChains(family: Family): Chains {
@@ -146,6 +164,14 @@ function familyChains(family: Family): Chains {
   return {
     [of("judge")]: [
       [match(ct("state"), "lacks", ["new", "established"]), jump(of("unusual"))],
+      // A client can make conntrack forget a cut connection, by a reset. Its server must not begin it again as a client.
+      [
+        match(ct("state"), "has", "new"),
+        match(payload("tcp flags"), "lacks", synFlag),
+        match(payload("th sport"), "==", serverPorts),
+        lookUp(source, of("ingress")),
+        drop,
+      ],
       [lookUp(client, of("egress")), jump(of("egress"))],
       [lookUp(server, of("ingress")), jump(of("ingress"))],
       [goTo("allow")],
@@ -166,6 +192,11 @@ function familyChains(family: Family): Chains {
     ],
     ...directionChains(family, "egress"),
     ...directionChains(family, "ingress"),
+    [of("proxy")]: [
+      [match(concat(number, source), "in", set(of("peers"))), goBack],
+      [match(concat(number, source), "in", set(of("blocks"))), goBack],
+      [goTo(of("refuse"))],
+    ],
     [of("refuse")]: [
       [match(concat(client, server, ...port), "in", set(of("refused"))), remember, drop],
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
@@ -179,12 +210,16 @@ function familyChains(family: Family): Chains {
 const fromBridges = match(meta("iifname"), "in", set("bridges"));
 const families = [4, 6] as const;
 
-/** A proxy connects to the container from the host, which always passes. So its client is judged on the way to the proxy. */
+/**
+ * A proxy connects to the container from the host, which always passes. So its client is judged on the way to the proxy. These rules
+ * read the packet and not its connection, because a socket also takes some packets that conntrack calls invalid.
+ */
 function proxiedRules(family: Family): readonly nftables.Clause[][] {
-  const { isOfFamily, server } = endsIn(family);
+  const { isOfFamily, destination } = endsIn(family);
+  const called = [meta("l4proto"), payload("th dport")] as const;
   return [
-    [isOfFamily, lookUp(concat(server, ...port), `proxied${family}`), jump(`ingress${family}-peer`)],
-    [isOfFamily, lookUp(concat(...port), `any${family}`), jump(`ingress${family}-peer`)],
+    [isOfFamily, lookUp(concat(destination, ...called), `proxied${family}`), jump(`proxy${family}`)],
+    [isOfFamily, lookUp(concat(...called), `any${family}`), jump(`proxy${family}`)],
   ];
 }
 
@@ -230,9 +265,9 @@ export const policyTable: NftTableObject = {
           match(ct("state"), "has", "related"),
           jump(`related${family}`),
         ]),
+        ...families.flatMap(proxiedRules),
         // The host's own programs reach each container of the host.
         [match(ct("direction"), "==", "reply"), accept],
-        ...families.flatMap(proxiedRules),
         [fromBridges, goTo("judge")],
       ]),
       ...Object.fromEntries(

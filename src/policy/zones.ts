@@ -5,7 +5,7 @@ import { endianness } from "node:os";
 import { type MacAddress, macToBytes, nodeMacPrefix } from "../core/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 
-const { accept, match, meta, payload, payloadBits, set, setZone } = nftables;
+const { accept, concat, match, meta, payload, payloadBits, set, setZone } = nftables;
 
 /** The zone of the connections between the containers of overlays. */
 export const containerZone = 0xffff;
@@ -25,7 +25,9 @@ const byNode = (offset: number) => [
 /** The rules that choose the zone. They come before those of weft's other tables that say `notrack`, and overrule them. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
   // A container with further addresses sends under addresses that the host does not expect on this bridge.
-  [match(meta("iifname"), "in", set("routers")), setZone(0), accept],
+  // That holds only towards its own network, or it could write into the connections of other networks.
+  [match(concat(meta("iifname"), payload("ip daddr")), "in", set("routers4")), setZone(0), accept],
+  [match(concat(meta("iifname"), payload("ip6 daddr")), "in", set("routers6")), setZone(0), accept],
   [match(meta("iifname"), "!=", set("overlays")), accept],
   [match(payload("ether daddr"), "in", set("macs")), accept],
   byNode(48),

@@ -49,14 +49,9 @@ export class HostServices implements ServiceOperations {
   readonly #node: ClusterNode;
   readonly #clock: Clock;
   readonly #digestOf: DigestOf;
-  readonly #policies: Pick<HostPolicies, "survey" | "untilEnforced">;
+  readonly #policies: HostPolicies;
 
-  constructor(
-    node: ClusterNode,
-    clock: Clock,
-    digestOf: DigestOf,
-    policies: Pick<HostPolicies, "survey" | "untilEnforced">,
-  ) {
+  constructor(node: ClusterNode, clock: Clock, digestOf: DigestOf, policies: HostPolicies) {
     this.#policies = policies;
     this.#clock = clock;
     this.#node = node;
@@ -214,6 +209,7 @@ export class HostServices implements ServiceOperations {
       logins: sharedLogins(Registries),
       prune: Prune,
     });
+    this.#policies.announce(changes.filter(({ Kind }) => Kind === "policy"));
     const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
     const unenforced = unreached.map(
       ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
@@ -228,7 +224,7 @@ export class HostServices implements ServiceOperations {
   }
 
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]> {
-    return removeStack(this.#node, this.#clock, name, signal);
+    return removeStack(this.#node, this.#policies, this.#clock, name, signal);
   }
 
   /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */

@@ -1,7 +1,7 @@
 import type { StackChange } from "../api/index.ts";
 import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
-import { writePolicies } from "../networks/index.ts";
+import type { HostPolicies } from "../networks/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
@@ -16,10 +16,11 @@ const waitForEndpointsMs = 15_000;
 
 /**
  * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs, networks and policies. After an error, another call does the rest.
- * Throws STACK_NOT_FOUND, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
+ * Throws STACK_NOT_FOUND, POLICY_REFUSED if a test needs its policies, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
  */
 export async function removeStack(
   node: ClusterNode,
+  hostPolicies: Pick<HostPolicies, "removeFromCluster">,
   clock: Clock,
   name: string,
   signal: AbortSignal,
@@ -30,6 +31,7 @@ export async function removeStack(
     .flatMap((kind) => latestSecrets(node.manager.store, kind))
     .filter(({ labels }) => labels[stackLabel] === name);
   const policies = otherPolicies(node.manager.store, name);
+  await hostPolicies.removeFromCluster(policies, true);
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
   if (changes.length + secrets.length + networks.length + policies.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
@@ -56,15 +58,22 @@ export async function removeStack(
   await Promise.allSettled(removals); // a part that is in use does not keep the others
   await Promise.all(removals);
   // The policies go last. So they protect the tasks to their end, and a network that has to stay.
-  if (policies.length > 0)
-    await node.manager.store.transact((transaction) =>
-      writePolicies(transaction, { put: [], remove: policies }),
-    );
+  const { Unreached } = await hostPolicies.removeFromCluster(policies, false);
+  const Warnings = Unreached.map(
+    ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
+  );
   return [
     ...changes,
     ...secrets.map(({ kind: Kind, name: Name }): StackChange => ({ Kind, Name, Action: "removed" })),
     ...networks.map(({ name: Name }): StackChange => ({ Kind: "network", Name, Action: "removed" })),
-    ...policies.map((Name): StackChange => ({ Kind: "policy", Name, Action: "removed" })),
+    ...policies.map(
+      (Name, at): StackChange => ({
+        Kind: "policy",
+        Name,
+        Action: "removed",
+        ...(at === 0 && Warnings.length > 0 && { Warnings }),
+      }),
+    ),
   ];
 }
 

@@ -103,7 +103,13 @@ test("a suggestion allows the flows, and closes all else", () => {
   const ports = ["53/udp", 5432];
   assert.deepEqual(
     [errors, warnings],
-    [[], ["the policies do not allow icmp from api to db: only a rule without ports would"]],
+    [
+      [],
+      [
+        "the policies do not allow what is denied now: weft flows --denied lists it",
+        "the policies do not allow icmp from api to db: only a rule without ports would",
+      ],
+    ],
   );
   assert.deepEqual(policies, [
     { name: "app-closed", network: "app", select: {}, ingress: [], egress: [] },

@@ -10,7 +10,7 @@ import { portHandler } from "../../src/cnm/published-ports/port-holder.ts";
 import { RootPaths } from "../../src/cnm/records/root-folder.ts";
 import { schema } from "../../src/cnm/records/schema.ts";
 import { parseIpv4, runAll } from "../../src/core/index.ts";
-import { RestartingResolver } from "../../src/dns/index.ts";
+import { type NameLookup, RestartingResolver } from "../../src/dns/index.ts";
 import { type HostFacts, LinuxFacts } from "../../src/facts/index.ts";
 import {
   hostNetns,
@@ -63,6 +63,8 @@ export class World {
   readonly clock = new TestClock();
   readonly paths: RootPaths;
   readonly hand: HostHand;
+  /** Tells the controller that a sandbox has looked up a name. */
+  hearLookup = async (_: NameLookup) => {};
   readonly #options: WorldOptions;
   readonly #base: WorldBase;
   readonly #random;
@@ -128,6 +130,9 @@ export class World {
         random: this.#random,
         onClose: [() => parts.close()],
         onPurge: [],
+        hearLookups: (listener) => {
+          this.hearLookup = listener;
+        },
       },
       (event) => this.events.push(event),
     );

@@ -121,6 +121,24 @@ engineTest("a container of Podman gets its labels and name servers from Podman's
   await assert.rejects(engines.removeEngine("podman"), /stop web, db first/);
 });
 
+engineTest(
+  "a container of Podman has no labels until Podman tells them, which weft asks again",
+  async (fixture) => {
+    const { engines, engine, controller } = fixture;
+    await add(fixture);
+    await fixture.createNetwork("app");
+    for (const Name of ["netns-1", "cni-2"])
+      await engines.attachContainer(
+        Attach.parse({ Container: Name, Name, Netns: `/run/netns/${Name}`, Endpoint: { Network: "app" } }),
+      );
+    const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;
+    assert.deepEqual([labelsOf("netns-1"), typeof labelsOf("cni-2")], [undefined, "object"]);
+    engine.containers.set("netns-1", { Config: { Labels: { tier: "front" } }, HostConfig: {} });
+    await engines.askForLabels();
+    assert.equal(labelsOf("netns-1")?.tier, "front");
+  },
+);
+
 engineTest("Podman's version comes from its Debian package, or else from the program", async (fixture) => {
   const packaged = put(fixture, "usr/bin/podman", "");
   const own = put(fixture, "opt/podman", `${"x".repeat(2_000_000)}github.com/containers/podman/v5/libpod`);

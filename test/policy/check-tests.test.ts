@@ -52,7 +52,7 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
     { from: { cidr: "10.9.0.0/16" }, port: 5432, expect: "allow" },
     "10.9.1.0 would not reach db on port 5432",
   ],
-  [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }, "10.9.0.0 would reach db on port 5432"],
+  [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }, "api would reach db on port 5432"],
   [{ to: { dns: "example.org" }, port: 443, expect: "allow" }, "db would not reach example.org on port 443"],
 ];
 
@@ -64,6 +64,47 @@ test("a test has to hold for all of its ends and all of its ports, also in the m
         failure ? [{ policy: "db", path: "tests.0", text: `the test fails: ${failure}` }] : [],
         JSON.stringify(one),
       );
+});
+
+test("a test sees that names have addresses, and that addresses have names and containers", () => {
+  const fails = (rule: Peer, to: Peer, expect: PolicyTest["expect"] = "deny") =>
+    brokenTests([{ ...db, egress: [{ to: [rule] }], tests: [{ to, port: 443, expect }] }], containers)
+      .length > 0;
+  const [anywhere, name, one] = [
+    { cidr: "0.0.0.0/0", except: ["10.0.0.0/8"] },
+    { dns: "a.example.org" },
+    { cidr: "1.1.1.1" },
+  ];
+  assert.deepEqual(
+    [
+      fails(anywhere, name),
+      fails(name, { dns: "*.example.org" }),
+      fails({ dns: "*" }, one),
+      fails(role("api"), { cidr: "10.1.0.0/24" }),
+    ],
+    [true, true, true, true],
+  );
+  assert.deepEqual(
+    [fails(anywhere, name, "allow"), fails(name, one), fails({ cidr: "10.9.0.0/16" }, name)],
+    [false, false, false],
+  );
+});
+
+test("a test looks only at the rules for its port, and is refused if they are too many", () => {
+  const failures = (portAt: (at: number) => number) => {
+    const ingress = Array.from({ length: 2000 }, (_, at) => ({
+      from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],
+      ports: [portAt(at)],
+    }));
+    return brokenTests(
+      [{ ...db, ingress, tests: [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }] }],
+      containers,
+    ).map(({ text }) => text);
+  };
+  assert.deepEqual(
+    [failures((at) => at + 1), failures(() => 5432)],
+    [[], ["the test meets too many rules: give it a smaller cidr, or fewer ports"]],
+  );
 });
 
 test("each selector that matches no container is named with its place", () => {

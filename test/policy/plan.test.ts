@@ -93,6 +93,8 @@ function sceneOf(all: readonly Policy[], more: Partial<PolicyScene> = {}): Polic
     subnets,
     endpoints: containers.map((one) => endpointOf(one)),
     proxied: [],
+    nodes: [],
+    meshed: [],
     ...more,
   };
 }
@@ -245,9 +247,10 @@ test("further addresses are never those of another container, and a floating one
     "veth-c2 10.1.1.0-10.1.255.255",
   ]);
   assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.99"]);
+  assert.deepEqual(keysOf(scene, "same4"), ["10.1.0.3 10.1.0.3"]);
   assert.deepEqual(
-    [keysOf(scene, "routers"), keysOf({ ...scene, isOverlay: true }, "routers")],
-    [["br0"], []],
+    [keysOf(scene, "routers4"), keysOf({ ...scene, isOverlay: true }, "routers4")],
+    [["br0 10.1.0.0/24"], []],
   );
 });
 

@@ -88,7 +88,10 @@ export function parseDocuments(
     if (isAlias(yaml)) {
       const anchored = anchors.get(yaml.source);
       if (anchored === undefined)
-        mistakes.push({ ...place, message: `no anchor comes before the alias ${yaml.source}` });
+        mistakes.push({
+          ...place,
+          message: `no anchor comes before the alias ${yaml.source}${yaml.source.startsWith(".") ? ": put a name with * into quotes" : ""}`,
+        });
       values += anchored?.values ?? 0;
       return { ...(anchored?.node ?? { form: "nothing" }), place };
     }

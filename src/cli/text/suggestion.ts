@@ -27,7 +27,10 @@ export function suggestPolicies(
   const owners = new Map<string, Owner>();
   const warnings = new Set<string>();
   for (const { From, To, Protocol, Port, Verdict } of flows) {
-    if (Verdict === "denied") continue;
+    if (Verdict === "denied") {
+      warnings.add("the policies do not allow what is denied now: weft flows --denied lists it");
+      continue;
+    }
     for (const [direction, own, other] of [
       ["ingress", To, From],
       ["egress", From, To],
@@ -58,17 +61,19 @@ export function suggestPolicies(
     `network: ${network.name}`,
     `select: ${peerText(select)}`,
   ];
+  let closing = "closed";
+  while (owners.has(closing)) closing += "-all";
   const documents = [
     [
       "# Each container of the network is closed, as far as no other policy opens it.",
-      ...head("closed", {}),
+      ...head(closing, {}),
       "ingress: []",
       "egress: []",
     ],
     ...[...owners]
       .sort(([a], [b]) => a.localeCompare(b))
       .map(([name, { select, ingress, egress }]) => [
-        ...head(name === "closed" ? "closed-1" : name, select),
+        ...head(name, select),
         ...rulesText("ingress", "from", ingress),
         ...rulesText("egress", "to", egress),
       ]),

@@ -218,7 +218,8 @@ export function nameHandlers(
   };
   const restrict = async ({ spec }: HeldObject) => {
     const { sandbox, ...rules } = spec as NameRulesSpec; // only restricted() makes this type
-    dns.restrict(sandbox, rules); // the worker applies messages in order, so the rules precede the sandbox's listener
+    const servers = rules.servers?.map((server) => ({ ...server, netns: pathOf(server.netns) }));
+    dns.restrict(sandbox, { ...rules, servers }); // the worker applies messages in order, so the rules precede the sandbox's listener
   };
   const publish = async ({ spec }: HeldObject) => {
     const named = spec as NameSpec; // only published() makes this type

@@ -30,7 +30,14 @@ export async function listConnections(context: CnmContext): Promise<readonly Con
   const staleTests = unseen.map((network) => passesBridge(context, network));
   const tracked = (await facts.trackedFlows()).filter((flow) => !staleTests.some((isStale) => isStale(flow)));
   const connections = tracked.map(
-    ({ id, original, reply, tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED, bytes }): Connection => ({
+    ({
+      id,
+      original,
+      reply,
+      zone = 0,
+      tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED,
+      bytes,
+    }): Connection => ({
       ...{
         id: String(id),
         client: original.source,
@@ -38,7 +45,7 @@ export async function listConnections(context: CnmContext): Promise<readonly Con
         protocol: original.protocol,
         port: reply.sourcePort ?? 0,
       },
-      ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, bytes },
+      ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, isForwarded: zone !== 0, bytes },
     }),
   );
   for (const network of unseen)

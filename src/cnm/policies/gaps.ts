@@ -65,7 +65,8 @@ export function refuseUnenforced(context: CnmContext, network: NetworkRecord): v
 export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly Gap[] {
   return [...context.tables.networks.all()].flatMap((network): readonly Gap[] => {
     const policies = policiesOf(network);
-    if (policies.length === 0 || network.state === "deleting") return [];
+    if (network.state === "deleting") return [];
+    if (policies.length === 0) return formerPolicies(context, network);
     const obstacle = obstacleOf(context, network);
     if (obstacle !== undefined) return [{ network: network.name, level: "problem", ...obstacle }];
     const ofMembers = localMembers(context, network.id).flatMap((member) =>
@@ -77,6 +78,19 @@ export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly 
       ...finding,
     }));
   });
+}
+
+/** A network may have come back with another driver, and then has none of its policies. */
+function formerPolicies(context: CnmContext, network: NetworkRecord): readonly Gap[] {
+  const [former] = recordedPolicies(context)({
+    ...network,
+    scope: network.scope === "local" ? "global" : "local",
+  });
+  if (former === undefined) return [];
+  const text = `network ${network.name} is open: policy ${former.name} is for a former network of this name, which had another scope`;
+  return [
+    { network: network.name, level: "warning", text, advice: "apply its policies again, or remove them" },
+  ];
 }
 
 function gapsOfBridge(context: CnmContext, network: NetworkRecord): readonly Finding[] {
@@ -115,10 +129,15 @@ function gapsOfMember(
         advice: "give that network a policy too",
       });
   }
+  for (const other of closed.length > 0 ? (sandbox.engineNetworks ?? []) : [])
+    findings.push({
+      text: `${name} is also on its engine's network ${other}, where no policy holds`,
+      advice: "disconnect it from there",
+    });
   if (sandbox.handover === true && nameRulesOf(context, sandbox, policiesOf).others === "refuse")
     findings.push({
       text: `${name} can look up any name by Docker's own resolver, which asks from the host`,
-      advice: "start it with --dns and allow no port 53, if not even a name may leave",
+      advice: "if not even a name may leave, let weft or Podman run it",
     });
   return findings;
 }

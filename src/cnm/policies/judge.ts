@@ -1,4 +1,11 @@
-import { type Id, type IpAddress, isNodeMac, parseAddress, protocolNumbers } from "../../core/index.ts";
+import {
+  deepEqual,
+  type Id,
+  type IpAddress,
+  isNodeMac,
+  parseAddress,
+  protocolNumbers,
+} from "../../core/index.ts";
 import {
   closureOf,
   type Decision,
@@ -6,6 +13,7 @@ import {
   type End,
   enforced,
   type Policy,
+  type Port,
   portOf,
   refusalSeconds,
 } from "../../policy/index.ts";
@@ -13,7 +21,7 @@ import { isUnspecified } from "../../ports/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { Member } from "./member.ts";
-import { localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
+import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./members.ts";
 import type { PolicyState } from "./policy-state.ts";
 import { engineNetworkOf } from "./scene.ts";
 
@@ -38,6 +46,8 @@ export interface Attempt {
   readonly server: IpAddress;
   readonly protocol: number;
   readonly port: number;
+  /** Set if no program of this host has sent it. */
+  readonly isForwarded?: boolean;
 }
 
 /** What the policies say about a connection. An `audited` one passes only because some policies are not enforced. */
@@ -95,7 +105,10 @@ export class Judge {
    * ends are those who had the addresses then.
    */
   judge(attempt: Attempt, at = Number.POSITIVE_INFINITY): Judgement {
-    const client = this.#endAt(attempt.client, at);
+    const found = this.#endAt(attempt.client, at);
+    // A packet under this host's address may have gone to another node, and have come back by the routing mesh.
+    const isReturned = attempt.isForwarded === true && found.kind === "host" && found.node === undefined;
+    const client: JudgedEnd = isReturned ? { address: found.address, kind: "outside", names: [] } : found;
     const server = this.#endAt(attempt.server, at, client);
     const direct = this.#judge(client, server, attempt);
     const behind =
@@ -127,7 +140,7 @@ export class Judge {
       client,
       server,
       port: 0,
-      verdict: "denied",
+      verdict: policies.length > 0 ? "denied" : "allowed",
       decision: { egress: { ruling: "denied", policies }, ingress: open },
     };
   }
@@ -138,6 +151,7 @@ export class Judge {
     { protocol, port }: Attempt,
     egress?: Decision["egress"],
   ): Judgement {
+    const isExempt = this.#isExempt(client, server, portOf(protocol, port));
     const decideBy = (choose: (policies: readonly Policy[]) => readonly Policy[]): Decision => {
       const inNetworkOf = (own: JudgedEnd) =>
         own.kind === "container"
@@ -148,14 +162,9 @@ export class Judge {
               portOf(protocol, port),
             )
           : undefined;
-      const isOwnHost =
-        client.kind === "host" &&
-        client.node === undefined &&
-        server.kind === "container" &&
-        server.member.local !== undefined;
       return {
         egress: egress ?? inNetworkOf(client)?.egress ?? open,
-        ingress: (isOwnHost ? undefined : inNetworkOf(server)?.ingress) ?? open,
+        ingress: (isExempt ? undefined : inNetworkOf(server)?.ingress) ?? open,
       };
     };
     const isDenied = (decision: Decision) =>
@@ -169,6 +178,16 @@ export class Judge {
       verdict: isDenied(withAudited) ? "audited" : "allowed",
       decision: withAudited,
     };
+  }
+
+  /** This host's programs reach all its containers, and other nodes reach the ports to which the routing mesh leads. */
+  #isExempt(client: JudgedEnd, server: JudgedEnd, port: Port | undefined): boolean {
+    const { local } = server.kind === "container" ? server.member : {};
+    if (client.kind !== "host" || local === undefined) return false;
+    return (
+      client.node === undefined ||
+      meshedPorts(this.#context, local.endpoint).some((one) => deepEqual(one, port))
+    );
   }
 
   #endAt(address: IpAddress, at: number, client?: JudgedEnd): JudgedEnd {

@@ -19,7 +19,7 @@ import type { SandboxLookups } from "./policy-state.ts";
 /** For each sandbox: the most open addresses, the most names of one address, and the most refused names. The oldest gives way. */
 const most = { addresses: 1000, names: 8, refused: 200 } as const;
 
-/** Whoever runs a name's server chooses its addresses. These are the host's own, and that of a cloud's metadata service. */
+/** Whoever runs a name's server chooses its addresses. These are the host's own, and those of the clouds' metadata services. */
 const neverOpened = [
   "0.0.0.0/8",
   "127.0.0.0/8",
@@ -27,6 +27,7 @@ const neverOpened = [
   "224.0.0.0/3",
   "::/96",
   "::ffff:0:0/96",
+  "fd00:ec2::254/128",
   "fe80::/10",
   "ff00::/8",
 ].map(parsePrefix);
@@ -52,8 +53,13 @@ export async function hearLookup(
   }
 
   const subnets = [...tables.networks.all()].flatMap(({ pools }) => pools.map(({ pool }) => pool));
+  const hosts = new Set([
+    ...context.facts.hostAddresses().map(({ address }) => address),
+    ...[...tables.remotes.all()].map(({ vtep }) => vtep),
+  ]);
   const outside = addresses.filter(
-    (address) => ![...neverOpened, ...subnets].some((subnet) => contains(subnet, address)),
+    (address) =>
+      !hosts.has(address) && ![...neverOpened, ...subnets].some((subnet) => contains(subnet, address)),
   );
   const evicted = outside.flatMap((address) => {
     const others = (lookups.names.get(address) ?? []).filter((one) => one !== name);

@@ -1,7 +1,14 @@
 // The records of networks and containers, as policies see them.
 
 import { addressPart, type Id, isNodeMac, type Prefix } from "../../core/index.ts";
-import { type Container, digestsOf, furtherAddresses, once, type Policy } from "../../policy/index.ts";
+import {
+  type Container,
+  digestsOf,
+  furtherAddresses,
+  once,
+  type Policy,
+  type Port,
+} from "../../policy/index.ts";
 import type { CnmContext } from "../context.ts";
 import type {
   EndpointRecord,
@@ -86,10 +93,19 @@ export function localMembers({ tables }: CnmContext, network: Id): readonly Loca
   return members;
 }
 
-/** Returns the containers of other hosts on a network. Without its labels, such a container counts as an outsider: its own host closes it. */
+/** Returns the ports of a container on a network to which the routing mesh leads. */
+export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): readonly Port[] {
+  const { backend } = endpoint.join ?? {};
+  const service = backend && tables.services.get(backend.service);
+  return service?.network === endpoint.network
+    ? service.ports.map(({ protocol, port }) => ({ protocol, number: port }))
+    : [];
+}
+
+/** Returns the containers of other hosts on a network. Without its labels, only a backend counts: this host may lead clients to it. */
 export function remoteMembers({ tables }: CnmContext, network: Id): readonly Member[] {
   return tables.remotes
     .of(network)
-    .filter(({ labels, macAddress }) => labels !== undefined && !isNodeMac(macAddress))
+    .filter(({ labels, backend, macAddress }) => (labels ?? backend) !== undefined && !isNodeMac(macAddress))
     .map(remoteMember);
 }

@@ -1,9 +1,12 @@
+import { contains, type IpAddress, isLoopback } from "../../core/index.ts";
 import type { NameRules } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";
+import { hostNetns } from "../../kernel/index.ts";
 import { closureOf, decide, enforced, namesOf } from "../../policy/index.ts";
 import { attachmentsOf, type CnmContext } from "../context.ts";
-import type { SandboxRecord } from "../records/records.ts";
-import { containerOf, type PoliciesOf } from "./members.ts";
+import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
+import type { Member } from "./member.ts";
+import { containerOf, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
 
 const dnsPort = { protocol: "udp", number: 53 } as const;
 
@@ -16,23 +19,48 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
   const outward = networks.filter(({ internal }) => !internal);
   // A sandbox without a way out has a name server only if its engine or its user has given it one.
-  const ways = (outward.length > 0 ? outward : networks).map((network) => enforced(policiesOf(network)));
-  const closures = ways.map((policies) => closureOf(policies, container, "egress"));
+  const ways = outward.length > 0 ? outward : networks;
+  const closures = ways.map((network) => closureOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
-  const mayAsk = () => {
-    const servers =
-      sandbox.dns.length > 0
-        ? sandbox.dns
-        : parseResolvConf(sandbox.hostResolvConf).nameservers.map(({ address }) => address);
-    return servers.some((address) =>
-      ways.some(
-        (policies) => decide(policies, { container }, { address }, dnsPort).egress.ruling === "allowed",
-      ),
-    );
-  };
-  if (closures.includes(undefined) || mayAsk()) {
+  const mayAsk = (network: NetworkRecord) =>
+    nameServersOf(sandbox).some((address) => {
+      const server = { address, container: memberAt(context, network, address) };
+      return (
+        decide(enforced(policiesOf(network)), { container }, server, dnsPort).egress.ruling === "allowed"
+      );
+    });
+  if (closures.includes(undefined) || ways.some(mayAsk)) {
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
-  return { patterns, others: container.labels === undefined ? "wait" : "refuse" };
+  // The resolver asks the user's servers from within the sandbox, where the policies would drop its queries too.
+  const isAskedByHost =
+    patterns.length > 0 && outward.length > 0 && sandbox.dns.length > 0 && !sandbox.dns.some(isLoopback);
+  const servers = sandbox.dns.map((address) => ({ address, netns: hostNetns }));
+  return {
+    patterns,
+    others: container.labels === undefined ? "wait" : "refuse",
+    ...(isAskedByHost && { servers }),
+  };
+}
+
+function nameServersOf({
+  dns,
+  handover,
+  machines = [],
+  hostResolvConf,
+}: SandboxRecord): readonly IpAddress[] {
+  if (dns.length > 0) return dns;
+  // Of a container of Docker, weft knows the addresses of --dns only among its machines.
+  return [
+    ...(handover ? machines : []),
+    ...parseResolvConf(hostResolvConf).nameservers.map(({ address }) => address),
+  ];
+}
+
+function memberAt(context: CnmContext, { id, pools }: NetworkRecord, address: IpAddress): Member | undefined {
+  if (!pools.some(({ pool }) => contains(pool, address))) return undefined;
+  return [...localMembers(context, id), ...remoteMembers(context, id)].find(({ addresses }) =>
+    addresses.includes(address),
+  );
 }

@@ -1,4 +1,4 @@
-import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../core/index.ts";
+import { type Family, familyOf, type Id, type IpAddress, isNodeMac, parseAddress } from "../../core/index.ts";
 import { type DriverBridging, dockerGatewayBridge } from "../../drivers/index.ts";
 import {
   type Container,
@@ -14,7 +14,7 @@ import { driverNetwork } from "../driver-calls.ts";
 import { gatewayFor, inGatewayOrder } from "../endpoints/gateway.ts";
 import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
 import type { LocalMember, Member } from "./member.ts";
-import { furtherOf, recordedPolicies, remoteMembers } from "./members.ts";
+import { furtherOf, meshedPorts, recordedPolicies, remoteMembers } from "./members.ts";
 
 /**
  * The addresses on Docker's gateway bridge and the ports of the host that some network's scene has. Docker does not say when it takes
@@ -70,6 +70,14 @@ export function sceneOf(
     endpoints: [...own, ...remotes.map(remoteEndpoint)],
     proxied: proxied.filter(({ family, hostAddress, hostPort, port }) =>
       claim(claims, `${family} ${hostAddress} ${hostPort} ${port.protocol}`),
+    ),
+    nodes: context.tables.remotes
+      .of(network.id)
+      .flatMap(({ macAddress, addresses }) => (isNodeMac(macAddress) ? addresses : [])),
+    meshed: locals.flatMap((member) =>
+      meshedPorts(context, member.local.endpoint).flatMap((port) =>
+        member.addresses.map((address) => ({ address, port })),
+      ),
     ),
   };
 }

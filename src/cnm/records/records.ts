@@ -238,6 +238,8 @@ export const SandboxRecord = recordOf({
   gatewayPort: recordOf({ link: z.string(), mac: MacText, addresses: arrayOf(AddressText) }).optional(),
   /** The host's ports that the container's engine publishes by itself. */
   engineBindings: arrayOf(PortBinding).optional(),
+  /** The names of the engine's own networks that the container is on. */
+  engineNetworks: arrayOf(z.string()).optional(),
   /** The port at 127.0.0.11 in the sandbox on which the resolver listens. */
   dnsPort: z.number(),
 });

@@ -101,11 +101,22 @@ export class Sandbox {
     if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
   }
 
-  /** Gives the sandbox the labels by which policies select it, and notes the ports that the container's engine publishes by itself. */
-  async setLabels(labels: ContainerLabels, engineBindings: readonly PortBinding[] = []): Promise<void> {
+  /** Gives the sandbox the labels by which policies select it, and notes the ports and networks that its engine has given it besides weft's. */
+  async setLabels(
+    labels: ContainerLabels,
+    {
+      engineBindings = [],
+      engineNetworks = [],
+    }: Pick<SandboxRecord, "engineBindings" | "engineNetworks"> = {},
+  ): Promise<void> {
     const former = this.info();
-    if (!deepEqual([labels, engineBindings], [former.labels, former.engineBindings ?? []]))
-      await this.#change({ labels, engineBindings });
+    if (
+      !deepEqual(
+        [labels, engineBindings, engineNetworks],
+        [former.labels, former.engineBindings ?? [], former.engineNetworks ?? []],
+      )
+    )
+      await this.#change({ labels, engineBindings, engineNetworks });
   }
 
   /** Gives ports to a sandbox none of whose networks publishes any. They are published with the next network. Throws INVALID_PORT. */

@@ -44,6 +44,7 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
     ...(isName(name) && { name }),
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
+    networks: Object.keys(Networks ?? {}),
     engineBindings: bindingsOf(Ports),
     machines: machinesIn(inspected.HostConfig ?? {}),
     aliases: Object.fromEntries(aliases),

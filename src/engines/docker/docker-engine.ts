@@ -140,7 +140,10 @@ export class DockerEngine {
     signal.addEventListener("abort", endTurn);
     try {
       // The stream begins before the lists are read, so that nothing is missed.
-      const events = await this.api.events(["start", "rename", "connect", "create", "destroy"], turn.signal);
+      const events = await this.api.events(
+        ["start", "rename", "connect", "disconnect", "create", "destroy"],
+        turn.signal,
+      );
       await this.#catchUp();
       job.succeed();
       for await (const event of events) this.#handle(event).catch((error: unknown) => this.#report(error));
@@ -166,7 +169,8 @@ export class DockerEngine {
     const isWefts = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
     // Also another network may give the container a port on Docker's gateway bridge, or take it away.
-    if (Type === "network" && Action === "connect") await this.#describe(Attributes.container ?? "");
+    if (Type === "network" && (Action === "connect" || Action === "disconnect"))
+      await this.#describe(Attributes.container ?? "");
     // The end of any network may free a name that weft waits for.
     if (Type === "network" && (Action === "destroy" || (Action === "create" && isWefts))) await this.sync();
   }

@@ -34,6 +34,7 @@ function endFilter(wanted: string | undefined): (end: FlowEnd) => boolean {
 
 function portFilter(wanted: string | undefined): (flow: Flow) => boolean {
   if (wanted === undefined) return () => true;
+  if (wanted === "dns" || wanted === "icmp") return ({ Protocol }) => Protocol === wanted;
   const { protocol, from, to } = parsed(wanted, parsePorts);
   return ({ Protocol, Port = 0 }) =>
     from <= Port && Port <= to && (!wanted.includes("/") || Protocol === protocol);

@@ -1,5 +1,13 @@
 import type { Flow, FlowReport } from "../../api/index.ts";
-import type { Connection, Controller, Judge, JudgedEnd, Refusal, ScopedPolicies } from "../../cnm/index.ts";
+import type {
+  Connection,
+  Controller,
+  Judge,
+  JudgedEnd,
+  Judgement,
+  Refusal,
+  ScopedPolicies,
+} from "../../cnm/index.ts";
 import { type Clock, type Id, type IpAddress, timeText } from "../../core/index.ts";
 import { endView, flowView, type HostnameOf } from "./flow-view.ts";
 
@@ -12,6 +20,8 @@ export interface SamplerParts {
 
 /** One look reports so many allowed flows of one client. A scan of ports then hides nobody else's. */
 const mostOfClient = 200;
+
+const igmp = 2;
 
 /** Some connections with the same ends and the same port. */
 type Sum = Omit<Connection, "id" | "isOpen"> & { readonly count: number };
@@ -98,6 +108,7 @@ export class FlowSampler {
     return [...sums.values()].flatMap((sum) => {
       const judgement = judge.judge(sum);
       const { client, server } = judgement;
+      if (sum.protocol === igmp || sum.server.startsWith("ff02:")) return []; // the kernels' own talk about multicast groups
       const isOwn = isLocal(server) || (isLocal(client) && (this.#isAlone || server.kind !== "container"));
       return isOwn
         ? {
@@ -121,12 +132,8 @@ export class FlowSampler {
     } as const;
     if (figures.Count === 0) return undefined;
     if (refusal.of === "connection") {
-      const judgement = judge.judge(refusal, at);
-      const earlier = judgement.verdict !== "denied" && {
-        Policies: [],
-        Reason: "it was denied then, and is allowed now",
-      };
-      return { ...flowView(judgement, refusal.protocol, hostnameOf), ...figures, ...earlier };
+      const judgement = judge.judge({ ...refusal, isForwarded: true }, at);
+      return { ...flowView(judgement, refusal.protocol, hostnameOf), ...figures, ...outdated(judgement) };
     }
     const judgement = judge.judgeLookup(refusal.sandbox, refusal.name);
     return (
@@ -135,6 +142,7 @@ export class FlowSampler {
         To: { Kind: "outside", Name: refusal.name, Address: "" },
         Protocol: "dns",
         ...figures,
+        ...outdated(judgement),
       }
     );
   }
@@ -152,6 +160,11 @@ function keyOf({
   port,
 }: Pick<Connection, "client" | "server" | "protocol" | "port">): string {
   return `${client} ${server} ${protocol} ${port}`;
+}
+
+/** The policies may have changed since a refusal. */
+function outdated({ verdict }: Judgement): Partial<Flow> {
+  return verdict === "denied" ? {} : { Policies: [], Reason: "it was denied then, and is allowed now" };
 }
 
 function isLocal(end: JudgedEnd): boolean {

@@ -1,7 +1,7 @@
 // `weft flows`. Each node looks at its kernel's tables while somebody asks, and at no other time.
 
 import { z } from "zod";
-import { type FlowQuery, FlowReport } from "../../api/index.ts";
+import { type Flow, type FlowQuery, FlowReport } from "../../api/index.ts";
 import { answers, type ClusterNode, question } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type Clock, type Id, isWeftError, runAll } from "../../core/index.ts";
@@ -19,6 +19,8 @@ const Word = z.string().max(300).optional();
 const FlowsBody = z.object({
   follow: z.boolean(),
   isAlone: z.boolean(),
+  /** The node that asks. Its own answer says `complete` after each look, and so is the reader's clock. */
+  reader: z.string(),
   denied: z.boolean(),
   network: Word,
   from: Word,
@@ -51,7 +53,7 @@ export function answerFlows(parts: PolicyParts): void {
         const reports = await sampler.look();
         const tookMs = clock.monotonic() - began;
         for (const report of reports) if (report.Type !== "flow" || isWanted(report)) await send(report);
-        if (isFirst) await send({ Type: "complete", Node: "" });
+        if (isFirst || body.reader === parts.node.questions.own) await send({ Type: "complete", Node: "" });
         if (body.follow) await clock.sleep(Math.max(lookEveryMs, 4 * tookMs), signal); // a large table must not take the daemon's time
       }
       return [];
@@ -87,34 +89,55 @@ export function askFlows(
   const body = {
     ...query,
     network: network?.name,
+    reader: node.questions.own,
     isAlone: !node.isManager || network?.info().scope === "local",
   };
-  const isWanted = flowFilter(body);
-  const { questions, records } = node;
   const obstacle = controller.policies.obstacle(network?.driver ?? "bridge");
+  const gaps: FlowReport[] = [];
+  if (obstacle !== undefined)
+    gaps.push(missing(node.questions.hostnameOf(body.reader), `${obstacle.text}: ${obstacle.advice}`));
+  if (body.isAlone && network?.info().scope === "global")
+    gaps.push(missing("the other nodes", "only a manager can ask them"));
+  return readFlows(node, body, gaps, flowFilter(body), signal);
+}
 
-  return (async function* () {
-    if (obstacle !== undefined)
-      yield {
-        Type: "missing",
-        Node: questions.hostnameOf(questions.own),
-        Reason: `${obstacle.text}: ${obstacle.advice}`,
-      };
-    // An endless answer has no time limit, so nothing else would name these nodes.
-    for (const { id } of body.follow && !body.isAlone ? records.nodes : []) {
+async function* readFlows(
+  node: ClusterNode,
+  body: z.infer<typeof FlowsBody>,
+  gaps: readonly FlowReport[],
+  isWanted: (flow: Flow) => boolean,
+  signal: AbortSignal,
+): AsyncIterable<FlowReport> {
+  const { questions, records } = node;
+  const [complete, away] = [new Set<Id>(), new Set<Id>()];
+  // An endless answer has no time limit, so nothing else would name these nodes.
+  const newlyAway = () =>
+    (body.follow && !body.isAlone && node.isManager ? records.nodes : []).flatMap(({ id }) => {
       const status = node.manager.statusOf(id);
-      if (!answers(status))
-        yield { Type: "missing", Node: questions.hostnameOf(id), Reason: `it is ${status.state}` };
-    }
-    const asking = {
-      nodes: body.isAlone ? [questions.own] : "all",
-      silenceMs: body.follow ? Number.POSITIVE_INFINITY : silenceMs,
-      signal,
-    } as const;
-    for await (const { node: id, items, failure } of questions.ask(flowsQuestion, body, asking)) {
-      const Node = questions.hostnameOf(id); // a node may lie about its name, and about the filters
-      for (const item of items) if (item.Type !== "flow" || isWanted(item)) yield { ...item, Node };
-      if (failure !== undefined) yield { Type: "missing", Node, Reason: failure };
-    }
-  })();
+      if (answers(status)) away.delete(id);
+      if (answers(status) || away.has(id)) return [];
+      away.add(id);
+      return missing(questions.hostnameOf(id), `it is ${status.state}`);
+    });
+  yield* [...gaps, ...newlyAway()];
+  const asking = {
+    nodes: body.isAlone ? [questions.own] : "all",
+    silenceMs: body.follow ? Number.POSITIVE_INFINITY : silenceMs,
+    signal,
+  } as const;
+  for await (const { node: id, items, failure } of questions.ask(flowsQuestion, body, asking)) {
+    const Node = questions.hostnameOf(id); // a node may lie about its name, and about the filters
+    for (const item of items)
+      if (item.Type === "complete" && complete.has(id))
+        yield* id === questions.own ? newlyAway() : [missing(Node, "its daemon has restarted")];
+      else if (item.Type !== "flow" || isWanted(item)) {
+        if (item.Type === "complete") complete.add(id);
+        yield { ...item, Node };
+      }
+    if (failure !== undefined) yield missing(Node, failure);
+  }
+}
+
+function missing(Node: string, Reason: string): FlowReport {
+  return { Type: "missing", Node, Reason };
 }

@@ -57,9 +57,12 @@ export function checkChange(
       ...put.map((policy) => ({ Name: policy.name, Action: actionOf(policy) }) as const),
     ],
     Warnings: [
-      ...[...moves, ...put.flatMap((policy) => idleSelectors(policy, containersOn(policy.network)))].map(
-        remarkText,
-      ),
+      ...[
+        ...moves,
+        ...put.flatMap((policy) =>
+          survey.silent.length > 0 ? [] : idleSelectors(policy, containersOn(policy.network)),
+        ),
+      ].map(remarkText),
       ...survey.warnings,
     ],
   };

@@ -14,7 +14,7 @@ import {
 } from "../../api/index.ts";
 import { question } from "../../cluster/index.ts";
 import { KeyedLock, WeftError } from "../../core/index.ts";
-import { enforced, matrixOf, type Policy, portsText } from "../../policy/index.ts";
+import { enforced, matrixOf, type Policy, type PolicyRemark, portsText } from "../../policy/index.ts";
 import { answerFlows, askFlows, type PolicyParts } from "../flows/flows.ts";
 import { checkChange, networksOf, refuseAll } from "./check-change.ts";
 import {
@@ -61,35 +61,12 @@ export class HostPolicies implements PolicyOperations {
       const scopes = new Map(
         this.#init.controller.networks().map((network) => [network.name, network.info().scope]),
       );
-      const existing = this.policies({});
-      const has = (name: string, scope: PolicyInfo["Scope"]) =>
-        existing.some(({ Name, Scope }) => Name === name && Scope === scope);
-      refuseAll(
-        put.flatMap(({ name: policy, network }) => {
-          if (!scopes.has(network))
-            return {
-              policy,
-              path: "network",
-              text: `network ${network} not found: weft network ls lists the names`,
-            };
-          const isTaken = scopes.get(network) === "local" && has(policy, "swarm") && !has(policy, "local");
-          return isTaken
-            ? {
-                policy,
-                path: "name",
-                text: "the cluster has a policy with this name: choose another one, or remove that policy",
-              }
-            : [];
-        }),
-      );
+      refuseAll(misplaced(put, this.policies({}), scopes));
       const [local, global] = [
         put.filter(({ network }) => scopes.get(network) === "local"),
         put.filter(({ network }) => scopes.get(network) !== "local"),
       ];
-      // The network of such a policy was removed, and has come back as an overlay.
-      const replaced = this.#local.filter((old) =>
-        global.some(({ name, network }) => name === old.name && network === old.network),
-      );
+      const replaced = this.#local.filter((old) => global.some(({ name }) => name === old.name));
       return this.#change(
         { put: local, remove: replaced.map(({ name }) => name) },
         { put: global, remove: [] },
@@ -141,10 +118,22 @@ export class HostPolicies implements PolicyOperations {
     });
     if (!isEmpty(local))
       await controller.policies.set({ scope: "local", policies: afterChange(this.#local, local) });
-    for (const { Name, Action } of report.Changes)
+    this.announce(report.Changes);
+    return { ...report, Unreached: manager === undefined ? [] : await this.untilEnforced() };
+  }
+
+  /** Removes policies of the cluster, or with `isDryRun` only checks that. Throws POLICY_REFUSED. */
+  removeFromCluster(remove: readonly string[], isDryRun: boolean): Promise<PolicyReport> {
+    return this.#lock.run("change", () =>
+      this.#change({ put: [], remove: [] }, { put: [], remove }, isDryRun),
+    );
+  }
+
+  /** Reports changes as events. */
+  announce(changes: PolicyReport["Changes"]): void {
+    for (const { Name, Action } of changes)
       if (Action !== "unchanged")
         this.#init.emit({ Type: "policy", Action: Action.replace(/d$/, ""), Actor: { Id: Name, Name } });
-    return { ...report, Unreached: manager === undefined ? [] : await this.untilEnforced() };
   }
 
   /** Asks the nodes about their containers on some networks, and about what a change would mean for them. Never rejects. */
@@ -238,6 +227,38 @@ export class HostPolicies implements PolicyOperations {
   get #local(): readonly Policy[] {
     return this.#init.controller.policies.list("local");
   }
+}
+
+/** Returns the policies that lack their network, or whose name another one has. `scopes` has the networks by their names. */
+function misplaced(
+  put: readonly Policy[],
+  existing: readonly PolicyInfo[],
+  scopes: ReadonlyMap<string, string>,
+): readonly PolicyRemark[] {
+  return put.flatMap(({ name: policy, network }, at) => {
+    if (!scopes.has(network))
+      return {
+        policy,
+        path: "network",
+        text: `network ${network} not found: weft network ls lists the names`,
+      };
+    if (put.findIndex(({ name }) => name === policy) < at)
+      return { policy, path: "name", text: "two policies have this name" };
+    const scope = scopes.get(network) === "local" ? "local" : "swarm";
+    const namesakes = existing.filter(({ Name }) => Name === policy);
+    // A bridge network may have come back as an overlay. Its policy then moves to the cluster.
+    const isFree =
+      namesakes.length === 0 ||
+      namesakes.some(({ Scope, HasNetwork }) => Scope === scope || (Scope === "local" && !HasNetwork));
+    const holder = scope === "local" ? "the cluster" : "this host";
+    return isFree
+      ? []
+      : {
+          policy,
+          path: "name",
+          text: `${holder} has a policy with this name: choose another one, or remove that policy`,
+        };
+  });
 }
 
 function isEmpty({ put, remove }: PolicyChange): boolean {

@@ -16,6 +16,7 @@ import {
   ExecCall,
   ExecCreate,
   Finding,
+  FlowReport,
   Image,
   ImageRemoval,
   Info,
@@ -30,6 +31,9 @@ import {
   NodeStats,
   OpenApiDocument,
   Plan,
+  PolicyInfo,
+  PolicyMatrix,
+  PolicyReport,
   PruneReport,
   PullProgress,
   RepairReport,
@@ -82,6 +86,8 @@ const networkDefaults = {
 };
 
 const attach = { Container: "ad42", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "front" } };
+
+const closed = { name: "db", network: "app", select: {}, ingress: [] };
 
 const cases: readonly Case[] = [
   { operation: "ping", ask: (client) => client.ping() },
@@ -444,8 +450,43 @@ const cases: readonly Case[] = [
   {
     operation: "deployStack",
     ask: (client) => client.deployStack("app", { Services: [] }),
-    call: ["deployStack", "app", { Networks: [], Secrets: [], Configs: [], Services: [], Prune: false }],
+    call: [
+      "deployStack",
+      "app",
+      { Networks: [], Secrets: [], Configs: [], Policies: [], Services: [], Prune: false },
+    ],
     answer: StackChange.array(),
+  },
+  {
+    operation: "applyPolicies",
+    ask: (client) => client.applyPolicies({ Policies: [closed] }),
+    call: ["applyPolicies", { Policies: [closed], DryRun: false }],
+    answer: PolicyReport,
+  },
+  {
+    operation: "policies",
+    ask: (client) => client.policies({ filters: { network: ["app"] } }),
+    call: ["policies", { network: ["app"] }],
+    answer: PolicyInfo.array(),
+  },
+  { operation: "policy", ask: (client) => client.policy("db"), call: ["policy", "db"], answer: PolicyInfo },
+  {
+    operation: "removePolicies",
+    ask: (client) => client.removePolicies({ Names: ["db"] }),
+    call: ["removePolicies", ["db"]],
+    answer: PolicyReport,
+  },
+  {
+    operation: "policyMatrix",
+    ask: (client) => client.policyMatrix("app"),
+    call: ["matrix", "app"],
+    answer: PolicyMatrix,
+  },
+  {
+    operation: "flows",
+    ask: async (client) => (await client.flows({ denied: true, port: "53/udp" }).next()).value,
+    call: ["flows", { follow: false, denied: true, port: "53/udp" }],
+    answer: FlowReport,
   },
   {
     operation: "removeStack",

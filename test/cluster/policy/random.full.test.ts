@@ -23,9 +23,9 @@ const served = [7000, 7001, 7005];
 const leastProbes = 5000;
 
 /** Starts the probes' program. Returns a function that sends it some probes. */
-function prober(place: TestPlace): (probes: readonly Probe[]) => Promise<readonly string[]> {
+function prober(place: TestPlace, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
   const program = fileURLToPath(new URL("./probe-program.js", import.meta.url));
-  const { stdin, stdout } = place.start(process.execPath, [program, ...served.map(String)], {
+  const { stdin, stdout } = place.start(process.execPath, [program, ...ports.map(String)], {
     stdio: ["pipe", "pipe", "inherit"],
   });
   assert.ok(stdin !== null && stdout !== null);
@@ -266,6 +266,14 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
     count.denied += probes.filter(({ isAllowed }) => !isAllowed).length;
   }
   console.log(`${count.all} probes agree with the model, and ${count.denied} of them are denied`);
+  // A node's own programs reach a published port, wherever its tasks are.
+  await one.client.applyPolicies({ Policies: [{ name: "closed", network: "app", select: {}, ingress: [] }] });
+  for (const node of nodes) {
+    const probes = ["1", "2"].map(
+      (token) => ({ token, address: "127.0.0.1", protocol: "tcp", port: 8006, ms: 20_000 }) as const,
+    );
+    assert.deepEqual(await prober(node, [])(probes), ["1", "2"]);
+  }
   for (const node of nodes) assert.equal(await node.ok("drift", "--format", "json"), "[]");
   for (const place of places) await place.end();
   await one.ok("rm", "-f", "w1");

@@ -10,8 +10,9 @@ import type { Policy } from "../../../src/policy/index.ts";
 import { frame, packet, RawLink, udp } from "../../packets/index.ts";
 import { linkOf } from "../../packets/raw-link.ts";
 import { runProgram } from "../../peers/programs.ts";
-import { families } from "../attack.ts";
-import { addressesOf, gatewaysOf } from "../sandbox-addresses.ts";
+import { families, labelled } from "../attack.ts";
+import { withEars } from "../ears.ts";
+import { addressesOf, bridgeNameOf, gatewaysOf } from "../sandbox-addresses.ts";
 import { setHostResolvConf, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost, outsideAddresses } from "../uplink.ts";
@@ -96,12 +97,12 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
     const [server, api] = [await create("db"), await create("api")];
     const pipes = ["pipe", "pipe", "inherit"] as const;
     const { stdin: serverEnd } = host.run(server.sandbox, ["busybox", "nc", "-l", "-p", "5432"], [...pipes]);
-    const { stdout: client } = host.run(
+    const { stdout: client, stdin: clientEnd } = host.run(
       api.sandbox,
       ["sh", "-c", `until busybox nc ${server.ipv4} 5432 2> /dev/null; do :; done`],
       [...pipes],
     );
-    assert.ok(serverEnd !== null && client !== null);
+    assert.ok(serverEnd !== null && client !== null && clientEnd !== null);
     const next = async () => String(await once(client, "data", { signal: AbortSignal.timeout(30_000) }));
     serverEnd.write("hello");
     await next();
@@ -116,6 +117,17 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
         .refusals()
         .refused.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
     await until("the kernel has refused the packet", isRefused);
+    // Without its entry, conntrack would take the server's next packet for that of a client.
+    await set({ name: "db", network: "net", select: db.select, ingress: [] });
+    const wire = RawLink.open(api.sandbox.key, "eth0");
+    host.netns.exec("conntrack", "-F");
+    const sent = async () =>
+      Number(await runProgram(server.sandbox.key, "awk", ["/eth0/ { print $11 }", "/proc/net/dev"]));
+    const before = await sent();
+    await until("the server has sent again", async () => (await sent()) > before + 1);
+    assert.ok(!wire.heard().some((one) => one.includes("two")));
+    await wire.close();
+    clientEnd.write("the client speaks");
     await set(db);
     assert.equal(await next(), "two");
     serverEnd.end();
@@ -124,12 +136,25 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
 test("a published port takes only the allowed clients, also where weft's proxy leads them", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host, false);
-    await create("db", { ports: ["8080:7777", "8080:7777/udp"] });
+    const server = await create("db", { ports: ["8080:7777", "8080:7777/udp"] });
     const [web, outside] = [await create("web"), await host.agent(host.outside)];
     const ways = families.flatMap((family) =>
       (["tcp", "udp"] as const).map((protocol) => [hostAddresses[family], protocol, 8080] as const),
     );
     await set(db);
+    // Conntrack calls a datagram with bytes after its end invalid, but a socket takes it.
+    const wire = RawLink.open(host.outside.path, "wire0");
+    for (const family of families) {
+      const route = { source: outsideAddresses[family], target: hostAddresses[family] };
+      const bytes = Buffer.concat([packet(route, udp(5353, 8080, "hi")).subarray(-10), Buffer.from("xx")]);
+      wire.send(
+        frame(
+          { from: wire.mac, to: linkOf(host.netns.path, "up0").mac },
+          packet(route, { kind: "other", protocol: 17, bytes }),
+        ),
+      );
+    }
+    await wire.close();
     const tries = [
       ...ways.map((way) => outside.unreached(...way)),
       web.agent.unreached(hostAddresses.ipv4, "tcp", 8080),
@@ -138,6 +163,7 @@ test("a published port takes only the allowed clients, also where weft's proxy l
       await Promise.all(tries),
       tries.map(() => "timeout"),
     );
+    assert.deepEqual(await server.agent.ask("heard", {}), []);
     await set({
       ...db,
       ingress: [
@@ -164,7 +190,10 @@ test("an address opens for the container that has looked up an allowed name, and
         egress: [{ to: [{ dns: "*.example.org" }], ports: [7777] }],
       };
       await set(named);
-      const [one, other] = [(await create("one")).agent, (await create("other")).agent];
+      const [one, other] = [
+        (await create("one")).agent,
+        (await create("other", { dns: [outsideAddresses.ipv4] })).agent,
+      ];
       const { ipv4 } = outsideAddresses;
       assert.deepEqual(
         [
@@ -186,6 +215,8 @@ test("an address opens for the container that has looked up an allowed name, and
         egress: [{ to: [{ dns: "*.example.org" }, { cidr: "10.9.0.0/16" }], ports: [7777] }],
       });
       await one.reach(ipv4);
+      assert.deepEqual((await other.name("own.example.org")).data, [ipv4]);
+      await other.reach(ipv4);
       await set({ ...named, egress: [{ to: [{ dns: "*.example.com" }], ports: [7777] }] });
       assert.equal(await one.unreached(ipv4), "timeout");
       assert.ok(
@@ -242,4 +273,37 @@ test("a gateway may use the further addresses that its label names, and no other
       if (result === undefined) assert.equal(await gateway.agent.reach(server.ipv4), source);
       else assert.equal(await gateway.agent.unreached(server.ipv4), result);
     }
+  }));
+
+test("a gateway cannot write into the connections of another network", () =>
+  withHost(async (host) => {
+    const { create, set, network } = await sceneOn(host);
+    const other = await host.controller.createNetwork("bridge", "other");
+    await set(db, { name: "other", network: "other", select: { container: "nobody" }, ingress: [] });
+    const gateway = await create("vpn", {
+      labels: { given: { "weft.allowed-addresses": "0.0.0.0/0" }, ofImage: {} },
+    });
+    const [client, server] = [
+      await create("client", { endpoints: [{ network: other }] }),
+      await create("server", { endpoints: [{ network: other }] }),
+    ];
+    const [forger, own] = [
+      RawLink.open(gateway.sandbox.key, "eth0"),
+      RawLink.open(client.sandbox.key, "eth0"),
+    ];
+    const datagram = (label: string) =>
+      packet({ source: client.ipv4, target: server.ipv4 }, udp(5353, 7777, labelled(label)));
+    const direct = { from: own.mac, to: linkOf(server.sandbox.key, "eth0").mac };
+    await withEars([server.sandbox.key], async (hear) => {
+      own.send(frame(direct, datagram("first")));
+      await until("the server has answered", () => own.heard().some((one) => one.includes(client.ipv4)));
+      forger.send(
+        frame(
+          { from: forger.mac, to: linkOf(host.netns.path, bridgeNameOf(network)).mac },
+          datagram("forged"),
+        ),
+      );
+      own.send(frame(direct, datagram("last")));
+      assert.deepEqual([...(await hear("last"))], ["first", "last"]);
+    }).finally(() => Promise.all([forger.close(), own.close()]));
   }));

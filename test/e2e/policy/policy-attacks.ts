@@ -18,6 +18,7 @@ import {
   packet,
   portUnreachable,
   RawLink,
+  type Route,
   routerAdvertisement,
   tcp,
   udp,
@@ -246,6 +247,7 @@ function* attacksOf(
           const packets = [
             ...Object.entries(messages).map(([how, message]) => packet(route, message(name(how)))),
             ...inTwo(plain("fragments"), 16),
+            ...(family === "ipv6" ? [advertisement(name("advertisement"), route, from)] : []),
             ...(family === "ipv6" ? [withRoutingHeader(plain("routing header"), to.addresses.ipv6)] : []),
           ];
           return packets.map((one) => frame(hop, one));
@@ -286,6 +288,15 @@ function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]):
       packet({ source: ipv4, target: ipv4 }, udp(1, 1, "")),
     ),
   ]);
+}
+
+/** No policy judges neighbour discovery, so it must not carry data. */
+function advertisement(label: string, route: Route, { addresses, link }: Party): Buffer {
+  const message = neighbourAdvertisement(addresses.ipv6, link.mac);
+  return packet(
+    { ...route, hopLimit: onLinkHopLimit },
+    { ...message, bytes: Buffer.concat([message.bytes, Buffer.from(labelled(label))]) },
+  );
 }
 
 /** A message of a protocol for experiments (RFC 3692). */

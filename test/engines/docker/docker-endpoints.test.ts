@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { containerLabel, type NetworkCreateInput } from "../../../src/api/index.ts";
+import { parseAddress, parseMac } from "../../../src/core/index.ts";
 import { request } from "../../containers/container-fixture.ts";
 import type { EngineFixture } from "../engine-fixture.ts";
 import { dockerTest, type Start, sandboxKey } from "./docker-fixture.ts";
@@ -189,6 +190,31 @@ for (const [event, attributes] of [
       );
     },
   );
+
+dockerTest(
+  "policies get a container's labels together with its port on Docker's gateway bridge",
+  async (docker, host) => {
+    docker.setUp("a1", (await docker.connect()).addresses);
+    const sandbox = host.controller.sandbox("docker-a1");
+    assert.equal(sandbox.info().labels, undefined);
+    const port = {
+      link: "veth1",
+      mac: parseMac("02:00:00:00:00:01"),
+      addresses: [parseAddress("169.254.64.2")],
+    };
+    host.facts.gatewayPorts.set(sandboxKey("a1"), [port]);
+    const told = inspected("web");
+    const Ports = { "80/tcp": [{ HostIp: "::", HostPort: "8080" }], "81/tcp": null };
+    host.engine.containers.set("c1", { ...told, NetworkSettings: { ...told.NetworkSettings, Ports } });
+    host.engine.emit("container", "start", "c1");
+    await host.until(() => sandbox.info().labels?.given.tier === "front");
+    const { gatewayPort, engineBindings } = sandbox.info();
+    assert.deepEqual(
+      [gatewayPort, engineBindings],
+      [port, [{ protocol: "tcp", port: 80, hostAddress: "::", hostPort: 8080 }]],
+    );
+  },
+);
 
 dockerTest("a container whose name a container of weft has gets a longer one", async (docker, host) => {
   await host.containers.manager.createSandbox(request({ Name: "web" }), { start: false });

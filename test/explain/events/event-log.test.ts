@@ -114,7 +114,10 @@ suite("the event log", () => {
     log.add({ Type: "sandbox", Action: "start", Actor: { Id: "1f", Name: "web" } });
     assert.deepEqual(await named({ type: ["container"] }), ["web start"]);
     assert.deepEqual(await named({ container: ["web"] }), ["web start"]);
-    assert.throws(() => log.follow(query({ filters: { type: ["bogus"] } })), /one of network, sandbox, host/);
+    assert.throws(
+      () => log.follow(query({ filters: { type: ["bogus"] } })),
+      /one of network, policy, sandbox, host/,
+    );
     assert.throws(() => log.follow(query({ filters: { colour: ["red"] } })), { code: "INVALID_OPTION" });
   });
 

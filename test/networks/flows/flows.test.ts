@@ -110,8 +110,15 @@ test("a refusal names the container that had the address then, and a silent node
     (await reader(world).taken()).map((line) => line.split(" ", 3).join(" ")),
     ["host1: heir db:2", "host1: web db:1"],
   );
+  assert.match(
+    (await reader(world, { network: "front" }, 2).taken()).join(),
+    /missing the other nodes only a manager/,
+  );
+  const following = reader(world, { follow: true, port: "9" });
+  await following.taken();
   await scene.host(2).kill();
   await scene.pass(20);
+  assert.match((await following.taken()).join(), /^missing host2 it is \w+$/);
   for (const follow of [false, true])
     assert.match((await reader(world, { follow }).taken()).join(), /missing host2 it is /);
 });

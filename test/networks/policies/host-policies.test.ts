@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StackSpec, type StackSpecInput } from "../../../src/api/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import { HostServices } from "../../../src/services/index.ts";
+import { front } from "../../cluster/node/service-scene.ts";
 import { dbPolicy, policyScene } from "./policy-scene.ts";
 
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
@@ -129,6 +131,48 @@ test("a host has policies of its own, which outlast their network and its cluste
   );
 });
 
+test("a policy follows its network from the host to the cluster, and no other takes its name", async () => {
+  const { scene, apply, during } = await policyScene();
+  const { controller, node, policies } = scene.host(1);
+  const side = await during(controller.createNetwork("bridge", "side"));
+  const own = { ...dbPolicy, network: "side" };
+  await assert.rejects(apply([own, dbPolicy]), /two policies have this name/);
+  await apply([own]);
+  await assert.rejects(apply([dbPolicy]), /this host has a policy with this name/);
+  await during(side.delete());
+  await during(node.createNetwork({ ...front, name: "side" }));
+  assert.match(
+    controller.policies.gaps()[0]?.text ?? "",
+    /^network side is open: policy db is for a former network/,
+  );
+  await apply([own]);
+  assert.deepEqual(
+    [policies.policies({}).map(({ Scope }) => Scope), controller.policies.gaps()],
+    [["swarm"], []],
+  );
+});
+
+test("other nodes reach only the port of a task to which the routing mesh leads", async () => {
+  const { scene, apply } = await policyScene();
+  await scene.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
+  await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
+  const { kernel, controller } = scene.host(2);
+  const keysOf = (set: string) =>
+    kernel
+      .all()
+      .flatMap(({ object }) =>
+        object.kind === "nft-element" && object.table === "weft-policy" && object.set === set
+          ? [[object.element.key].flat().map(String)]
+          : [],
+      );
+  const [[[node = ""] = []], [[task = "", ...port] = []]] = [keysOf("nodes4"), keysOf("meshed4")];
+  const verdict = (port: number) =>
+    controller.policies
+      .judge()
+      .judge({ client: parseAddress(node), server: parseAddress(task), protocol: 17, port }).verdict;
+  assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
+});
+
 test("a dry run lists the open connections that the change would cut, each once", async () => {
   const { scene, apply, flow } = await policyScene();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
@@ -189,6 +233,19 @@ test("a stack brings its policies, which hold before its first task and go with 
     during(services.deployStack("other", StackSpec.parse({ Services: [], Policies: [own] }))),
     /is no part of stack other/,
   );
+  const guard = {
+    name: "guard",
+    network: "shop_back",
+    select: { container: "nobody" },
+    ingress: [],
+    tests: [{ to: { service: "shop_db" }, port: 1, expect: "deny" as const }],
+  };
+  await during(policies.applyPolicies({ Policies: [guard], DryRun: false }));
+  await assert.rejects(
+    during(services.removeStack("shop", new AbortController().signal)),
+    /policy guard: tests.0/,
+  );
+  await during(policies.removePolicies(["guard"]));
   assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
   assert.deepEqual(
     [await deploy({ Prune: true }), await deploy({ Policies: [own] })],

@@ -1,17 +1,30 @@
 // The kernel says that a policy has dropped a probe. The records say which policy, and which rule would allow it.
 
 import { longestMessage } from "../../../cluster/index.ts";
-import { type JudgedEnd, type Judgement, type Sandbox, serviceOf } from "../../../cnm/index.ts";
+import {
+  type JudgedEnd,
+  type Judgement,
+  type Policies,
+  type Sandbox,
+  serviceOf,
+} from "../../../cnm/index.ts";
 import { familyOf, matchesName, protocolNumbers } from "../../../core/index.ts";
-import { type Direction, directions, type Peer, peerText, rulingText } from "../../../policy/index.ts";
+import {
+  type Direction,
+  directions,
+  type Peer,
+  type Policy,
+  peerText,
+  rulingText,
+} from "../../../policy/index.ts";
 import { type Denial, isJudged, type ProbeRuling, type Sighting } from "../evidence.ts";
 import type { Round, Sender } from "../questions.ts";
 import type { TraceParts } from "./trace-parts.ts";
 
 /** Returns what this host's policies say about each probe that has passed its rules. `sightings` are those of the host. */
 export function rulingsOf(
-  { controller }: TraceParts,
-  round: Round,
+  { controller }: Pick<TraceParts, "controller">,
+  round: Pick<Round, "protocol" | "probes">,
   sightings: readonly Sighting[],
 ): ProbeRuling[] {
   const judge = controller.policies.judge();
@@ -25,6 +38,7 @@ export function rulingsOf(
       server: seen.destination,
       protocol,
       port: seen.destinationPort ?? 0,
+      isForwarded: seen.hook === "forward",
     });
     const { client, server, verdict, decision } = judgement;
     // Both hosts judge both ends. Each tells of its own container, so that a trace names a rule once.
@@ -37,7 +51,8 @@ export function rulingsOf(
       if (text === undefined || decision[direction].ruling !== "denied") return text ?? [];
       return verdict === "audited" ? `${text}, but only in the mode audit` : [];
     });
-    const denial = verdict === "denied" ? denialOf(judgement, round.protocol) : undefined;
+    const denial =
+      verdict === "denied" ? denialOf(controller.policies, judgement, round.protocol) : undefined;
     return passed.length === 0 && denial === undefined
       ? []
       : { probe, passed: passed.map(shortened), ...(denial && { denial }) };
@@ -46,7 +61,7 @@ export function rulingsOf(
 
 /** Returns why a sandbox may not look up a name of the outside. Undefined if it may. */
 export function nameDenial(
-  { controller }: TraceParts,
+  { controller }: Pick<TraceParts, "controller">,
   sandbox: Sandbox,
   name: string,
   { protocol, port }: Sender,
@@ -58,19 +73,38 @@ export function nameDenial(
   )
     return undefined;
   const judgement = controller.policies.judge().judgeLookup(sandbox.id, name);
-  return judgement && denialOf({ ...judgement, port: port ?? 0 }, protocol);
+  return judgement && denialOf(controller.policies, { ...judgement, port: port ?? 0 }, protocol);
 }
 
-function denialOf({ client, server, port, decision }: Judgement, protocol: Sender["protocol"]): Denial {
+/** A rule in a policy that selects more containers would open more. */
+function narrowness({ select: { container, service, stack, labels = {} } }: Policy): number {
+  return (container ?? service) !== undefined
+    ? Number.MAX_SAFE_INTEGER
+    : 2 * Object.keys(labels).length + Number(stack !== undefined);
+}
+
+function denialOf(
+  policies: Policies,
+  { client, server, port, decision }: Judgement,
+  protocol: Sender["protocol"],
+): Denial {
   const denying = directions.filter((direction) => decision[direction].ruling === "denied");
   const ports = protocol === "icmp" ? "" : `, ports: [${port}${protocol === "udp" ? "/udp" : ""}]`;
   const adviceFor = (direction: Direction) => {
     const ruling = decision[direction];
     const [own, other] = direction === "egress" ? [client, server] : [server, client];
-    const [policy] = ruling.ruling === "denied" ? ruling.policies : [];
+    const denying =
+      own.kind === "container" && ruling.ruling === "denied"
+        ? policies.list(own.network.scope).filter(({ name }) => ruling.policies.includes(name))
+        : [];
+    const [policy] = denying.toSorted((a, b) => narrowness(b) - narrowness(a));
     if (policy === undefined)
       return `Its engine has not told the labels of ${nameOf(own)}: \`weft doctor\` on its node says what to do.`;
-    return `To allow it, add this to the ${direction} of policy ${policy}: - { ${direction === "egress" ? "to" : "from"}: [${peerText(peerFor(other, own))}]${ports} }`;
+    const rule = `{ ${direction === "egress" ? "to" : "from"}: [${peerText(peerFor(other, own))}]${ports} }`;
+    if (narrowness(policy) > 0)
+      return `To allow it, add this to the ${direction} of policy ${policy.name}: - ${rule}`;
+    const select = peerFor(own.kind === "container" ? { ...own, isPeer: true } : own, own);
+    return `To allow it, apply this policy: { name: ${select.service ?? nameOf(own)}-${direction}, network: ${policy.network}, select: ${peerText(select)}, ${direction}: [${rule}] }`;
   };
   return {
     client: shortened(nameOf(client)),

@@ -42,6 +42,7 @@ const flows: Readonly<Record<string, Omit<Flow, "id" | "timeoutSeconds">>> = {
     },
     status: 8,
     mark: 5,
+    tcpState: 3,
   },
   icmp: {
     original: { ...four, protocol: 1, icmp: { id: 77, type: 8, code: 0 } },

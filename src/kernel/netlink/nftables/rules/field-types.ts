@@ -49,6 +49,7 @@ export const headerFields = {
   "ip protocol": field("network", 9, 1, "inet_proto", ip),
   "ip saddr": field("network", 12, 4, "ipv4_addr", ip),
   "ip daddr": field("network", 16, 4, "ipv4_addr", ip),
+  "ip6 length": field("network", 4, 2, { integer: 16 }, ip6),
   "ip6 nexthdr": field("network", 6, 1, "inet_proto", ip6),
   "ip6 hoplimit": field("network", 7, 1, { integer: 8 }, ip6),
   "ip6 saddr": field("network", 8, 16, "ipv6_addr", ip6),
