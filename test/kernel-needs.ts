@@ -1,10 +1,11 @@
 import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { featureNames, probeFeatures } from "../src/facts/index.ts";
 import { isKernelError } from "../src/kernel/index.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
 /** What a test can need of the kernel. weft itself probes neither SCTP nor NFS, because a probe would load their modules on every host. */
-export const needNames = [...featureNames, "SCTP", "NFS"] as const;
+export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter"] as const;
 
 /** One of {@link needNames}. */
 export type Need = (typeof needNames)[number];
@@ -16,11 +17,17 @@ export const IPPROTO_SCTP = 132;
 export function unmetNeeds(
   needs: readonly Need[],
 ): readonly { readonly name: Need; readonly module: string }[] {
-  const features = probeFeatures(needs.filter((need) => need !== "SCTP" && need !== "NFS"));
+  const features = probeFeatures(
+    needs.filter((need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter"),
+  );
   return [
     ...features.filter(({ available }) => !available),
     ...(needs.includes("SCTP") && !hasSctp() ? [{ name: "SCTP", module: "sctp" } as const] : []),
     ...(needs.includes("NFS") && !hasNfs() ? [{ name: "NFS", module: "nfsd" } as const] : []),
+    // No test loads this module, because it changes what the machine's own bridges do.
+    ...(needs.includes("br_netfilter") && !existsSync("/proc/sys/net/bridge")
+      ? [{ name: "br_netfilter", module: "br_netfilter" } as const]
+      : []),
   ];
 }
 

@@ -64,7 +64,10 @@ clusterTest(
         await scene.lab.ok("kill", two.name);
         await scene.lab.ok("start", two.name);
         // New keys wait only 45 s for a node that is down, and an emulated daemon can take longer to return.
-        const isReady = async () => (await one.ok("node", "ls", "--format", "{{.Status}}")).split("\n").every((state) => /^ready$/i.test(state));
+        const isReady = async () =>
+          (await one.ok("node", "ls", "--format", "{{.Status}}"))
+            .split("\n")
+            .every((state) => /^ready$/i.test(state));
         await until("the manager hears all nodes again", isReady);
         await rotateKeys(one);
       });

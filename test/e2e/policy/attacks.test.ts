@@ -1,8 +1,11 @@
 import { test } from "node:test";
+import { needsKernel } from "../../needs-kernel.ts";
 import { gatewaysOf } from "../sandbox-addresses.ts";
 import { withHost } from "../test-host.ts";
 import { joinToHost, outsideAddresses } from "../uplink.ts";
 import { attackPolicies } from "./policy-attacks.ts";
+
+needsKernel("nftables bridge", "br_netfilter");
 
 test("no frame leaves or enters a closed container on a bridge network", () =>
   withHost(async (host) => {

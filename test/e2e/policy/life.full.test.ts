@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import type { NewSandbox } from "../../../src/cnm/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
+import { needsKernel } from "../../needs-kernel.ts";
 import { frame, packet, RawLink, udp } from "../../packets/index.ts";
 import { linkOf } from "../../packets/raw-link.ts";
 import { runProgram } from "../../peers/programs.ts";
@@ -16,6 +17,8 @@ import { addressesOf, bridgeNameOf, gatewaysOf } from "../sandbox-addresses.ts";
 import { setHostResolvConf, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost, outsideAddresses } from "../uplink.ts";
+
+needsKernel("nftables bridge", "br_netfilter");
 
 const db: Policy = {
   name: "db",
