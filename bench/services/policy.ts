@@ -50,12 +50,17 @@ async function trafficFigures(
   try {
     const ways = {
       "no policy, beside networks with some": await wayOn(host, "none"),
+      "only br_netfilter and conntrack": await wayOn(host, "audited"),
       "10 rules": await wayOn(host, "few"),
       "10,000 rules": await wayOn(host, "many"),
     };
     await host.controller.policies.set({
       scope: "local",
-      policies: [...policiesOf("few", 10), ...policiesOf("many", 10_000)],
+      policies: [
+        ...policiesOf("audited", 10).map((policy) => ({ ...policy, mode: "audit" }) as const),
+        ...policiesOf("few", 10),
+        ...policiesOf("many", 10_000),
+      ],
     });
     const figures: ServiceFigure[] = [];
     for (const [connection, work] of [
@@ -66,7 +71,7 @@ async function trafficFigures(
         // A client that has just closed thousands of connections is short of ports, so each comparison gets a new one.
         const before = await wayOn(plain, `none${figures.length}`);
         const [own, peer] = await inTurns(
-          2 * rounds,
+          connection === "close" ? 4 : 4 * rounds,
           [way, before],
           async (one) => (await load(one, connection)).rate,
         );
