@@ -5,7 +5,7 @@ import { WeftClient } from "../../api/client/index.ts";
 import type { Flow, PolicyInfo, PolicyMatrix, PolicyReport } from "../../api/index.ts";
 import { durationText, parseDuration } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import { ExitError, UsageError } from "../failures.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   addListingOptions,
@@ -66,10 +66,12 @@ export function policyCommand(command: Command, context: CliContext): void {
 function applyCommand(command: Command, context: CliContext): void {
   command
     .description("Create or replace the policies of a file")
-    .requiredOption("-f, --file <file>", "YAML file with policies, or - for stdin", collect)
+    .option("-f, --file <file>", "YAML file with policies, or - for stdin", collect)
     .option("--dry-run", "Change nothing, and print the open connections that the change would cut")
     .action(
-      async ({ file, dryRun = false }: { readonly file: readonly string[]; readonly dryRun?: boolean }) => {
+      async ({ file, dryRun = false }: { readonly file?: readonly string[]; readonly dryRun?: boolean }) => {
+        if (file === undefined)
+          throw new UsageError("name the file with the policies: weft policy apply -f FILE");
         const { environment, client } = context;
         const { readPolicyFiles } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
         const read = async (name: string) =>

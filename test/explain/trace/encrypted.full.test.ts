@@ -10,9 +10,10 @@ const labTest = clusterTests();
 const dropping = (node: TestNode, match: string) =>
   node.exec("nft", `table inet broken { chain in { type filter hook input priority 0; ${match} drop; }; }`);
 
-// The lab is small, because it may run in an emulator.
 labTest("a trace and the nodes' probes follow ESP", async (scene) => {
-  const [one, two] = scene.nodes;
+  const [one, two, three] = scene.nodes;
+  // In an emulator, three idle nodes take nearly all of the processors' time.
+  await three.ok("cluster", "leave", "--force");
   for (const node of [one, two]) await stopSelfRepair(scene, node);
   await one.ok("network", "create", "-d", "overlay", "--ipv6", "-o", "encrypted", "app");
   await until("node2 has the network", async () =>
