@@ -6,7 +6,7 @@ import type { Policy } from "./policy.ts";
 import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
 import { closureOf, type Direction, once, type PeerMatch, type Rule } from "./rules.ts";
 
-/** One end of a connection, as the policies of one network see it. */
+/** A client or a server, with the facts that one network's rules can ask for. */
 export interface End {
   readonly address?: IpAddress | undefined;
   /** Set for a container of this network. */

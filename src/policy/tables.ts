@@ -202,7 +202,7 @@ function familyChains(family: Family): Chains {
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
       ...rememberFor(client),
     ],
-    // An outsider can forge any number of addresses, so all of them share the limit of their server.
+    // An outsider can forge any number of addresses, so refusals of outsiders count against the server.
     [of("refuse-outsider")]: rememberFor(server),
   };
 }

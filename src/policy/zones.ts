@@ -22,7 +22,7 @@ const byNode = (offset: number) => [
   accept,
 ];
 
-/** The rules that choose the zone. They come before those of weft's other tables that say `notrack`, and overrule them. */
+/** The rules that choose the zone. A zone that is set here overrules a later `notrack` in weft's other tables. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
   // A container with further addresses sends under addresses that the host does not expect on this bridge.
   // That holds only towards its own network, or it could write into the connections of other networks.

@@ -101,7 +101,7 @@ export class Judge {
   }
 
   /**
-   * Judges a connection, with all policies first as they are enforced and then as they are audited. With `at`, in ms since 1970, the
+   * Judges a connection, first by the enforced policies, and then by the audited ones too. With `at`, in ms since 1970, the
    * ends are those who had the addresses then.
    */
   judge(attempt: Attempt, at = Number.POSITIVE_INFINITY): Judgement {

@@ -1,4 +1,4 @@
-// The policies of overlay networks. Each node gets all of them, so it has them before its first container on a network.
+// The policies of overlay networks. Each node gets every policy, so the rules are there before the node's first container on a network.
 
 import { z } from "zod";
 import { type ClusterFeature, ClusterTable, type NodeRecords } from "../../cluster/index.ts";
