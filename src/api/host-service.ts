@@ -267,7 +267,7 @@ export interface ServiceOperations {
   rollBackService(reference: string): Promise<void>;
   removeService(reference: string): Promise<void>;
   /** Creates or changes all networks and services of a stack, or none. */
-  deployStack(name: string, spec: StackSpec): Promise<readonly StackChange[]>;
+  deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
   /** Resolves when the stack's tasks have ended and its networks are gone. */
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
 }

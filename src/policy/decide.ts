@@ -11,6 +11,11 @@ export interface End {
   readonly address?: IpAddress | undefined;
   /** Set for a container of this network. */
   readonly container?: Container | undefined;
+  /**
+   * Set if `address` is that of a container of this network on Docker's gateway bridge. These are its addresses in the network, and
+   * an `except` with one of them leaves the container out.
+   */
+  readonly networkAddresses?: readonly IpAddress[] | undefined;
   /** The names under which the client has got the address from weft's resolver. */
   readonly names?: readonly string[] | undefined;
 }
@@ -69,14 +74,18 @@ function hasPeer({ peers }: Rule, end: End): boolean {
 /** An end may meet 10,000 rules. */
 const pointsOf = once(({ address }: End) => (address === undefined ? [] : [pointOf(address)]));
 
-function matches(peer: PeerMatch, end: End): boolean {
-  const { container, names = [] } = end;
+/** Whether a peer of a rule stands for an end. */
+export function matches(peer: PeerMatch, end: End): boolean {
+  const { container, networkAddresses = [], names = [] } = end;
   switch (peer.kind) {
     case "containers":
       return selects(peer.selector, container?.labels);
     case "addresses": {
       const [point] = pointsOf(end);
-      return point === undefined ? peer.key === "anybody" : isWithin(peer.ranges, point);
+      if (point === undefined) return peer.key === "anybody";
+      return (
+        isWithin(peer.ranges, point) && !networkAddresses.some((one) => isWithin(peer.holes, pointOf(one)))
+      );
     }
     case "name":
       return names.some((name) => matchesName(peer.pattern, name));

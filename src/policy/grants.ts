@@ -13,6 +13,7 @@ export interface PeerGroup {
   readonly key: string;
   /** 32 bits that follow from the key. */
   readonly hash: number;
+  readonly peers: readonly PeerMatch[];
   readonly selectors: readonly LabelDigests[];
   readonly ranges: readonly PrefixRange[];
   readonly patterns: readonly string[];
@@ -40,6 +41,7 @@ function groupOf(
   return {
     key,
     hash: createHash("sha256").update(key).digest().readUInt32BE(),
+    peers,
     selectors: [...new Set(peers.flatMap((peer) => (peer.kind === "containers" ? peer.selector : [])))],
     ranges: merged(peers.flatMap((peer) => (peer.kind === "addresses" ? peer.ranges : []))),
     patterns: patternsOf(peers),

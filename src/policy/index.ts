@@ -16,4 +16,4 @@ export { closureOf, type Direction, directions, enforced, namesOf, once } from "
 export type { PolicyEndpoint, PolicyScene, ProxiedPort } from "./scene.ts";
 export { learntAddress, refusalSeconds, refusalSets } from "./tables.ts";
 export { planTracking } from "./tracking.ts";
-export { containerZone, zoneOfNode } from "./zones.ts";
+export { containerZone } from "./zones.ts";

@@ -1,10 +1,12 @@
 import { familyOf, type IpAddress, type PrefixRange } from "../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
+import { matches } from "./decide.ts";
 import { usableAddresses } from "./further-addresses.ts";
 import { grantsOf } from "./grants.ts";
 import type { Container } from "./labels.ts";
 import { planRules, type RulesPlan } from "./plan-rules.ts";
 import type { Policy } from "./policy.ts";
+import { isWithin, pointOf } from "./ranges.ts";
 import { closureOf, directions, once } from "./rules.ts";
 import type { PolicyEndpoint, PolicyScene } from "./scene.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
@@ -70,8 +72,9 @@ function memberElements(
 ): readonly KernelObject[] {
   const { labels, ports } = endpoint;
   const addresses = [...endpoint.addresses, ...floating];
-  // Docker's gateway bridge belongs to no network, so a container is no peer by its address there.
-  const judged = [...addresses, ...ports.slice(1).flatMap((port) => port.addresses)];
+  // Containers without a policy share Docker's gateway bridge and can forge addresses there. So no selector knows a container by these.
+  const onGateway = ports.slice(1).flatMap((port) => port.addresses);
+  const judged = [...addresses, ...onGateway];
   return [
     ...directions.flatMap((direction) => {
       const closure = closureOf(policies, endpoint, direction);
@@ -82,7 +85,20 @@ function memberElements(
     ...groupsWith(labels).flatMap((group) =>
       addresses.map((address) => element(`peers${familyOf(address)}`, [group, address])),
     ),
+    ...onGateway.flatMap((address) => exceptedElements(groups, address, endpoint)),
   ];
+}
+
+/** Returns the elements that keep a container out of the groups whose `except` names it, although they have its `address` on Docker's gateway bridge. */
+function exceptedElements(
+  groups: RulesPlan["groups"],
+  address: IpAddress,
+  { addresses: networkAddresses }: PolicyEndpoint,
+): readonly KernelObject[] {
+  const [point, end] = [pointOf(address), { address, networkAddresses }];
+  return [...groups.all()]
+    .filter(([, { ranges, peers }]) => isWithin(ranges, point) && !peers.some((peer) => matches(peer, end)))
+    .map(([group]) => element(`excepted${familyOf(address)}`, [group, address]));
 }
 
 function guardElements({ ports }: PolicyEndpoint, further: readonly PrefixRange[]): readonly KernelObject[] {
@@ -96,7 +112,7 @@ function guardElements({ ports }: PolicyEndpoint, further: readonly PrefixRange[
 }
 
 function networkObjects(
-  { bridges, subnets, isOverlay, nodes, meshed }: PolicyScene,
+  { bridges, subnets, isOverlay, meshed }: PolicyScene,
   hasRouter: boolean,
 ): readonly KernelObject[] {
   return [
@@ -107,7 +123,6 @@ function networkObjects(
     ...(hasRouter && !isOverlay
       ? subnets.map((subnet) => element(`routers${familyOf(subnet)}`, [...bridges.slice(0, 1), subnet]))
       : []),
-    ...nodes.map((address) => element(`nodes${familyOf(address)}`, [address])),
     ...meshed.map(({ address, port }) =>
       element(`meshed${familyOf(address)}`, [address, port.protocol, port.number]),
     ),

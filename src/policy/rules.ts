@@ -12,7 +12,12 @@ export type Direction = (typeof directions)[number];
 /** The ends that one peer of a rule stands for. Peers with the same `key` stand for the same ends. */
 export type PeerMatch = { readonly key: string } & (
   | { readonly kind: "containers"; readonly selector: LabelDigests }
-  | { readonly kind: "addresses"; readonly ranges: readonly PrefixRange[] }
+  /** The `ranges` lack the `holes` already. */
+  | {
+      readonly kind: "addresses";
+      readonly ranges: readonly PrefixRange[];
+      readonly holes: readonly PrefixRange[];
+    }
   | { readonly kind: "name"; readonly pattern: string }
 );
 
@@ -39,6 +44,7 @@ const anybody: PeerMatch = {
   kind: "addresses",
   key: "anybody",
   ranges: [rangeOf(defaultPrefix(4)), rangeOf(defaultPrefix(6))],
+  holes: [],
 };
 
 /** Returns the ends that a peer stands for. */
@@ -49,10 +55,12 @@ export function matchOf({ cidr, except = [], dns, ...selector }: Peer): PeerMatc
   }
   if (cidr !== undefined) {
     const rangeIn = (text: string) => rangeOf(parseBlock(text));
+    const holes = except.map(rangeIn);
     return {
       kind: "addresses",
       key: `addresses ${cidr} ${except}`,
-      ranges: without([rangeIn(cidr)], except.map(rangeIn)),
+      ranges: without([rangeIn(cidr)], holes),
+      holes,
     };
   }
   const digests = digestsOf(selector);

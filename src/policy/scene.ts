@@ -40,7 +40,6 @@ export interface PolicyScene {
   /** Those of all hosts. The client's host judges for the server too, because it knows best who the client is. */
   readonly endpoints: readonly PolicyEndpoint[];
   readonly proxied: readonly ProxiedPort[];
-  /** The addresses of the other nodes on an overlay. They reach the `meshed` ports of this host's tasks. */
-  readonly nodes: readonly IpAddress[];
+  /** The ports of this host's tasks to which the routing mesh leads. The other nodes reach them. */
   readonly meshed: readonly { readonly address: IpAddress; readonly port: Port }[];
 }

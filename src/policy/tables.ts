@@ -53,6 +53,8 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     peers: { key: ["classid", address] },
     blocks: { key: ["classid", address], interval: true },
     learnt: { key: ["classid", address, address], ...remembering, timeoutMs: learntSeconds * 1000 },
+    /** The addresses on Docker's gateway bridge for which a group's ranges do not count. */
+    excepted: { key: ["classid", address] },
     /** The group that may use a published port of a closed container, on one address of the host or on any. */
     proxied: { key: [address, "inet_proto", "inet_service"], data: ["classid"] },
     any: { key: ["inet_proto", "inet_service"], data: ["classid"] },
@@ -70,6 +72,9 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     /** What each source has used of {@link refusalLimit}, and how many of its packets were over it. */
     quota: { key: [address], ...remembering },
     lost: { key: [address], ...remembering },
+    /** The same for all outsiders of each server together. */
+    outerQuota: { key: [address], ...remembering },
+    outerLost: { key: [address], ...remembering },
   } as const satisfies Readonly<Record<string, nftables.SetType>>;
 }
 
@@ -113,6 +118,15 @@ function endsIn(family: Family) {
 
 type Chains = Readonly<Record<string, readonly (readonly nftables.Clause[])[]>>;
 
+/** The rules that return if an address is a member of the packet's group. */
+function memberRules(family: Family, address: nftables.Term): readonly nftables.Clause[][] {
+  const key = concat(number, address);
+  return [
+    [match(key, "in", set(`peers${family}`)), goBack],
+    [match(key, "in", set(`blocks${family}`)), match(key, "!=", set(`excepted${family}`)), goBack],
+  ];
+}
+
 /** The chains that judge one direction. They return if a rule allows the connection. */
 function directionChains(family: Family, direction: "egress" | "ingress"): Chains {
   const { client, server } = endsIn(family);
@@ -120,8 +134,7 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   const name = `${direction}${family}`;
   const learnt = concat(number, server, client);
   const isMember = [
-    [match(concat(number, peer), "in", set(`peers${family}`)), goBack],
-    [match(concat(number, peer), "in", set(`blocks${family}`)), goBack],
+    ...memberRules(family, peer),
     ...(direction === "egress"
       ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), goBack]]
       : []),
@@ -156,9 +169,9 @@ function familyChains(family: Family): Chains {
   const { client, server, source, destination } = endsIn(family);
   const of = (name: string) => `${name}${family}`;
   const remember = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
-  const rememberFor = (payer: nftables.Term) => [
-    [insert("update", of("quota"), payer, refusalLimit), remember, drop],
-    [insert("update", of("lost"), payer, { kind: "counter" })],
+  const rememberFor = (payer: nftables.Term, quota: string, lost: string) => [
+    [insert("update", of(quota), payer, refusalLimit), remember, drop],
+    [insert("update", of(lost), payer, { kind: "counter" })],
     [drop],
   ];
   return {
@@ -192,18 +205,14 @@ function familyChains(family: Family): Chains {
     ],
     ...directionChains(family, "egress"),
     ...directionChains(family, "ingress"),
-    [of("proxy")]: [
-      [match(concat(number, source), "in", set(of("peers"))), goBack],
-      [match(concat(number, source), "in", set(of("blocks"))), goBack],
-      [goTo(of("refuse"))],
-    ],
+    [of("proxy")]: [...memberRules(family, source), [goTo(of("refuse"))]],
     [of("refuse")]: [
       [match(concat(client, server, ...port), "in", set(of("refused"))), remember, drop],
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
-      ...rememberFor(client),
+      ...rememberFor(client, "quota", "lost"),
     ],
-    // An outsider can forge any number of addresses, so refusals of outsiders count against the server.
-    [of("refuse-outsider")]: rememberFor(server),
+    // An outsider can forge any number of addresses, so the outsiders of a server share one limit.
+    [of("refuse-outsider")]: rememberFor(server, "outerQuota", "outerLost"),
   };
 }
 
@@ -289,4 +298,5 @@ export function learntAddress(group: number, server: IpAddress, client: IpAddres
 export const refusalSets = {
   refused: families.map((family) => element(`refused${family}`, [])),
   lost: families.map((family) => element(`lost${family}`, [])),
+  outerLost: families.map((family) => element(`outerLost${family}`, [])),
 } as const;

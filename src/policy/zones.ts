@@ -1,24 +1,24 @@
 // The frames that only pass an overlay's bridge get conntrack zones of their own. In the host's zone, an answer could match an older
 // connection of the host itself.
 
-import { endianness } from "node:os";
-import { type MacAddress, macToBytes, nodeMacPrefix } from "../core/index.ts";
+import { nodeMacPrefix } from "../core/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 
 const { accept, concat, match, meta, payload, payloadBits, set, setZone } = nftables;
 
-/** The zone of the connections between the containers of overlays. */
+/** The zone of the connections between the addresses of overlays. */
 export const containerZone = 0xffff;
 
-/** Returns the zone of the connections that come by another node. A client may use the same source port through two nodes. */
-export function zoneOfNode(mac: MacAddress): number {
-  return Buffer.from(macToBytes(mac))[`readUInt16${endianness()}`](4);
-}
-
-/** Matches a frame with a node's MAC address at this offset, in bits, and takes the node's number as the zone. */
+/** Matches a frame with a node's MAC address at this offset, in bits, and takes the node's number as the zone. A client of the routing mesh may use the same source port through two nodes. */
 const byNode = (offset: number) => [
   match(payloadBits("link", offset, 32), "==", nodeMacPrefix),
   setZone(payloadBits("link", offset + 32, 16)),
+  accept,
+];
+
+const betweenContainers = (address: nftables.Term, nodes: string) => [
+  match(address, "in", set(nodes)),
+  setZone(containerZone),
   accept,
 ];
 
@@ -30,6 +30,9 @@ export const zoneRules: readonly (readonly nftables.Clause[])[] = [
   [match(concat(meta("iifname"), payload("ip6 daddr")), "in", set("routers6")), setZone(0), accept],
   [match(meta("iifname"), "!=", set("overlays")), accept],
   [match(payload("ether daddr"), "in", set("macs")), accept],
+  // A node's own address needs no zone of that node. And with br_netfilter, what a node sends for its container keeps the container's MAC address.
+  ...(["ip saddr", "ip daddr"] as const).map((field) => betweenContainers(payload(field), "nodes4")),
+  ...(["ip6 saddr", "ip6 daddr"] as const).map((field) => betweenContainers(payload(field), "nodes6")),
   byNode(48),
   byNode(0),
   [setZone(containerZone)],

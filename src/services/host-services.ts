@@ -37,7 +37,7 @@ import { otherPolicies } from "./manager/stack-policies.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
 import { exampleSandbox } from "./placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./records.ts";
-import { removeStack } from "./remove-stack.ts";
+import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
 import { tasksCalled } from "./task-names.ts";
 
@@ -169,7 +169,11 @@ export class HostServices implements ServiceOperations {
     return this.#services.remove(reference);
   }
 
-  async deployStack(name: string, stack: StackSpec): Promise<readonly StackChange[]> {
+  async deployStack(
+    name: string,
+    stack: StackSpec,
+    signal: AbortSignal = new AbortController().signal,
+  ): Promise<readonly StackChange[]> {
     const {
       Networks,
       Secrets,
@@ -209,6 +213,7 @@ export class HostServices implements ServiceOperations {
       logins: sharedLogins(Registries),
       prune: Prune,
     });
+    await prunePolicies(this.#node, name, changes, signal);
     this.#policies.announce(changes.filter(({ Kind }) => Kind === "policy"));
     const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
     const unenforced = unreached.map(

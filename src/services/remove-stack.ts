@@ -1,13 +1,14 @@
 import type { StackChange } from "../api/index.ts";
 import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
-import type { HostPolicies } from "../networks/index.ts";
+import { type HostPolicies, writePolicies } from "../networks/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { refuseUsedByServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
+import { serviceTable } from "./records.ts";
 
 /** How often the removal of a network is tried, in ms. */
 const checkRemovalEveryMs = 100;
@@ -36,16 +37,7 @@ export async function removeStack(
   if (changes.length + secrets.length + networks.length + policies.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
 
-  const hasEndingTasks = () => {
-    const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
-    const isOfStack = (id: Id) =>
-      services.index.templatesOf(id).some(({ sandbox }) => sandbox.Labels[stackLabel] === name);
-    return services.index.services
-      .filter((id) => !existing.has(id) && isOfStack(id))
-      .flatMap((id) => services.index.tasksOf(id))
-      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the others end when their node returns
-  };
-  for await (const _ of followChanges(node.manager, signal)) if (!hasEndingTasks()) break;
+  await untilTasksEnd(node, name, signal);
 
   const removals = [
     ...secrets.map((secret) =>
@@ -75,6 +67,45 @@ export async function removeStack(
       }),
     ),
   ];
+}
+
+/**
+ * Removes the policies that the `changes` of a deployment call removed. They protect the tasks of its removed services to their end.
+ * Throws INVALID_REQUEST if such a service has returned meanwhile.
+ */
+export async function prunePolicies(
+  node: ClusterNode,
+  stack: string,
+  changes: readonly StackChange[],
+  signal: AbortSignal,
+): Promise<void> {
+  const removed = (kind: StackChange["Kind"]) =>
+    changes.filter(({ Kind, Action }) => Kind === kind && Action === "removed").map(({ Name }) => Name);
+  if (removed("policy").length === 0) return;
+  await untilTasksEnd(node, stack, signal);
+  await node.manager.store.transact((transaction) => {
+    if (serviceTable.list(transaction).some(({ spec }) => removed("service").includes(spec.Name)))
+      throw new WeftError(
+        "INVALID_REQUEST",
+        `somebody has deployed stack ${stack} meanwhile, so its former policies stay: deploy it again`,
+      );
+    writePolicies(transaction, { put: [], remove: removed("policy") });
+  });
+}
+
+/** Resolves when the tasks of a stack's removed services have ended. */
+async function untilTasksEnd(node: ClusterNode, name: string, signal: AbortSignal): Promise<void> {
+  const services = Services.of(node.manager);
+  const hasEndingTasks = () => {
+    const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
+    const isOfStack = (id: Id) =>
+      services.index.templatesOf(id).some(({ sandbox }) => sandbox.Labels[stackLabel] === name);
+    return services.index.services
+      .filter((id) => !existing.has(id) && isOfStack(id))
+      .flatMap((id) => services.index.tasksOf(id))
+      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the others end when their node returns
+  };
+  for await (const _ of followChanges(node.manager, signal)) if (!hasEndingTasks()) break;
 }
 
 async function removeNetwork(

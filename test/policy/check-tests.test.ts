@@ -45,6 +45,8 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
   [{ from: role("api"), port: 5432, expect: "deny" }, "api would reach db on port 5432"],
   [{ from: {}, port: 5432, expect: "deny" }, "api would reach db on port 5432"],
   [{ from: role("api"), port: "9100-9111", expect: "allow" }, "api would not reach db on port 9100-9111"],
+  [{ from: role("api"), port: "9099-9110", expect: "allow" }, "api would not reach db on port 9099-9110"],
+  [{ from: role("web"), to: role("api"), expect: "deny" }, "web would reach api by ping"],
   [{ from: role("api"), port: "9110-9200", expect: "deny" }, "api would reach db on port 9110-9200"],
   [{ from: role("api"), port: "5432/udp", expect: "allow" }, "api would not reach db on port 5432/udp"],
   [{ from: role("api"), expect: "allow" }, "api would not reach db by ping"],
@@ -85,6 +87,10 @@ test("a test sees that names have addresses, and that addresses have names and c
     [true, true, true, true],
   );
   assert.deepEqual(
+    [fails({ dns: "*" }, one, "allow"), fails({ dns: "*" }, role("api")), fails(name, { dns: "b.org" })],
+    [true, false, false],
+  );
+  assert.deepEqual(
     [fails(anywhere, name, "allow"), fails(name, one), fails({ cidr: "10.9.0.0/16" }, name)],
     [false, false, false],
   );
@@ -111,7 +117,7 @@ test("each selector that matches no container is named with its place", () => {
   const policy: Policy = {
     ...db,
     select: role("bd"),
-    egress: [{ to: [{}, role("api"), { service: "log" }] }],
+    egress: [{ to: [{}, role("api"), { service: "log" }, { dns: "a.org" }] }],
     tests: [{ to: { stack: "shop" }, expect: "deny" }],
   };
   assert.deepEqual(

@@ -19,6 +19,7 @@ import {
   type PolicyScene,
   planPolicies,
 } from "../../src/policy/index.ts";
+import { NumberedGroups } from "../../src/policy/numbered-groups.ts";
 import { parseBlock } from "../../src/policy/ranges.ts";
 import { type ModelEnd, type ModelPort, modelAllows, randomPolicies } from "./model.ts";
 
@@ -93,7 +94,6 @@ function sceneOf(all: readonly Policy[], more: Partial<PolicyScene> = {}): Polic
     subnets,
     endpoints: containers.map((one) => endpointOf(one)),
     proxied: [],
-    nodes: [],
     meshed: [],
     ...more,
   };
@@ -142,7 +142,11 @@ function kernelOf(elements: readonly NftElementObject[]) {
     )?.data?.toString();
     return (
       closure === undefined ||
-      [group, closure].some((one) => find(`peers${family}`, one, peer) ?? find(`blocks${family}`, one, peer))
+      [group, closure].some(
+        (one) =>
+          find(`peers${family}`, one, peer) ??
+          (find(`blocks${family}`, one, peer) && !find(`excepted${family}`, one, peer)),
+      )
     );
   };
   return (client: string, server: string, port: ModelPort) =>
@@ -275,6 +279,41 @@ test("an address on Docker's gateway bridge is closed with its container, and is
     ],
     [false, false, true],
   );
+  const passesWith = (cidr: string, ...except: string[]) => {
+    const policies = [{ ...db, ingress: [{ from: [{ cidr, except }] }] }];
+    const client = { address: parseAddress("172.18.0.2"), networkAddresses: api.addresses };
+    const passes = kernelOf(elementsOf({ ...scene, policies }))(client.address, "10.1.0.4", tcp80);
+    assert.equal(
+      decide(policies, client, { container: first }, undefined).ingress.ruling === "allowed",
+      passes,
+    );
+    return passes;
+  };
+  assert.deepEqual(
+    [
+      passesWith("0.0.0.0/0", "10.1.0.0/24"),
+      passesWith("0.0.0.0/0", "10.1.0.9"),
+      passesWith("172.18.0.0/16"),
+      passesWith("10.1.0.0/24"),
+    ],
+    [false, true, true, false],
+  );
+});
+
+test("a floating address is a single free one of the network, and only its first container has it", () => {
+  const further = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
+  const scene = sceneOf([db], { endpoints: [first, second].map((one) => ({ ...one, further })) });
+  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
+});
+
+test("two groups with the same hash get two numbers", () => {
+  const groups = new NumberedGroups(1);
+  const numberOf = (key: string) =>
+    groups.numberOf({ key, hash: 7, peers: [], selectors: [], ranges: [], patterns: [] });
+  assert.deepEqual(
+    ["a", "b", "a"].map((key) => numberOf(key) % 16),
+    [7, 8, 7],
+  );
 });
 
 test("a proxy takes the clients that its servers take, and nobody while their rules differ", () => {
@@ -287,9 +326,16 @@ test("a proxy takes the clients that its servers take, and nobody while their ru
       servers,
     } as const;
     const elements = elementsOf(
-      sceneOf([db, { ...db, name: "web", select: { container: "c0" }, ingress: [{ ports: [80] }] }], {
-        proxied: [port],
-      }),
+      sceneOf(
+        [
+          db,
+          { ...db, name: "web", select: { container: "c0" }, ingress: [{ ports: [80] }] },
+          { ...db, name: "more", select: { container: "c3" }, ingress: [{ ports: [81] }] },
+        ],
+        {
+          proxied: [port],
+        },
+      ),
     );
     const group = elements.find(({ set }) => set === "any4")?.element.data?.toString();
     return (

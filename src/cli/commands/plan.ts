@@ -60,7 +60,7 @@ async function stepsOf(
   await perform(args, context.forPlanning(client), (command) => {
     if (!isPlannable(command))
       throw new UsageError(
-        `cannot plan ${commandPath(command)}: only changes of networks and sandboxes can be planned`,
+        `cannot plan ${commandPath(command)}: only changes of networks and sandboxes can be planned${command.options.some(({ long }) => long === "--dry-run") ? ": use its --dry-run" : ""}`,
       );
   });
   // Each request is planned against the present state, so a second name for the same thing repeats its steps.

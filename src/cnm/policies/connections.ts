@@ -76,11 +76,14 @@ export type Refusal = { readonly count: number; readonly first: number } & (
   | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
 );
 
+/** Who has a limit of refusals. */
+type RefusalSource = IpAddress | Id | "outside";
+
 /** What this host remembers of the last {@link refusalSeconds}. */
 export interface Refusals {
   readonly refused: readonly Refusal[];
-  /** How many further refusals each source has caused. A source is a container's address or sandbox, or the address that outsiders have called. */
-  readonly lost: ReadonlyMap<IpAddress | Id, number>;
+  /** How many further refusals each source has caused. A source is a container's address or sandbox, or all clients from `outside`. */
+  readonly lost: ReadonlyMap<RefusalSource, number>;
 }
 
 /** Returns what the policies have refused lately. Throws KernelError. */
@@ -100,9 +103,11 @@ export function listRefusals({ facts, clock, policyState }: CnmContext): Refusal
       ...{ count: packets, first: now - refusalSeconds * 1000 + expiresInMs },
     }),
   );
-  const lost = new Map<IpAddress | Id, number>(
+  const lost = new Map<RefusalSource, number>(
     read("lost").map(({ key: [source], packets = 0 }) => [addressIn(source), packets]),
   );
+  const ofOutsiders = read("outerLost").reduce((sum, { packets = 0 }) => sum + packets, 0);
+  if (ofOutsiders > 0) lost.set("outside", ofOutsiders);
   for (const [sandbox, lookups] of policyState.lookups) {
     for (const [name, counted] of lookups.refused)
       if (now - counted.first < refusalSeconds * 1000)

@@ -119,7 +119,7 @@ export class Judge {
   }
 
   /** Returns the container that has an address, or that is a sandbox of this host. */
-  endOf(source: IpAddress | Id): JudgedEnd | undefined {
+  endOf(source: string): JudgedEnd | undefined {
     return [...this.#ends.values()].find(
       (end) =>
         end.kind === "container" && (end.address === source || end.member.local?.sandbox.id === source),
@@ -223,7 +223,8 @@ const open = { ruling: "open" } as const;
 function asEnd(end: JudgedEnd, own: JudgedEnd & { readonly kind: "container" }): End {
   const { address } = end;
   if (end.kind !== "container") return { address, names: end.kind === "outside" ? end.names : [] };
-  return end === own || (end.isPeer && end.network.id === own.network.id)
+  if (end.network.id !== own.network.id) return { address };
+  return end === own || end.isPeer
     ? { address, container: end.member }
-    : { address };
+    : { address, networkAddresses: end.member.addresses };
 }

@@ -1,6 +1,6 @@
 // The records of networks and containers, as policies see them.
 
-import { addressPart, type Id, isNodeMac, type Prefix } from "../../core/index.ts";
+import { addressPart, contains, type Id, type IpAddress, isNodeMac, type Prefix } from "../../core/index.ts";
 import {
   type Container,
   digestsOf,
@@ -37,6 +37,11 @@ export function policyRecordOf(
 /** Returns the policies as the records have them. */
 export function recordedPolicies(context: CnmContext): PoliciesOf {
   return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
+}
+
+/** Whether an address is in one of a network's subnets. */
+export function isIn({ pools }: NetworkRecord, address: IpAddress): boolean {
+  return pools.some(({ pool }) => contains(pool, address));
 }
 
 /** Returns a sandbox's name and labels as digests. */

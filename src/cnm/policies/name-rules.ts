@@ -1,4 +1,4 @@
-import { contains, type IpAddress, isLoopback } from "../../core/index.ts";
+import { addressPart, familyOf, type IpAddress, isLoopback } from "../../core/index.ts";
 import type { NameRules } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
@@ -6,7 +6,7 @@ import { closureOf, decide, enforced, namesOf } from "../../policy/index.ts";
 import { attachmentsOf, type CnmContext } from "../context.ts";
 import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
 import type { Member } from "./member.ts";
-import { containerOf, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
+import { containerOf, isIn, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
 
 const dnsPort = { protocol: "udp", number: 53 } as const;
 
@@ -22,21 +22,28 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   const ways = outward.length > 0 ? outward : networks;
   const closures = ways.map((network) => closureOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
+  const decision = (network: NetworkRecord, address: IpAddress) => {
+    const own = sandboxAddress(context, sandbox, network, address);
+    const server = { address, container: memberAt(context, network, address) };
+    return decide(enforced(policiesOf(network)), { address: own, container }, server, dnsPort);
+  };
   const mayAsk = (network: NetworkRecord) =>
-    nameServersOf(sandbox).some((address) => {
-      const server = { address, container: memberAt(context, network, address) };
-      return (
-        decide(enforced(policiesOf(network)), { container }, server, dnsPort).egress.ruling === "allowed"
-      );
-    });
+    nameServersOf(sandbox).some((address) => decision(network, address).egress.ruling === "allowed");
   if (closures.includes(undefined) || ways.some(mayAsk)) {
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
   // The resolver asks the user's servers from within the sandbox, where the policies would drop its queries too.
+  // But the host reaches every container, so it must not ask one that the sandbox could not reach for other reasons.
+  const takesQueries = (address: IpAddress) => {
+    const home = [...context.tables.networks.all()].find((network) => isIn(network, address));
+    return (
+      home === undefined || (networks.includes(home) && decision(home, address).ingress.ruling !== "denied")
+    );
+  };
+  const servers = sandbox.dns.filter(takesQueries).map((address) => ({ address, netns: hostNetns }));
   const isAskedByHost =
-    patterns.length > 0 && outward.length > 0 && sandbox.dns.length > 0 && !sandbox.dns.some(isLoopback);
-  const servers = sandbox.dns.map((address) => ({ address, netns: hostNetns }));
+    patterns.length > 0 && outward.length > 0 && servers.length > 0 && !sandbox.dns.some(isLoopback);
   return {
     patterns,
     others: container.labels === undefined ? "wait" : "refuse",
@@ -58,8 +65,22 @@ function nameServersOf({
   ];
 }
 
-function memberAt(context: CnmContext, { id, pools }: NetworkRecord, address: IpAddress): Member | undefined {
-  if (!pools.some(({ pool }) => contains(pool, address))) return undefined;
+/** Returns the address from which a sandbox would call a server on one of its networks. */
+function sandboxAddress(
+  { tables }: CnmContext,
+  { id }: SandboxRecord,
+  network: NetworkRecord,
+  server: IpAddress,
+): IpAddress | undefined {
+  const { addresses = [] } = tables.endpointsIn(id).find((one) => one.network === network.id) ?? {};
+  return addresses
+    .map(({ address }) => addressPart(address))
+    .find((one) => familyOf(one) === familyOf(server));
+}
+
+function memberAt(context: CnmContext, network: NetworkRecord, address: IpAddress): Member | undefined {
+  const { id } = network;
+  if (!isIn(network, address)) return undefined;
   return [...localMembers(context, id), ...remoteMembers(context, id)].find(({ addresses }) =>
     addresses.includes(address),
   );

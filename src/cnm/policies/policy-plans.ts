@@ -1,7 +1,7 @@
 // What the policies want depends on all containers of a network. So the reconciler asks for it with each change, and no operation
 // can forget it.
 
-import { deepEqual, type Id } from "../../core/index.ts";
+import { deepEqual, type Id, isNodeMac } from "../../core/index.ts";
 import type { DriverBridging } from "../../drivers/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../kernel/index.ts";
 import { enforced, once, type PolicyPlan, planPolicies, planTracking } from "../../policy/index.ts";
@@ -122,7 +122,11 @@ function planAll(context: CnmContext, changes: Changes): Planned {
     const linked = locals.filter((one) => isLinked(one.id));
     for (const { local } of locals) sandboxes.add(local.sandbox);
     for (const member of locals) stays.set(member.id, { network, member });
-    if (linked.length > 0) want(id, "tracking", planTracking(bridging.bridgeOf(driverNetwork(network))));
+    const nodes = tables.remotes
+      .of(id)
+      .flatMap(({ macAddress, addresses }) => (isNodeMac(macAddress) ? addresses : []));
+    if (linked.length > 0)
+      want(id, "tracking", planTracking(bridging.bridgeOf(driverNetwork(network)), nodes));
     if (policyState.watchers.has(id)) want(id, "counting", [counting]);
 
     const record = policyRecordOf(context, network);

@@ -1,4 +1,4 @@
-import { type Family, familyOf, type Id, type IpAddress, isNodeMac, parseAddress } from "../../core/index.ts";
+import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../core/index.ts";
 import { type DriverBridging, dockerGatewayBridge } from "../../drivers/index.ts";
 import {
   type Container,
@@ -71,9 +71,6 @@ export function sceneOf(
     proxied: proxied.filter(({ family, hostAddress, hostPort, port }) =>
       claim(claims, `${family} ${hostAddress} ${hostPort} ${port.protocol}`),
     ),
-    nodes: context.tables.remotes
-      .of(network.id)
-      .flatMap(({ macAddress, addresses }) => (isNodeMac(macAddress) ? addresses : [])),
     meshed: locals.flatMap((member) =>
       meshedPorts(context, member.local.endpoint).flatMap((port) =>
         member.addresses.map((address) => ({ address, port })),

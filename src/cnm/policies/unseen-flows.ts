@@ -1,13 +1,13 @@
 // Conntrack does not see the frames between the containers of a network without policies. If it meets such a connection later, it
 // takes the end that speaks first for the client. Only the containers' sockets tell which end it really is.
 
-import { contains, type IpAddress, inSlices, isNodeMac, protocolNumbers } from "../../core/index.ts";
+import { type IpAddress, inSlices, protocolNumbers } from "../../core/index.ts";
 import { type ConnectedSocket, isKernelError } from "../../kernel/index.ts";
 import type { conntrack } from "../../kernel/netlink/index.ts";
-import { containerZone, zoneOfNode } from "../../policy/index.ts";
+import { containerZone } from "../../policy/index.ts";
 import { awaitsNetns, type CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { localMembers } from "./members.ts";
+import { isIn, localMembers } from "./members.ts";
 
 /** Whether conntrack sees a network's frames without weft's doing, as on most hosts with Docker. Overlays keep theirs from it. */
 export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
@@ -15,10 +15,6 @@ export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord)
     scope === "local" &&
     ["iptables", "ip6tables"].every((name) => facts.sysctl(`net/bridge/bridge-nf-call-${name}`) === "1")
   );
-}
-
-function isIn({ pools }: NetworkRecord, address: IpAddress): boolean {
-  return pools.some(({ pool }) => contains(pool, address));
 }
 
 /** Returns a function that tells whether a flow of the host only passes a network's bridge. */
@@ -81,16 +77,11 @@ function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): 
 }
 
 /** Returns a function that gives the zone of the connections with a peer on the network. The host's own connections have none. */
-function zonesIn(
-  { tables, facts }: CnmContext,
-  network: NetworkRecord,
-): (peer: IpAddress) => number | undefined {
+function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddress) => number | undefined {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
-  const nodes = tables.remotes.of(network.id).filter(({ macAddress }) => isNodeMac(macAddress));
   return (peer) => {
     if (!isIn(network, peer) || hosts.has(peer)) return undefined;
-    const node = nodes.find(({ addresses }) => addresses.includes(peer));
-    return network.scope === "local" ? 0 : node ? zoneOfNode(node.macAddress) : containerZone;
+    return network.scope === "local" ? 0 : containerZone;
   };
 }
 

@@ -8,7 +8,7 @@ import type {
   Refusal,
   ScopedPolicies,
 } from "../../cnm/index.ts";
-import { type Clock, type Id, type IpAddress, timeText } from "../../core/index.ts";
+import { type Clock, timeText } from "../../core/index.ts";
 import { endView, flowView, type HostnameOf } from "./flow-view.ts";
 
 /** The parts of a daemon that {@link FlowSampler} uses. */
@@ -147,7 +147,7 @@ export class FlowSampler {
     );
   }
 
-  #nameOf(judge: Judge, source: IpAddress | Id): string {
+  #nameOf(judge: Judge, source: string): string {
     const end = judge.endOf(source);
     return end === undefined ? source : endView(end, this.#parts.hostnameOf).Name;
   }

@@ -27,7 +27,7 @@ export function otherPolicies(
   return own.map(({ policy }) => policy.name).filter((name) => !kept.some((policy) => policy.name === name));
 }
 
-/** Creates or changes a stack's policies. Its networks have to exist. Throws POLICY_REFUSED. */
+/** Creates or changes a stack's policies. Its networks have to exist. Those that it calls removed still hold: see prunePolicies(). Throws POLICY_REFUSED. */
 export function putStackPolicies(
   transaction: Transaction,
   {
@@ -63,7 +63,7 @@ export function putStackPolicies(
     change,
     withTasks(survey, stack, services),
   );
-  writePolicies(transaction, change, stack);
+  writePolicies(transaction, { put, remove: [] }, stack);
   const kept = (prune ? [] : others).map(
     (Name): StackChange => ({
       ...{ Kind: "policy", Name, Action: "unchanged" },

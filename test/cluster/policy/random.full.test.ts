@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import fc from "fast-check";
+import { Policy } from "../../../src/policy/index.ts";
 import { families } from "../../e2e/attack.ts";
 import { until } from "../../e2e/until.ts";
 import { type ModelEnd, modelAllows, randomPolicies } from "../../policy/model.ts";
@@ -155,6 +156,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
         tasks.push(await partyOf(node, Name, "app", { role: "api", "weft.service": "svc" }));
   }
   const stranger: Party = { name: "outside", ...outsideAddresses, send: prober(outside) };
+  await Promise.all([...parties, ...tasks, stranger].map(({ send }) => send([]))); // until all listen
   const [ipv4 = "", ipv6 = ""] = (await one.client.service("svc")).VirtualIPs.app ?? [];
 
   const ways = families.flatMap((family): Way[] => {
@@ -180,6 +182,12 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       ...parties
         .filter(({ network }) => network === "app")
         .flatMap((client) => onAllPorts("VIP", client, tasks, { ipv4, ipv6 }[family])),
+      // Docker's containers with published ports would call by their second interface.
+      ...containers.flatMap(({ node, network, engine, published: port }, at) =>
+        network !== "app" || (engine === "docker" && port !== undefined)
+          ? []
+          : { ...published("own node's mesh", tasks, node, 8006), client: parties[at] ?? stranger },
+      ),
       ...containers.flatMap(({ node, published: port }, at) =>
         port === undefined ? [] : published("published", parties.slice(at, at + 1), node, port),
       ),
@@ -273,6 +281,31 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       (token) => ({ token, address: "127.0.0.1", protocol: "tcp", port: 8006, ms: 20_000 }) as const,
     );
     assert.deepEqual(await prober(node, [])(probes), ["1", "2"]);
+  }
+  // An except leaves a container of Docker out, also if it calls or is called by its second interface.
+  await two.client.removePolicies({
+    Names: (await two.client.policies({ filters: { network: ["side"] } })).map(({ Name }) => Name),
+  });
+  for (const [except, ms, answers] of [
+    ["10.72.0.0/24", 20_000, ["1"]],
+    ["10.71.0.0/24", 1200, []],
+  ] as const) {
+    const peers = [{ cidr: "0.0.0.0/0", except: [except] }];
+    for (const [rules, client, port] of [
+      [{ ingress: [{ from: peers }] }, "d3", 8004],
+      [{ egress: [{ to: peers }] }, "w3", 8005],
+    ] as const) {
+      await two.client.applyPolicies({
+        Policies: [Policy.parse({ name: "outside", network: "side", select: {}, ...rules })],
+      });
+      const { send } = parties.find(({ name }) => name === client) ?? assert.fail();
+      const said = await send([{ token: "1", address: two.ipv4, protocol: "tcp", port, ms }]);
+      assert.deepEqual(
+        said.filter((line) => line === "1"),
+        answers,
+        `${client} except ${except}`,
+      );
+    }
   }
   for (const node of nodes) assert.equal(await node.ok("drift", "--format", "json"), "[]");
   for (const place of places) await place.end();

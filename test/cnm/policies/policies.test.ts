@@ -15,7 +15,7 @@ function policyTest(
   name: string,
   work: (
     scene: Awaited<ReturnType<typeof sceneIn>>,
-    seen: { steps: string[]; effects: Effect[] },
+    seen: { steps: string[]; effects: Effect[]; isRefusing?: boolean },
   ) => Promise<void>,
 ): void {
   const seen: Parameters<typeof work>[1] = { steps: [], effects: [] };
@@ -24,6 +24,10 @@ function policyTest(
       get:
         (target, key: keyof Kernel) =>
         (first: never, ...others: never[]) => {
+          if (key === "apply" && seen.isRefusing) {
+            seen.isRefusing = false;
+            throw new Error("no memory");
+          }
           if (key === "apply")
             for (const { op, object } of first as Parameters<Kernel["apply"]>[0])
               seen.steps.push(`${op} ${identityOf(object)}`); // its argument
@@ -203,3 +207,19 @@ policyTest("what stays open or closed against its author's wish is named", async
     ],
   );
 });
+
+policyTest(
+  "each network has its own policies, and those that the kernel refuses change nothing",
+  async ({ world, set, create }, seen) => {
+    const other = { ...closed, name: "other", network: "other" };
+    await create("box");
+    await set(closed, other);
+    seen.isRefusing = true;
+    await assert.rejects(set({ ...closed, ingress: [{}] }, other), /no memory/);
+    await world.restart();
+    assert.deepEqual(
+      world.controller.policies.list("local").toSorted((a, b) => a.name.localeCompare(b.name)),
+      [closed, other],
+    );
+  },
+);

@@ -114,6 +114,11 @@ test("a refusal names the container that had the address then, and a silent node
     (await reader(world, { network: "front" }, 2).taken()).join(),
     /missing the other nodes only a manager/,
   );
+  await during(controller.createNetwork("null", "nothing"));
+  assert.match(
+    (await reader(world, { network: "nothing" }).taken()).join(),
+    /^missing host1 the frames of a network with the driver null/,
+  );
   const following = reader(world, { follow: true, port: "9" });
   await following.taken();
   await scene.host(2).kill();
@@ -143,12 +148,17 @@ test("filters take names, services, slots, addresses and ports", () => {
       { to: "10.0.0.2" },
       { to: "::/0" },
       { port: "5431" },
+      { port: "dns" },
+      { port: "icmp" },
       { port: "5432/udp" },
       { network: "other" },
       { denied: true },
     ],
   ];
   assert.deepEqual([right.filter((one) => !passes(one)), wrong.filter(passes)], [[], []]);
+  const lookup = { Kind: "outside", Name: "a.org", Address: "" } as const;
+  assert.ok(flowFilter({ denied: false, network: "app" })({ ...sampleFlow, From: lookup }));
+  assert.ok(!flowFilter({ denied: false, to: "0.0.0.0/0" })({ ...sampleFlow, To: lookup }));
   for (const query of [{ port: "http" }, { from: "10.0.0.0/33" }])
     assert.throws(() => passes(query), { code: "INVALID_OPTION" });
 });

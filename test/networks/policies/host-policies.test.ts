@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StackSpec, type StackSpecInput } from "../../../src/api/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
+import { policyTable } from "../../../src/networks/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import { HostServices } from "../../../src/services/index.ts";
 import { front } from "../../cluster/node/service-scene.ts";
@@ -27,6 +28,21 @@ test("when apply returns, all nodes that answer enforce the policy, and the othe
     HasNetwork: true,
     Spec: dbPolicy,
   });
+  await apply([{ ...dbPolicy, name: "trial", mode: "audit", ingress: [{}] }]);
+  const { Groups, Ports, Warnings } = await during(manager.policies.matrix("front"));
+  assert.deepEqual(
+    [Groups.flatMap(({ Members }) => Members), Ports[0], Ports[3], Warnings],
+    [
+      ["api", "db", "web", "outside"],
+      [["all"], ["5432"], ["all"], ["all"]],
+      [["all"], [], ["all"], null],
+      ["policy trial is only audited, so the matrix leaves it out"],
+    ],
+  );
+  assert.deepEqual(
+    manager.policies.policies({ name: ["trial"] }).map(({ Name }) => Name),
+    ["trial"],
+  );
   await assert.rejects(apply([dbPolicy], { on: 2 }), { code: "NOT_A_MANAGER" });
   assert.equal((await apply([dbPolicy])).Changes[0]?.Action, "unchanged");
 
@@ -145,10 +161,12 @@ test("a policy follows its network from the host to the cluster, and no other ta
     controller.policies.gaps()[0]?.text ?? "",
     /^network side is open: policy db is for a former network/,
   );
+  await during(controller.createNetwork("bridge", "home"));
+  await apply([{ ...own, name: "home", network: "home" }]);
   await apply([own]);
   assert.deepEqual(
     [policies.policies({}).map(({ Scope }) => Scope), controller.policies.gaps()],
-    [["swarm"], []],
+    [["swarm", "local"], []],
   );
 });
 
@@ -247,10 +265,15 @@ test("a stack brings its policies, which hold before its first task and go with 
   );
   await during(policies.removePolicies(["guard"]));
   assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
-  assert.deepEqual(
-    [await deploy({ Prune: true }), await deploy({ Policies: [own] })],
-    [["shop_db removed"], ["shop_db created"]],
+  const tasksAtRemoval: number[] = [];
+  const unwatch = policyTable.watch(node.manager.store, () =>
+    tasksAtRemoval.push(scene.tasks().flat().length),
   );
+  assert.deepEqual(await deploy({ Prune: true, Services: [service("shop_api", "api")] }), [
+    "shop_db removed",
+  ]);
+  unwatch();
+  assert.deepEqual([tasksAtRemoval, await deploy({ Policies: [own] })], [[1], ["shop_db created"]]);
   await during(services.removeStack("shop", new AbortController().signal));
   assert.deepEqual(policies.policies({}), []);
 });

@@ -12,7 +12,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     body: StackSpec,
     bodyBytes: 16 * 1024 * 1024, // it has the data of secrets and configs
     answer: { kind: "list", item: StackChange },
-    run: ({ services }, { reference, body }) => services.deployStack(reference, body),
+    run: ({ services }, { reference, body, signal }) => services.deployStack(reference, body, signal),
   }),
   route({
     method: "DELETE",

@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nameRulesOf } from "../../../src/cnm/policies/name-rules.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import { docked, RecordScene } from "./record-scene.ts";
+
+const egress = [{ to: [{ dns: "a.org" }] }];
+
+test("the host asks only those of a container's name servers that would take its queries", () => {
+  const scene = new RecordScene();
+  scene.network("app");
+  scene.network("other");
+  scene.network("inner", { internal: true });
+  scene.container("server", { app: "10.1.0.53", other: "10.2.0.53" });
+  scene.close("app", { egress, ingress: [{ from: [{ cidr: "10.1.0.2" }], ports: ["53/udp"] }] });
+  scene.close("inner", { egress });
+  const asked = (on: Record<string, string>, ...dns: string[]) => {
+    const sandbox = scene.container(`box${scene.tables.sandboxes.size}`, on, { dns: dns.map(parseAddress) });
+    return nameRulesOf(scene.context, sandbox, scene.policiesOf).servers?.map(({ address }) => address);
+  };
+  assert.deepEqual(
+    [
+      asked({ app: "10.1.0.2" }, "10.1.0.53", "10.2.0.53", "192.0.2.53"),
+      asked({ app: "10.1.0.3" }, "10.1.0.53"),
+      asked({ app: "10.1.0.4" }, "192.0.2.53", "127.0.0.1"),
+      asked({ inner: "10.3.0.2" }, "192.0.2.53"),
+    ],
+    [["10.1.0.53", "192.0.2.53"], undefined, undefined, undefined],
+  );
+});
+
+test("an open internal network opens no name, and Docker's --dns counts as a name server", () => {
+  const scene = new RecordScene();
+  scene.network("app");
+  scene.network("inner", { internal: true });
+  scene.close("app", { egress: [{ to: [{ cidr: "192.0.2.53" }] }] });
+  const machines = [parseAddress("192.0.2.53")];
+  const sandboxes = [
+    scene.container("own", { app: "10.1.0.2", inner: "10.2.0.2" }, { machines }),
+    scene.container("docked", { app: "10.1.0.3" }, { ...docked("169.254.64.2"), machines }),
+  ];
+  assert.deepEqual(
+    sandboxes.map((sandbox) => nameRulesOf(scene.context, sandbox, scene.policiesOf).others),
+    ["refuse", "forward"],
+  );
+});

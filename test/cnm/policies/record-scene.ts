@@ -1,0 +1,180 @@
+import assert from "node:assert/strict";
+import type { CnmContext } from "../../../src/cnm/context.ts";
+import { Judge } from "../../../src/cnm/policies/judge.ts";
+import { recordedPolicies } from "../../../src/cnm/policies/members.ts";
+import { newPolicyState } from "../../../src/cnm/policies/policy-state.ts";
+import type { NetworkRecord, RemoteRecord, SandboxRecord } from "../../../src/cnm/records/records.ts";
+import { Tables } from "../../../src/cnm/records/tables.ts";
+import {
+  type Id,
+  isIpv4,
+  macFromIpv4,
+  parseAddress,
+  parseInterfaceAddress,
+  parseMac,
+  parsePrefix,
+} from "../../../src/core/index.ts";
+import type { DriverBridging, DriverNetwork } from "../../../src/drivers/index.ts";
+import type { Effect } from "../../../src/kernel/index.ts";
+import type { Policy } from "../../../src/policy/index.ts";
+import type { PortBinding } from "../../../src/ports/index.ts";
+import { FixedFacts } from "../../facts/fixed-facts.ts";
+
+export const bridging: DriverBridging = {
+  bridgeOf: ({ name }) => ({ name: `br-${name}` }),
+  portOf: (id) => `veth-${id}`,
+};
+
+/** The records' names are their ids. */
+export const idOf = (name: string) => name as Id; // only compared
+
+/** Returns a port of the host that leads to port 80. */
+export function binding(hostAddress: string, hostPort: number): PortBinding {
+  return { protocol: "tcp", hostAddress: parseAddress(hostAddress), hostPort, port: 80 };
+}
+
+/** Returns what Docker adds to a container that publishes ports. */
+export function docked(address: string, ...engineBindings: PortBinding[]): Partial<SandboxRecord> {
+  const gatewayPort = {
+    link: "veth-gateway",
+    mac: parseMac("02:00:00:00:00:01"),
+    addresses: [parseAddress(address)],
+  };
+  return { handover: true, externalIdentity: "there", gatewayPort, engineBindings };
+}
+
+/** Records without a controller, for the functions that only read them. The network number N has 10.N.0.0/24, and the host has 192.0.2.1. */
+export class RecordScene {
+  readonly tables = new Tables();
+  readonly facts = new FixedFacts();
+  readonly effects: Effect[] = [];
+  readonly context: CnmContext;
+  now = 0;
+
+  constructor() {
+    const { tables, facts } = this;
+    facts.sysctls.set("net/bridge/bridge-nf-call-iptables", "0");
+    facts.ownAddresses = ["192.0.2.1", "10.1.0.1"].map((one) => ({ address: parseAddress(one) }));
+    const underlay = { of: ({ options }: DriverNetwork) => options.parent && { link: options.parent } };
+    this.context = {
+      ...{ tables, facts, policyState: newPolicyState(), clock: { now: () => this.now } },
+      drivers: new Map([
+        ["bridge", { bridging, underlay }],
+        ["macvlan", {}],
+      ]),
+      paths: { netns: (id: Id) => id },
+      reconciler: {
+        change: async () => ({}),
+        runEffects: async (effects: Effect[]) => this.effects.push(...effects),
+      },
+    } as unknown as CnmContext; // these functions read no other part
+  }
+
+  network(name: string, more: Partial<NetworkRecord> = {}): NetworkRecord {
+    const pool = parsePrefix(`10.${this.tables.networks.size + 1}.0.0/24`);
+    const network: NetworkRecord = {
+      ...{
+        id: idOf(name),
+        name,
+        driver: "bridge",
+        state: "ready",
+        created: 0,
+        scope: "local",
+        attachable: false,
+        configOnly: false,
+      },
+      ...{
+        internal: false,
+        ipv4: true,
+        ipv6: false,
+        options: {},
+        labels: {},
+        ipamDriver: "default",
+        ipamOptions: {},
+      },
+      pools: [{ family: 4, addressSpace: "", poolId: "", pool, auxAddresses: {}, data: {}, leases: [] }],
+      ...more,
+    };
+    this.tables.networks.set(network);
+    this.tables.claimNetworkName(name, network.id);
+    return network;
+  }
+
+  /** Adds a container of this host with an address on each of some networks. */
+  container(
+    name: string,
+    addresses: Readonly<Record<string, string>>,
+    more: Partial<SandboxRecord> = {},
+  ): SandboxRecord {
+    const sandbox: SandboxRecord = {
+      ...{
+        id: idOf(name),
+        containerId: name,
+        state: "ready",
+        hostname: name,
+        domainName: "",
+        hostNetns: false,
+        sysctls: {},
+      },
+      ...{
+        extraHosts: [],
+        dns: [],
+        dnsSearch: [],
+        dnsOptions: [],
+        hostResolvConf: "",
+        ipv6: false,
+        ports: [],
+        bindings: [],
+        dnsPort: 1,
+      },
+      labels: { given: {}, ofImage: {} },
+      ...more,
+    };
+    this.tables.sandboxes.set(sandbox);
+    for (const [order, [network, address]] of Object.entries(addresses).entries()) {
+      const id = idOf(`${name}-${network}`);
+      const answer = {
+        gateways: [parseAddress(address.replace(/\d+$/, "1"))],
+        staticRoutes: [],
+        disableGatewayService: false,
+      };
+      this.tables.claimEndpointName(this.tables.findNetwork(network), name, id);
+      this.tables.setEndpoint({
+        ...{ id, network: idOf(network), name, state: "ready", aliases: [], options: {} },
+        addresses: [{ poolId: "", address: parseInterfaceAddress(`${address}/24`) }],
+        macAddress: parseMac("02:00:00:00:00:02"),
+        join: { sandbox: sandbox.id, ifname: "eth0", order, priority: 0, answer },
+      });
+    }
+    return sandbox;
+  }
+
+  /** Adds a container of another host. */
+  remote(name: string, network: string, address: string, more: Partial<RemoteRecord> = {}): void {
+    const own = parseAddress(address);
+    this.tables.remotes.set({
+      ...{ id: idOf(name), network: idOf(network), node: idOf("west"), names: [name], labels: "" },
+      ...{
+        addresses: [own],
+        macAddress: isIpv4(own) ? macFromIpv4(own) : assert.fail(),
+        vtep: parseAddress("192.0.2.2"),
+      },
+      ...more,
+    });
+  }
+
+  /** Gives a network one policy, which closes all containers unless `more` says otherwise. */
+  close(network: string, more: Partial<Policy> = {}): void {
+    const { scope } = this.tables.findNetwork(network);
+    const policies = [{ name: network, network, select: {}, ingress: [], egress: [], ...more }];
+    this.tables.policies.set({ id: idOf(network), scope, network, number: 1, policies });
+  }
+
+  get policiesOf() {
+    return recordedPolicies(this.context);
+  }
+
+  judge(): Judge {
+    return new Judge(this.context, this.policiesOf);
+  }
+}

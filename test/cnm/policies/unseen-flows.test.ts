@@ -1,0 +1,110 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { listConnections } from "../../../src/cnm/policies/connections.ts";
+import { unseenFlows } from "../../../src/cnm/policies/unseen-flows.ts";
+import { beginWatch } from "../../../src/cnm/policies/watch.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import { containerZone } from "../../../src/policy/index.ts";
+import { idOf, RecordScene } from "./record-scene.ts";
+
+/** The client has the port 40000, and the server 80. */
+function socket(address: string, peer: string, isServer: boolean) {
+  const [port, peerPort] = isServer ? [80, 40_000] : [40_000, 80];
+  return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
+}
+
+function flow(client: string, called: string, { server = called, zone = 0 } = {}) {
+  const [source, destination] = [parseAddress(client), parseAddress(called)];
+  const original = { protocol: 6, source, sourcePort: 40_000, destination, destinationPort: 80, zone };
+  return {
+    id: 1,
+    status: 0,
+    zone,
+    original,
+    reply: { ...original, source: parseAddress(server), sourcePort: 80 },
+  };
+}
+
+test("on an overlay, a container's sockets tell of its connections with other hosts, through VIPs, and from the mesh", async () => {
+  const scene = new RecordScene();
+  const { facts } = scene;
+  const network = scene.network("app", { scope: "global" });
+  const db = "10.1.0.2";
+  scene.container("db", { app: db });
+  scene.container("coming", { app: "10.1.0.3" }, { handover: true });
+  const service = { id: idOf("web"), network: network.id, name: "web", aliases: [], ports: [], open: [] };
+  scene.tables.services.set({ ...service, balance: "client", vips: [parseAddress("10.1.0.100")] });
+  facts.sockets.set("coming", [socket("10.1.0.3", "10.1.0.9", false)]);
+  facts.flows.set("db", [
+    flow(db, "10.1.0.100", { server: "10.1.0.8" }),
+    flow("203.0.113.1", db, { zone: 2 }),
+  ]);
+  const found = async (one: ReturnType<typeof socket>) => {
+    facts.sockets.set("db", [one]);
+    const flows = await unseenFlows(scene.context, network);
+    return flows
+      .map(({ original, zone }) =>
+        `${original.source} ${original.destination} ${zone === containerZone ? "" : zone}`.trim(),
+      )
+      .join();
+  };
+  for (const [one, expected] of [
+    [socket(db, "10.1.0.9", false), "10.1.0.2 10.1.0.9"],
+    [socket(db, "10.1.0.9", true), "10.1.0.9 10.1.0.2"],
+    [socket(db, "10.1.0.100", false), "10.1.0.2 10.1.0.8"],
+    [socket(db, "203.0.113.1", true), "203.0.113.1 10.1.0.2 2"],
+    [socket(db, "203.0.113.2", false), ""],
+    [socket(db, "10.1.0.1", false), ""],
+    [socket(db, db, true), ""],
+    [socket("10.1.0.7", "10.1.0.9", false), ""],
+  ] as const)
+    assert.equal(await found(one), expected, JSON.stringify(one));
+});
+
+test("of a network that conntrack does not see, the sockets count, and the stale flows do not", async () => {
+  const scene = new RecordScene();
+  const { facts, context } = scene;
+  scene.network("app");
+  scene.network("wire", { driver: "macvlan" });
+  scene.container("db", { app: "10.1.0.2", wire: "10.2.0.2" });
+  facts.sockets.set("db", [socket("10.1.0.2", "10.1.0.9", false), socket("10.2.0.2", "10.2.0.9", false)]);
+  facts.flows.set("host", [
+    flow("10.1.0.2", "10.1.0.8"),
+    flow("10.1.0.2", "10.1.0.1"),
+    flow("203.0.113.1", "10.1.0.2", { zone: 2 }),
+  ]);
+  const servers = async () => (await listConnections(context)).map(({ server }) => server);
+  assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
+  for (const name of ["iptables", "ip6tables"]) facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
+  assert.deepEqual(await servers(), ["10.1.0.8", "10.1.0.1", "10.1.0.2"]);
+  facts.sysctls.clear();
+  scene.close("app");
+  assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
+});
+
+test("if both ends pose as the server, conntrack gets the denied direction first", async () => {
+  const scene = new RecordScene();
+  const network = scene.network("app");
+  scene.container("web", { app: "10.1.0.2" });
+  scene.container("db", { app: "10.1.0.3" });
+  const own = socket("10.1.0.3", "10.1.0.2", true);
+  scene.facts.sockets
+    .set("web", [{ ...socket("10.1.0.2", "10.1.0.3", false), isServer: true }])
+    .set("db", [own]);
+  const policies = [{ name: "db", network: "app", select: { container: "db" }, ingress: [] }];
+  const servers = async () => {
+    scene.context.policyState.watchers.clear();
+    await beginWatch(scene.context, network, () => policies);
+    return scene.effects
+      .splice(0)
+      .flatMap((one) =>
+        one.effect === "replace-flows" ? one.added.map(({ original }) => original.destination) : [],
+      );
+  };
+  assert.deepEqual(await servers(), ["10.1.0.3", "10.1.0.2"]);
+  for (const name of ["iptables", "ip6tables"])
+    scene.facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
+  assert.deepEqual(await servers(), []);
+  scene.facts.sysctls.clear();
+  assert.deepEqual(await servers(), []);
+});

@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkChange } from "../../../src/networks/policies/check-change.ts";
+import type { Survey } from "../../../src/networks/policies/survey.ts";
+import { digestsOf, type Policy } from "../../../src/policy/index.ts";
+
+const db: Policy = { name: "db", network: "app", select: { container: "db" }, ingress: [] };
+const survey: Survey = {
+  containers: [{ network: "app", name: "db", addresses: [], labels: digestsOf({ container: "db" }) }],
+  obstacles: [{ network: "wire", text: "no policy holds" }],
+  ...{ warnings: [], cut: [], silent: [] },
+};
+
+test("a change is judged by the containers, policies and obstacles of its own networks", () => {
+  const moved = { ...db, network: "other", tests: [{ from: {}, expect: "deny" as const }] };
+  const open = { ...db, name: "open", ingress: [{}] };
+  const warnings = (more: Partial<Survey>) =>
+    checkChange([db, open], { put: [moved], remove: [] }, { ...survey, ...more }).Warnings;
+  const move = "policy db: network: the policy with this name no longer holds on network app";
+  assert.deepEqual(warnings({}), [
+    move,
+    "policy db: select: no container on network other matches { container: db } now",
+  ]);
+  assert.deepEqual(warnings({ silent: [{ Node: "west", Reason: "it is down" }] }), [move]);
+  assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
+});
