@@ -22,6 +22,8 @@ test("a parent, a second network, Docker's resolver and an outside address are g
     "web can look up any name by Docker's own resolver",
     "vpn may use 192.168.0.1/32 by its label weft.allowed-addresses",
   ]);
+  scene.facts.sysctls.clear();
+  assert.deepEqual(gaps(), ["the kernel has not loaded br_netfilter"]);
   scene.tables.networks.set({ ...scene.tables.findNetwork("app"), state: "deleting" });
   assert.deepEqual(gaps(), []);
 });

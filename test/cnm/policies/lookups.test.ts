@@ -30,6 +30,8 @@ test("refused names are counted within a limit and for a time, and outsiders hav
     [listRefusals(context).refused.length, ...listRefusals(context).lost],
     [200, ["outside", 5], [id, 3]],
   );
+  for (const name of ["2.org", "new.org"]) await refuse(name);
+  assert.deepEqual([...(context.policyState.lookups.get(id)?.refused.keys() ?? [])].slice(0, 1), ["4.org"]);
   scene.now += refusalSeconds * 1000;
   assert.deepEqual(
     [listRefusals(context).refused, context.policyState.lookups.get(id)?.refused.size],

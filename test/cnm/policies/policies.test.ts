@@ -223,3 +223,17 @@ policyTest(
     );
   },
 );
+
+policyTest(
+  "an audited policy guards no port, and a name's rule reaches the resolver also beside an open name server",
+  async ({ world, set, create }) => {
+    await create("box");
+    await set({ ...closed, mode: "audit" });
+    assert.deepEqual(
+      world.twin.all().filter(({ object }) => /weft-policy/.test(identityOf(object))),
+      [],
+    );
+    await set({ ...closed, egress: [{ ports: ["53/udp"] }, { to: [{ dns: "a.org" }] }] });
+    assert.equal(world.held.all.filter(({ type }) => type === "dns-rules").length, 1);
+  },
+);

@@ -158,6 +158,13 @@ test("filters take names, services, slots, addresses and ports", () => {
   assert.deepEqual([right.filter((one) => !passes(one)), wrong.filter(passes)], [[], []]);
   const lookup = { Kind: "outside", Name: "a.org", Address: "" } as const;
   assert.ok(flowFilter({ denied: false, network: "app" })({ ...sampleFlow, From: lookup }));
+  assert.ok(
+    flowFilter({ denied: false, network: "app", port: "5432" })({
+      ...sampleFlow,
+      To: lookup,
+      Protocol: "udp",
+    }),
+  );
   assert.ok(!flowFilter({ denied: false, to: "0.0.0.0/0" })({ ...sampleFlow, To: lookup }));
   for (const query of [{ port: "http" }, { from: "10.0.0.0/33" }])
     assert.throws(() => passes(query), { code: "INVALID_OPTION" });

@@ -22,5 +22,8 @@ test("a change is judged by the containers, policies and obstacles of its own ne
     "policy db: select: no container on network other matches { container: db } now",
   ]);
   assert.deepEqual(warnings({ silent: [{ Node: "west", Reason: "it is down" }] }), [move]);
+  assert.deepEqual(checkChange([db], { put: [moved], remove: [] }, survey).Changes, [
+    { Name: "db", Action: "updated" },
+  ]);
   assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
 });
