@@ -19,6 +19,7 @@ import type { Effect } from "../../../src/kernel/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import type { PortBinding } from "../../../src/ports/index.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
+import { networkRecord, sandboxRecord } from "../samples.ts";
 
 export const bridging: DriverBridging = {
   bridgeOf: ({ name }) => ({ name: `br-${name}` }),
@@ -72,29 +73,11 @@ export class RecordScene {
 
   network(name: string, more: Partial<NetworkRecord> = {}): NetworkRecord {
     const pool = parsePrefix(`10.${this.tables.networks.size + 1}.0.0/24`);
-    const network: NetworkRecord = {
-      ...{
-        id: idOf(name),
-        name,
-        driver: "bridge",
-        state: "ready",
-        created: 0,
-        scope: "local",
-        attachable: false,
-        configOnly: false,
-      },
-      ...{
-        internal: false,
-        ipv4: true,
-        ipv6: false,
-        options: {},
-        labels: {},
-        ipamDriver: "default",
-        ipamOptions: {},
-      },
+    const network = networkRecord(name, {
+      id: idOf(name),
       pools: [{ family: 4, addressSpace: "", poolId: "", pool, auxAddresses: {}, data: {}, leases: [] }],
       ...more,
-    };
+    });
     this.tables.networks.set(network);
     this.tables.claimNetworkName(name, network.id);
     return network;
@@ -106,30 +89,14 @@ export class RecordScene {
     addresses: Readonly<Record<string, string>>,
     more: Partial<SandboxRecord> = {},
   ): SandboxRecord {
-    const sandbox: SandboxRecord = {
-      ...{
-        id: idOf(name),
-        containerId: name,
-        state: "ready",
-        hostname: name,
-        domainName: "",
-        hostNetns: false,
-        sysctls: {},
-      },
-      ...{
-        extraHosts: [],
-        dns: [],
-        dnsSearch: [],
-        dnsOptions: [],
-        hostResolvConf: "",
-        ipv6: false,
-        ports: [],
-        bindings: [],
-        dnsPort: 1,
-      },
+    const sandbox = sandboxRecord(name, {
+      id: idOf(name),
+      hostname: name,
+      ipv6: false,
+      dnsPort: 1,
       labels: { given: {}, ofImage: {} },
       ...more,
-    };
+    });
     this.tables.sandboxes.set(sandbox);
     for (const [order, [network, address]] of Object.entries(addresses).entries()) {
       const id = idOf(`${name}-${network}`);
