@@ -1,4 +1,4 @@
-import type { Family } from "../core/index.ts";
+import { type Family, lengthOf } from "../core/index.ts";
 import {
   BridgeDriver,
   type BridgeFacts,
@@ -56,6 +56,12 @@ function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): 
     bridgesInUse: () => facts.bridgesInUse(),
     underlayPorts: (bridge) => facts.underlayPorts(bridge),
     hostSubnets: () => facts.hostSubnets(),
+    routersOn: (name) =>
+      facts
+        .hostRoutes()
+        .flatMap(({ link, destination, gateways }) =>
+          link === name && lengthOf(destination) === 0 ? gateways : [],
+        ),
     smallLinks: () => facts.smallLinks(),
     ipv6Available: () => parents.ipv6Available(),
     parents,

@@ -24,6 +24,7 @@ export { type Durations, durationBounds, type Verb, verbs } from "./operations.t
 export { dockerPlugins } from "./plugin-drivers.ts";
 export type { Connection, Refusal, Refusals } from "./policies/connections.ts";
 export type { Gap } from "./policies/gaps.ts";
+export { optionObstacleOf } from "./policies/gaps.ts";
 export type { Judge, JudgedEnd, Judgement } from "./policies/judge.ts";
 export { type Member, serviceOf } from "./policies/member.ts";
 export type { Policies, ScopedPolicies } from "./policies/policies.ts";

@@ -7,8 +7,10 @@ export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute } from "./a
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
+export { hostLinkName } from "./bridge/plan.ts";
 export * from "./contract.ts";
 export { dockerGatewayBridge } from "./firewall/filter.ts";
+export { droppedFloods, floodLimit, floodMemoryMinutes } from "./firewall/flood-limit.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
 export {
   type EtcdPeers,
@@ -30,6 +32,7 @@ export {
   checkOverlayMtu,
   checkOverlayOptions,
   isEncrypted,
+  isLan,
   mtuProblem,
   overlayOption,
   vniOf,

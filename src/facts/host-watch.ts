@@ -258,7 +258,7 @@ export class HostWatch {
 
 function identityOfEntry(link: string, entry: rtnetlink.FdbEntry | rtnetlink.Neighbour): Identity {
   return "owner" in entry
-    ? fdbIdentity(hostNetns, link, entry.owner, entry.mac)
+    ? fdbIdentity(hostNetns, link, entry.owner, entry)
     : neighbourIdentity(hostNetns, link, entry.address);
 }
 

@@ -1,6 +1,8 @@
-import { canonicalJson, type IpAddress, isWeftError, type MacAddress } from "../core/index.ts";
+import { canonicalJson, type IpAddress, isWeftError } from "../core/index.ts";
 import { normalData, normalKey, type SetElement } from "./netlink/nftables/index.ts";
 import {
+  type FdbObject,
+  floodMac,
   hostNetns,
   type IpsecPolicyObject,
   type IpsecStateObject,
@@ -38,9 +40,9 @@ export function fdbIdentity(
   netns: NetnsRef,
   link: string,
   table: "self" | "master",
-  mac: MacAddress,
+  { mac, destination }: Pick<FdbObject, "mac" | "destination">,
 ): Identity {
-  return identity("fdb", netns, link, table, mac);
+  return identity("fdb", netns, link, table, mac === floodMac ? `${mac}@${destination}` : mac);
 }
 
 /** Returns the identity of a neighbour. */
@@ -88,7 +90,7 @@ export function identityOf(object: KernelObject): Identity {
         object.netns,
         object.link,
         object.destination === undefined ? "master" : "self",
-        object.mac,
+        object,
       );
     case "neighbour":
       return neighbourIdentity(object.netns, object.link, object.address);

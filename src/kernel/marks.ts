@@ -26,6 +26,8 @@ export const tableName = "weft";
 export const overlayTableName = "weft-overlay";
 /** Name of the host's tables that only overlay networks with `enable_icc=false` need. */
 export const closedTableName = "weft-closed";
+/** Name of the host's table that only overlay networks with the option `lan` need. */
+export const lanTableName = "weft-lan";
 /** Name of the host's table that only encrypted networks need. */
 export const encryptionTableName = "weft-encryption";
 
@@ -46,6 +48,7 @@ const ownTables = new Set([
   tableName,
   overlayTableName,
   closedTableName,
+  lanTableName,
   encryptionTableName,
   policyTableName,
   serviceTableName,

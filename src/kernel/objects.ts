@@ -173,6 +173,8 @@ export interface PortObject {
    * {@link FdbObject}, learns no addresses from it, and answers ARP and neighbour discovery itself.
    */
   readonly tunnel?: true | undefined;
+  /** Set for a tunnel that also gets broadcasts, multicasts, and frames to unknown addresses. The bridge then answers nothing itself. */
+  readonly floods?: true | undefined;
 }
 
 /**
@@ -229,6 +231,9 @@ export interface FdbObject {
    */
   readonly destination?: IpAddress | undefined;
 }
+
+/** A VXLAN link has an {@link FdbObject} with this address for each host that gets a copy of the frames without an entry (bridge(8)). */
+export const floodMac = "00:00:00:00:00:00" as MacAddress; // parseMac() refuses it, because no interface can have it
 
 /**
  * The permanent MAC address of a neighbour on a link that weft created. It carries weft's protocol number.

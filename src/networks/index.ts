@@ -3,7 +3,7 @@
 // May import: containers, cluster, api, cnm, policy, balancer, store, core.
 
 export { type ClusterNetworks, HostNetworks, networkOptions, overlayRequest } from "./host-networks.ts";
-export { checkChange, networksOf, refuseAll } from "./policies/check-change.ts";
+export { checkChange, networksOf, refuseAll, refuseByOptions } from "./policies/check-change.ts";
 export {
   clusterPolicies,
   PolicyFollower,

@@ -25,6 +25,7 @@ const JournalObject = z.discriminatedUnion("kind", [
     hairpin: z.boolean(),
     isolated: z.boolean(),
     tunnel: z.literal(true).optional(),
+    floods: z.literal(true).optional(),
   }),
   recordOf({ kind: z.literal("address"), ...onLink, address: InterfaceAddressText }),
   recordOf({ kind: z.literal("up"), ...onLink }),

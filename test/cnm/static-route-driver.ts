@@ -29,6 +29,7 @@ export class StaticRouteDriver extends NativeDriver {
       bridgesInUse: () => facts.bridgesInUse(),
       underlayPorts: (bridge) => facts.underlayPorts(bridge),
       smallLinks: () => facts.smallLinks(),
+      routersOn: () => [],
       hostSubnets: () => facts.hostSubnets(),
       linksWithAdvertisedRoute: () => facts.linksWithAdvertisedRoute(),
       ipv6Available: () => true,

@@ -457,6 +457,7 @@ const unasked: BridgeFacts = {
   bridgesInUse: refuse,
   underlayPorts: refuse,
   smallLinks: refuse,
+  routersOn: refuse,
   hostSubnets: refuse,
   linksWithAdvertisedRoute: refuse,
   ipv6Available: refuse,

@@ -10,6 +10,7 @@ export const plainHost: BridgeFacts = {
   bridgesInUse: () => [],
   underlayPorts: () => [],
   smallLinks: () => [],
+  routersOn: () => [],
   hostSubnets: () => [],
   linksWithAdvertisedRoute: () => [],
   ipv6Available: () => true,

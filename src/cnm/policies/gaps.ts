@@ -1,6 +1,7 @@
 // Where policies cannot hold, or hold otherwise than their author expects.
 
 import { addressPart, contains, messageOf, sizeOf, WeftError } from "../../core/index.ts";
+import { isLan } from "../../drivers/index.ts";
 import {
   allowedAddressesLabel,
   closureOf,
@@ -34,11 +35,22 @@ export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
   return facts.sysctl("net/bridge/bridge-nf-call-iptables") !== undefined;
 }
 
+/** Returns why no host can enforce a policy on a network with these options. */
+export function optionObstacleOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
+  if (network.driver !== "overlay" || !isLan(network)) return undefined;
+  return {
+    text: "a network with the option lan takes no policy, because its containers can choose their addresses",
+    advice: "use an overlay network without this option",
+  };
+}
+
 /** Returns why a network of this host can have no policy. */
-export function obstacleOf(
-  context: CnmContext,
-  { driver }: Pick<NetworkRecord, "driver">,
-): Finding | undefined {
+function obstacleOf(context: CnmContext, network: NetworkRecord): Finding | undefined {
+  return optionObstacleOf(network) ?? driverObstacleOf(context, network.driver);
+}
+
+/** Returns why the rules of this host do not see the frames of a driver's networks. */
+export function driverObstacleOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined)
     return {
       text: `the frames of a network with the driver ${driver} pass no rules of the host`,

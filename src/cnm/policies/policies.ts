@@ -4,7 +4,7 @@ import type { Policy } from "../../policy/index.ts";
 import { type CnmContext, networkOf, sandboxOf } from "../context.ts";
 import type { PolicyRecord } from "../records/records.ts";
 import { type Connection, listConnections, listRefusals, type Refusals } from "./connections.ts";
-import { type Gap, listGaps, obstacleOf } from "./gaps.ts";
+import { driverObstacleOf, type Gap, listGaps } from "./gaps.ts";
 import { Judge } from "./judge.ts";
 import type { Member } from "./member.ts";
 import { localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
@@ -48,7 +48,7 @@ export class Policies {
 
   /** Returns why this host cannot enforce policies on the networks of a driver, and what to do. Undefined if it can. */
   obstacle(driver: string): Pick<Gap, "text" | "advice"> | undefined {
-    return obstacleOf(this.#context, { driver });
+    return driverObstacleOf(this.#context, driver);
   }
 
   /** Returns where the policies do not hold as they are written. This and {@link judge} can look at `proposed` ones. */

@@ -33,6 +33,7 @@ import { refuseMultipleSubnets } from "../options.ts";
 import { type ParentAnswer, refreshParent, refuseSmallMtu, tooSmallForIpv6 } from "../parent/index.ts";
 import { findBridgeParent, foreignPorts } from "./bridge-parent.ts";
 import { type BridgeAnswer, type BridgeFacts, bridgeAnswerOf, readForwarding } from "./facts.ts";
+import { lanAdvice } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption, defaultBridgeName, parseBridgeOptions } from "./options.ts";
 import {
   bridgeAddresses,
@@ -124,7 +125,11 @@ export class BridgeDriver extends NativeDriver {
     refuseLinkLocalGateway(network, options);
     const adopted = this.#mayAdopt(bridge, options.bridgeName !== undefined);
     if (adopted) refuseSmallBridge(network, options, bridge, this.#facts);
-    const parent = findBridgeParent({ ...options, ipv6: network.ipv6 }, bridge, this.#facts);
+    const parent = findBridgeParent(
+      { ...options, ipv6: network.ipv6, name: network.name },
+      bridge,
+      this.#facts,
+    );
     const answer: BridgeAnswer = {
       bridge,
       adopted,
@@ -196,17 +201,24 @@ export class BridgeDriver extends NativeDriver {
    * an address. The host would look for the machines there, such as its own router, on the bridge. A part of what a VPN
    * leads to may be hidden: a VPN often claims all private addresses. Users can allow all of this.
    */
-  refuseHostSubnets(network: Omit<DriverNetwork, "answer">, bridge: string): void {
+  refuseHostSubnets(
+    network: Omit<DriverNetwork, "answer">,
+    bridge: string,
+    { isOverlay = false } = {},
+  ): void {
     const options = parseBridgeOptions(network);
     if (options.allowOverlap) return;
     const own = bridgeAddresses(network, options).map((address) => networkOf(address));
     for (const { subnet, link, joined } of this.#facts.hostSubnets()) {
       const conflict = own.find((one) => (joined ? overlaps(one, subnet) : containsPrefix(one, subnet)));
       if (conflict === undefined || link === bridge) continue;
-      const advice =
-        network.options[bridgeOption.defaultBridge] === "true"
-          ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
-          : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
+      const isDefault = network.options[bridgeOption.defaultBridge] === "true";
+      const remedy = isDefault
+        ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
+        : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
+      const mayMeanLan = !isDefault && !network.internal && conflict === subnet && !isOverlay;
+      const toLan = mayMeanLan ? lanAdvice(network.name, link, this.#facts) : undefined;
+      const advice = toLan === undefined ? remedy : `${remedy}. ${toLan}`;
       throw new WeftError(
         "POOL_OVERLAP",
         `cannot create network ${network.name} (${conflict}): the host has ${subnet} on its link ${link} and could no longer reach it: ${advice}`,

@@ -11,6 +11,7 @@ import {
   refuseMtu,
 } from "../parent/index.ts";
 import type { BridgeAnswer, BridgeFacts } from "./facts.ts";
+import { lanAdvice } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption } from "./options.ts";
 
 /**
@@ -26,25 +27,25 @@ export function foreignPorts(
 }
 
 /** The options of a network that its parent has to fit. */
-type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6">;
+type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6" | "name">;
 
 /**
  * Returns the link that will become a port of a network's bridge, or undefined if the network has no parent. Throws
  * PARENT_HAS_ADDRESSES, and the errors of {@link findParent}.
  */
 export function findBridgeParent(
-  { parent, mtu, ipv6 }: ParentOptions,
+  { parent, mtu, ipv6, name }: ParentOptions,
   bridge: string,
-  facts: Pick<BridgeFacts, "parents">,
+  facts: BridgeFacts,
 ): ParentAnswer | undefined {
   if (parent === undefined) return undefined;
   refuseBridges(parent, bridge, facts);
   refuseMissing("nftables bridge", "a bridge network with a parent", facts.parents);
   const answer = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
+  const toLan = lanAdvice(name, parent, facts);
   refuseHostAddresses(
     parent,
-    `let the host have an address as the network's gateway, or create a bridge with ${parent} and those addresses ` +
-      `yourself and name it with ${bridgeOption.name}`,
+    `let the host have an address as the network's gateway${toLan === undefined ? "" : `. ${toLan}`}`,
     facts.parents,
   );
   refuseMtu({ ipv6 }, { mtu }, answer);

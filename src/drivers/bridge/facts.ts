@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { Family } from "../../core/index.ts";
+import type { Family, IpAddress } from "../../core/index.ts";
 import type { HostSubnet } from "../../facts/index.ts";
 import { arrayOf, MacText, recordOf } from "../../store/index.ts";
 import { answerReader } from "../answers.ts";
@@ -35,6 +35,8 @@ export interface BridgeFacts {
   underlayPorts(bridge: string): readonly string[];
   /** Returns the subnets that are directly on a link of the host, except weft's own links. */
   hostSubnets(): readonly HostSubnet[];
+  /** Returns the routers of the host's default routes on a link. */
+  routersOn(link: string): readonly IpAddress[];
   /** Returns the links that have no IPv6, and no IPv6 settings, because their MTU is too small. */
   smallLinks(): readonly string[];
   /**

@@ -5,11 +5,12 @@ import { probeVni } from "../firewall/overlay-guard.ts";
 import { booleanOption, mtuOption, refuseUnknownOptions } from "../options.ts";
 import type { OverlayNode } from "./facts.ts";
 
-/** The options that only overlay networks have. Their names are Docker's. */
+/** The options that only overlay networks have. Docker has all but `lan`, under the same names. */
 const ownOption = {
   /** The network's VNI. The cluster's manager chooses it. */
   vni: "com.docker.network.driver.overlay.vxlanid_list",
   encrypted: "encrypted",
+  lan: "lan",
 } as const;
 
 /**
@@ -37,13 +38,23 @@ export function checkOverlayOptions(
   const { options } = network;
   refuseUnknownOptions("overlay", options, Object.values(overlayOption));
   vniOf(options);
-  isClosed(network);
+  const [isApart, floods] = [isClosed(network), isLan(network)];
+  if (isApart && floods)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `conflicting options: with ${overlayOption.icc}=false, no frame reaches another container, so ${overlayOption.lan} has no effect: leave one of them out`,
+    );
   parseBridgeOptions({ ...network, options: asBridgeOptions(network, node) });
 }
 
 /** Whether the packets between the hosts are encrypted. Throws INVALID_OPTION. */
 export function isEncrypted({ options }: Pick<DriverNetwork, "options">): boolean {
   return booleanOption(options, overlayOption.encrypted, false);
+}
+
+/** Whether broadcasts, multicasts and frames to unknown addresses reach the other hosts. Throws INVALID_OPTION. */
+export function isLan({ options }: Pick<DriverNetwork, "options">): boolean {
+  return booleanOption(options, overlayOption.lan, false);
 }
 
 /** Whether the sandboxes may talk only to hosts and to published ports, not to each other. Throws INVALID_OPTION. */

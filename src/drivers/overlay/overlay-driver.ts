@@ -198,7 +198,7 @@ export class OverlayDriver extends NativeDriver {
     const hostAddresses = await this.#facts.joinNetwork(network, user);
     const { bridge } = overlayAnswerOf(network);
     if (this.#host.linkKind(bridge) === undefined)
-      this.#bridge.refuseHostSubnets(bridged(network, hostAddresses), bridge);
+      this.#bridge.refuseHostSubnets(bridged(network, hostAddresses), bridge, { isOverlay: true });
     return hostAddresses;
   }
 

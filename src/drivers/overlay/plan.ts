@@ -1,14 +1,25 @@
-import { addressPart, contains, type Id, type InterfaceAddress, nodeMac, shortId } from "../../core/index.ts";
-import { hostNetns, type KernelObject } from "../../kernel/index.ts";
+import {
+  addressPart,
+  contains,
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  isNodeMac,
+  type MacAddress,
+  nodeMac,
+  shortId,
+} from "../../core/index.ts";
+import { floodMac, hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { announced } from "../announcement.ts";
 import type { RemoteEndpoint } from "../answers.ts";
 import type { DriverNetwork } from "../contract.ts";
 import { closedNetworkObjects } from "../firewall/closed-overlays.ts";
 import { encryptionObjects } from "../firewall/encryption-guard.ts";
+import { floodLimitObjects, unicastAddress } from "../firewall/flood-limit.ts";
 import { guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
 import { hostEndpointId, type OverlayNode, overlayAnswerOf } from "./facts.ts";
-import { asBridgeOptions, isClosed, isEncrypted, overlayMtu, vniOf } from "./options.ts";
+import { asBridgeOptions, isClosed, isEncrypted, isLan, overlayMtu, vniOf } from "./options.ts";
 
 /** Returns the name of an overlay network's VXLAN link. */
 function tunnelName(network: Id): string {
@@ -56,11 +67,21 @@ export function planTunnel(
       mtu: overlayMtu(network, node),
       alias: `weft network ${network.name}`,
     },
-    { kind: "port", netns: hostNetns, link, master: bridge, hairpin: false, isolated: false, tunnel: true },
+    {
+      kind: "port",
+      netns: hostNetns,
+      link,
+      master: bridge,
+      hairpin: false,
+      isolated: false,
+      tunnel: true,
+      ...(isLan(network) && { floods: true }),
+    },
     { kind: "up", netns: hostNetns, link },
     ...networkGuardObjects({ bridge, mac: nodeMac(node.number), port: node.port }),
     ...(isEncrypted(network) ? encryptionObjects({ link, port }) : []),
     ...(isClosed(network) ? closedNetworkObjects(bridge, link) : []),
+    ...(isLan(network) ? floodLimitObjects(link) : []),
   ];
   const host = announced({
     id: hostEndpointId(network.id, node.number),
@@ -89,6 +110,13 @@ export function planRemote(
       (address): KernelObject => ({ kind: "neighbour", netns: hostNetns, link: bridge, address, mac }),
     ),
     guardException(vtep),
+    ...(isLan(network) ? planFlooding(link, mac, vtep) : []),
   ];
   return objects.map((object) => ({ object }));
+}
+
+/** A host that is on the network only for the routing mesh has no use for floods. */
+function planFlooding(link: string, mac: MacAddress, vtep: IpAddress): readonly KernelObject[] {
+  const copy: KernelObject = { kind: "fdb", netns: hostNetns, link, mac: floodMac, destination: vtep };
+  return [unicastAddress(link, mac), ...(isNodeMac(mac) ? [] : [copy])];
 }

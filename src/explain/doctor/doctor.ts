@@ -8,6 +8,7 @@ import { cgroupProblem, findProgram, findPrograms, type Programs } from "../../r
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
+import { floodFindings } from "./flood-findings.ts";
 import { hiddenNameFindings } from "./name-findings.ts";
 import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
@@ -74,6 +75,7 @@ async function daemonFindings(
     ...wayInFindings(facts, subnets),
     ...arpFindings(facts, subnets),
     ...hiddenNameFindings(controller),
+    ...floodFindings(facts, controller),
     ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
       Check: `policies of ${network}`,
       Level: level,

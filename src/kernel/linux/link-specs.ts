@@ -35,14 +35,16 @@ export const vxlanSettings = {
   sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to },
 } as const;
 
-/** Settings of a port that is a tunnel, see {@link PortObject}. */
-export const tunnelSettings = {
-  neighbourSuppress: true,
-  learning: false,
-  unicastFlood: false,
-  multicastFlood: false,
-  broadcastFlood: false,
-} as const satisfies BridgePort;
+/** Returns the settings of a port that is a tunnel, see {@link PortObject}. */
+export function tunnelSettings(floods: boolean): BridgePort {
+  return {
+    neighbourSuppress: !floods, // it would also suppress the gratuitous ARP by which an address moves
+    learning: false,
+    unicastFlood: floods,
+    multicastFlood: floods,
+    broadcastFlood: floods,
+  };
+}
 
 /** Whether weft created the link as a tunnel to other hosts. */
 export function isTunnel(link: Link): boolean {
@@ -53,8 +55,11 @@ export function isTunnel(link: Link): boolean {
 export function portObject(netns: NetnsRef, link: Link, master: string): PortObject {
   const { name, port = {} } = link;
   const { hairpin = false, isolated = false } = port;
-  const tunnel = isTunnel(link) && deepEqual({ ...port, ...tunnelSettings }, port) ? true : undefined;
-  return { kind: "port", netns, link: name, master, hairpin, isolated, tunnel };
+  const isSet = (floods: boolean) =>
+    isTunnel(link) && deepEqual({ ...port, ...tunnelSettings(floods) }, port);
+  const floods = isSet(true) || undefined;
+  const tunnel = floods ?? (isSet(false) || undefined);
+  return { kind: "port", netns, link: name, master, hairpin, isolated, tunnel, floods };
 }
 
 /** Returns the spec of a link that was read. Its parent or other end is searched in `readings`. */

@@ -12,6 +12,7 @@ import { linkGroup, protocolNumber } from "../marks.ts";
 import type { NetlinkRequest } from "../netlink/message.ts";
 import {
   addAddress,
+  appendFdbEntry,
   changeLink,
   createLink,
   deleteAddress,
@@ -32,6 +33,7 @@ import {
   type AddressObject,
   type BridgeNetfilterObject,
   type FdbObject,
+  floodMac,
   hostNetns,
   type IpvlanSpec,
   type KernelObject,
@@ -259,13 +261,13 @@ function returnLink(session: Session, { netns, name, spec }: LinkObject): readon
 function setPort(
   session: Session,
   op: "create" | "change",
-  { netns, link, master, hairpin, isolated, tunnel }: PortObject,
+  { netns, link, master, hairpin, isolated, tunnel, floods }: PortObject,
 ): readonly NetlinkRequest[] {
   const index = session.index(netns, link);
   const enslave = changeLink(index, { master: session.index(netns, master) });
   // A link that is restored to its former master may return to a bond, for example, which has no bridge port settings.
   const isBridge = op === "create" || session.link(netns, master)?.kind?.kind === "bridge";
-  const settings = { hairpin, isolated, ...(tunnel ? tunnelSettings : {}) };
+  const settings = { hairpin, isolated, ...(tunnel ? tunnelSettings(floods === true) : {}) };
   return isBridge ? [enslave, setBridgePort(index, settings)] : [enslave];
 }
 
@@ -302,6 +304,8 @@ function fdbRequest(
   { netns, link, mac, destination }: FdbObject,
 ): NetlinkRequest {
   const entry = { link: session.index(netns, link), mac };
+  if (mac === floodMac && destination !== undefined)
+    return (op === "delete" ? deleteFdbEntry : appendFdbEntry)({ ...entry, owner: "self", destination });
   if (destination !== undefined)
     // The entry is deleted whatever its destination is now.
     return op === "delete"

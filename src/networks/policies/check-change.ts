@@ -1,4 +1,5 @@
 import type { PolicyReport } from "../../api/index.ts";
+import { type NetworkRecord, optionObstacleOf } from "../../cnm/index.ts";
 import { deepEqual, WeftError } from "../../core/index.ts";
 import { brokenTests, idleSelectors, type Policy, type PolicyRemark } from "../../policy/index.ts";
 import { afterChange, type PolicyChange } from "./cluster-policies.ts";
@@ -66,6 +67,22 @@ export function checkChange(
       ...survey.warnings,
     ],
   };
+}
+
+/** Throws POLICY_REFUSED if one of the policies is for a network whose options allow none. */
+export function refuseByOptions(
+  put: readonly Policy[],
+  networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
+): void {
+  refuseAll(
+    put.flatMap(({ name: policy, network }) => {
+      const found = networks.find(({ name }) => name === network);
+      const obstacle = found && optionObstacleOf(found);
+      return obstacle === undefined
+        ? []
+        : { policy, path: "network", text: `${obstacle.text}: ${obstacle.advice}` };
+    }),
+  );
 }
 
 /** Throws POLICY_REFUSED if there are problems. */

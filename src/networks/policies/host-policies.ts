@@ -13,10 +13,11 @@ import {
   type PolicyReport,
 } from "../../api/index.ts";
 import { question } from "../../cluster/index.ts";
+import { optionObstacleOf } from "../../cnm/index.ts";
 import { KeyedLock, WeftError } from "../../core/index.ts";
 import { enforced, matrixOf, type Policy, type PolicyRemark, portsText } from "../../policy/index.ts";
 import { answerFlows, askFlows, type PolicyParts } from "../flows/flows.ts";
-import { checkChange, networksOf, refuseAll } from "./check-change.ts";
+import { checkChange, networksOf, refuseAll, refuseByOptions } from "./check-change.ts";
 import {
   afterChange,
   clusterPolicies,
@@ -58,10 +59,10 @@ export class HostPolicies implements PolicyOperations {
 
   applyPolicies({ Policies: put, DryRun }: PolicyApply): Promise<PolicyReport> {
     return this.#lock.run("change", async () => {
-      const scopes = new Map(
-        this.#init.controller.networks().map((network) => [network.name, network.info().scope]),
-      );
+      const networks = this.#init.controller.networks().map((network) => network.info());
+      const scopes = new Map(networks.map(({ name, scope }) => [name, scope]));
       refuseAll(misplaced(put, this.policies({}), scopes));
+      refuseByOptions(put, networks);
       const [local, global] = [
         put.filter(({ network }) => scopes.get(network) === "local"),
         put.filter(({ network }) => scopes.get(network) !== "local"),
@@ -193,7 +194,8 @@ export class HostPolicies implements PolicyOperations {
 
   async matrix(reference: string): Promise<PolicyMatrix> {
     const { controller, node } = this.#init;
-    const { name, scope } = controller.network(reference).info();
+    const record = controller.network(reference).info();
+    const { name, scope } = record;
     const all = (scope === "local" ? this.#local : clusterPolicies(node.manager.store)).filter(
       ({ network }) => network === name,
     );
@@ -213,6 +215,7 @@ export class HostPolicies implements PolicyOperations {
         ...all
           .filter(({ mode }) => mode === "audit")
           .map((policy) => `policy ${policy.name} is only audited, so the matrix leaves it out`),
+        ...[optionObstacleOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
         ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
         ...silent.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),
         ...(groups.length === mostGroups ? [`the matrix has only the first ${mostGroups} groups`] : []),

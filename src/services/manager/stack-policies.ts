@@ -5,6 +5,7 @@ import {
   clusterPolicies,
   policyTable,
   refuseAll,
+  refuseByOptions,
   type Survey,
   writePolicies,
 } from "../../networks/index.ts";
@@ -37,7 +38,7 @@ export function putStackPolicies(
   }: { readonly name: string; readonly services: readonly ServiceSpec[]; readonly prune: boolean },
   { put, survey }: StackPolicies,
 ): readonly StackChange[] {
-  const overlays = overlayTable.list(transaction).map(({ name }) => name);
+  const overlays = overlayTable.list(transaction).map((overlay) => ({ ...overlay, driver: "overlay" }));
   refuseAll(
     put.flatMap(({ name: policy, network }) => {
       const former = policyTable.get(transaction, policy);
@@ -47,7 +48,7 @@ export function putStackPolicies(
           path: "name",
           text: `it exists, but is no part of stack ${stack}: remove it, or choose another name`,
         };
-      return overlays.includes(network)
+      return overlays.some(({ name }) => name === network)
         ? []
         : {
             policy,
@@ -56,6 +57,7 @@ export function putStackPolicies(
           };
     }),
   );
+  refuseByOptions(put, overlays);
   const others = otherPolicies(transaction, stack, put);
   const change = { put, remove: prune ? others : [] };
   const { Changes, Warnings } = checkChange(

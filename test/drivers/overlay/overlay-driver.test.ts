@@ -89,7 +89,7 @@ function line(object: KernelObject): string {
     case "sysctl":
       return `${object.key} = ${object.value}`;
     case "port":
-      return `${object.tunnel ? "tunnel " : ""}${object.link} in ${object.master}`;
+      return `${object.floods ? "flooding " : ""}${object.tunnel ? "tunnel " : ""}${object.link} in ${object.master}`;
     case "fdb":
       return `${object.mac} ${object.destination === undefined ? "by" : `to ${object.destination} by`} ${object.link}`;
     case "neighbour":
@@ -150,6 +150,16 @@ const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly s
       "closed vx-net",
       "closed veth-e",
       "sources4 veth-e,10.88.0.3",
+    ],
+  ],
+  [
+    "a lan network",
+    { options: { [overlayOption.lan]: "" } },
+    {},
+    [
+      ...plain.map((one) => one.replace(/^tunnel/, "flooding tunnel")),
+      "table bridge weft-lan",
+      "tunnels vx-net",
     ],
   ],
   [
@@ -383,4 +393,25 @@ test("a kernel without ESP is refused only for an encrypted network", async () =
     driver.createNetwork(asked({ options: { [overlayOption.encrypted]: "" } }), []),
     /^WeftError: this kernel lacks ESP, which an encrypted network needs: load the module/,
   );
+});
+
+test("a lan network floods to each host with a container, and cannot be closed", async () => {
+  const driver = new OverlayDriver(plainHost, overlayFacts());
+  const lan = asked({ options: { [overlayOption.lan]: "" } });
+  const network = { ...lan, answer: await driver.createNetwork(lan, []) };
+  const vtep = parseAddress("192.0.2.2");
+  const planFor = (mac: string) =>
+    lines(
+      driver.cluster.planRemoteEndpoint(network, { addresses: [], macAddress: parseMac(mac), vtep }),
+    ).slice(3);
+  assert.deepEqual(planFor("02:42:0a:58:00:04"), [
+    "unicast vx-net,02:42:0a:58:00:04",
+    "00:00:00:00:00:00 to 192.0.2.2 by vx-net",
+  ]);
+  assert.deepEqual(planFor(nodeMac(2)), [`unicast vx-net,${nodeMac(2)}`]);
+  assert.throws(
+    () => driver.checkNetwork({ ...lan, options: { ...lan.options, [bridgeOption.icc]: "false" } }),
+    /conflicting options/,
+  );
+  assert.throws(() => driver.checkNetwork(asked({ options: { [overlayOption.lan]: "perhaps" } })), /lan/);
 });

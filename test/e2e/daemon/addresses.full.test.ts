@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { until } from "../until.ts";
-import { joinToHost } from "../uplink.ts";
+import { hasLinkLocal, joinToHost } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Whether the sandbox `client` reaches an address. Its router may still be starting. */
@@ -23,10 +23,10 @@ suite("addresses", () => {
           const create = ["network", "create", family, "--subnet", subnet, "--gateway", gateway];
           const { status, stderr } = await daemon.weft(...create, "lan");
           assert.deepEqual(
-            [status, stderr],
+            [status, stderr.split(". For containers on that LAN, run ")[0]],
             [
               1,
-              `weft: cannot create network lan (${subnet}): the host has ${subnet} on its link up0 and could no longer reach it: choose another subnet, or accept this with -o weft.allow_overlap=true\n`,
+              `weft: cannot create network lan (${subnet}): the host has ${subnet} on its link up0 and could no longer reach it: choose another subnet, or accept this with -o weft.allow_overlap=true`,
             ],
           );
           assert.equal(routes(), before);
@@ -36,6 +36,44 @@ suite("addresses", () => {
       },
       { prepare: joinToHost },
     ));
+
+  test("the commands in the refusal of the uplink's subnet put containers on that LAN", async () => {
+    const follow = async (daemon: TestDaemon, command: string, reached: readonly string[]) => {
+      await daemon.ok(...command.split(" ").slice(1));
+      await daemon.ok("run", "-d", "--name", "client", "--network", "lan", "--rootfs", "/", "sleep", "1000");
+      for (const address of reached) await until(`${address} answers`, () => isReached(daemon, address));
+      await daemon.ok("rm", "-f", "client");
+      await daemon.ok("network", "rm", "lan");
+    };
+    const joinWithRouter: typeof joinToHost = async (host) => {
+      await joinToHost(host);
+      host.netns.exec("ip", "route", "add", "default", "via", "192.0.2.2");
+    };
+    let [macvlan, move, bridge] = ["", "", ""];
+    await withDaemon(
+      async (daemon) => {
+        const { stderr } = await daemon.weft("network", "create", "--subnet", "192.0.2.0/24", "lan");
+        [macvlan = "", move = "", bridge = ""] = Array.from(
+          stderr.matchAll(/`(.*?)`/g),
+          ([, command]) => command,
+        );
+        await follow(daemon, macvlan, ["192.0.2.2", "2001:db8::2"]);
+      },
+      { prepare: joinWithRouter },
+    );
+    // The host's own bridge has to be there before the daemon, or it would count as something that weft has left.
+    await withDaemon((daemon) => follow(daemon, bridge, ["192.0.2.2", "2001:db8::2", "192.0.2.1"]), {
+      prepare: async (host) => {
+        await joinWithRouter(host);
+        host.netns.exec("sh", "-c", move);
+        await until("the bridge is up", () => hasLinkLocal(host.netns, "br-lan"));
+        await until(
+          "its addresses are in use",
+          () => !host.netns.exec("ip", "address").includes("tentative"),
+        );
+      },
+    });
+  });
 
   test("the address that a stopped sandbox has named goes to others last, and its start names the holder", () =>
     withDaemon(async (daemon) => {

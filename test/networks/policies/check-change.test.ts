@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkChange } from "../../../src/networks/policies/check-change.ts";
+import { checkChange, refuseByOptions } from "../../../src/networks/policies/check-change.ts";
 import type { Survey } from "../../../src/networks/policies/survey.ts";
 import { digestsOf, type Policy } from "../../../src/policy/index.ts";
 
@@ -26,4 +26,16 @@ test("a change is judged by the containers, policies and obstacles of its own ne
     { Name: "db", Action: "updated" },
   ]);
   assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
+});
+
+test("an overlay with the option lan takes no policy", () => {
+  const put = [{ name: "db", network: "app", select: {} }];
+  const check = (driver: string, lan: string) =>
+    refuseByOptions(put, [{ name: "app", driver, options: { lan } }]);
+  assert.throws(
+    () => check("overlay", ""),
+    /policy db: network: a network with the option lan takes no policy/,
+  );
+  check("overlay", "false");
+  check("plugin", "");
 });

@@ -1,5 +1,11 @@
 import { compact, type IpAddress, type MacAddress } from "../../../core/index.ts";
-import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_REPLACE } from "../message.ts";
+import {
+  type NetlinkMessage,
+  type NetlinkRequest,
+  NLM_F_APPEND,
+  NLM_F_CREATE,
+  NLM_F_REPLACE,
+} from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
 import { NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT, ndmsg, neighbourAttributes } from "./neighbour.ts";
@@ -74,6 +80,11 @@ function defaultState(owner: FdbEntry["owner"]): number {
  */
 export function replaceFdbEntry(entry: FdbEntry): NetlinkRequest {
   return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, entry);
+}
+
+/** Builds the request that adds a destination to a VXLAN link's entry for a multicast address, or for the address of all zeros. */
+export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
+  return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_APPEND, entry);
 }
 
 /**

@@ -1,0 +1,7 @@
+import { overlayOption } from "../../src/drivers/index.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { lanOverlayTest } from "./lan-overlay-tests.ts";
+
+needsKernel("vxlan", "nftables bridge", "ESP");
+
+lanOverlayTest("ipv4", { [overlayOption.encrypted]: "" });

@@ -1,0 +1,118 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { floodFindings } from "../../src/explain/doctor/flood-findings.ts";
+import { LinuxFacts } from "../../src/facts/index.ts";
+import { broadcastMac, frame, packet, RawLink, sendFrom, udp } from "../packets/index.ts";
+import { runProgram } from "../peers/programs.ts";
+import { type FamilyName, families, labelled, labelsIn } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import { withEars } from "./ears.ts";
+import { type OverlayHost, type OverlayScene, sandboxOf, underlayOf, withOverlay } from "./overlay-scene.ts";
+import { until } from "./until.ts";
+
+const port = 5300;
+const floating = { ipv4: "10.88.0.99", ipv6: "fd88::99" } as const;
+const ip = ({ sandbox }: OverlayHost, line: string) => runProgram(sandbox.key, "ip", line.split(" "));
+
+async function floodsArrive({ hosts: [one, ...others] }: OverlayScene): Promise<void> {
+  const addresses = ["10.88.0.255", "255.255.255.255", "224.0.0.1", "ff02::1"];
+  for (const other of others)
+    await withEars([other.sandbox.key], async (hear) => {
+      for (const address of addresses) {
+        const source = sandboxOf(1)[address.includes(":") ? "ipv6" : "ipv4"];
+        sendFrom(one.sandbox.key, { address, port, source, link: "eth0" }, Buffer.from(labelled(address)));
+      }
+      await hear(...addresses);
+    });
+}
+
+async function addressMoves({ hosts: [one, two, three] }: OverlayScene): Promise<void> {
+  const agent = await three.host.agent(three.sandbox);
+  for (const holder of [one, two]) {
+    await holder.host.agent(holder.sandbox);
+    await ip(holder, `address add ${floating.ipv4}/24 dev eth0`);
+    await ip(holder, `address add ${floating.ipv6}/64 dev eth0 nodad`);
+    await ip(three, "neighbour flush dev eth0");
+    for (const family of families) assert.equal(await agent.reach(floating[family]), sandboxOf(3)[family]);
+    await ip(holder, `address del ${floating.ipv4}/24 dev eth0`);
+    await ip(holder, `address del ${floating.ipv6}/64 dev eth0`);
+  }
+}
+
+/** Sends many frames from the first sandbox, and returns how many the second one gets. */
+async function arrivingOf({ hosts: [one, two] }: OverlayScene, count: number, to?: string): Promise<number> {
+  const [sender, receiver] = [RawLink.open(one.sandbox.key, "eth0"), RawLink.open(two.sandbox.key, "eth0")];
+  const route = { source: sandboxOf(1).ipv4, target: "10.88.0.98" };
+  const frameOf = (mac: string, label: string) =>
+    frame(
+      { from: sender.mac, to: mac as typeof sender.mac },
+      packet(route, udp(port, port, labelled(label))),
+    ); // the callers give MAC addresses
+  try {
+    const flood = frameOf(to ?? receiver.mac, "flood");
+    for (let sent = 0; sent < count; sent++) sender.send(flood);
+    sender.send(frameOf(receiver.mac, "end"));
+    const labels: string[] = [];
+    await until("the last frame has arrived", () => {
+      for (const one of receiver.heard()) labels.push(...labelsIn([one]));
+      return labels.includes("end");
+    });
+    return labels.filter((label) => label === "flood").length;
+  } finally {
+    await Promise.all([sender.close(), receiver.close()]);
+  }
+}
+
+async function floodIsLimited(scene: OverlayScene): Promise<void> {
+  const [{ host }] = scene.hosts;
+  const facts = new LinuxFacts(host.netns.path);
+  try {
+    assert.equal(await arrivingOf(scene, 3000), 3000);
+    assert.deepEqual(floodFindings(facts, host.controller), []);
+    for (const to of [broadcastMac, "02:00:00:00:00:99"])
+      await until(`frames to ${to} are dropped`, async () => (await arrivingOf(scene, 3000, to)) < 3000);
+    assert.match(floodFindings(facts, host.controller)[0]?.Found ?? "", /^\d+ frames of box did not reach/);
+  } finally {
+    facts.close();
+  }
+}
+
+async function copiesFollowHosts({ hosts: [{ host, network }] }: OverlayScene, underlay: FamilyName) {
+  const link = `vx-${network.id.slice(0, 12)}`;
+  const copies = () =>
+    Array.from(
+      host.netns.exec("bridge", "fdb", "show", "dev", link).matchAll(/^00:00:00:00:00:00 dst (\S+)/gm),
+      ([, to]) => to,
+    ).sort();
+  const [second, third] = [underlayOf(2)[underlay], underlayOf(3)[underlay]];
+  assert.deepEqual(copies(), [second, third]);
+  host.netns.exec("bridge", "fdb", "del", "00:00:00:00:00:00", "dev", link, "dst", second);
+  host.netns.exec("bridge", "link", "set", "dev", link, "flood", "off");
+  assert.deepEqual(await host.controller.repair(), []);
+  assert.deepEqual([copies(), await host.controller.drift()], [[second, third], []]);
+  const last = host.controller.remotes(network.id).find(({ names }) => names.includes("box3"));
+  await host.controller.hear([{ news: "end", id: last?.id ?? assert.fail() }]);
+  await host.controller.idle();
+  assert.deepEqual(copies(), [second]);
+}
+
+/** Adds the test of a network with the option `lan` and `more` options, between hosts that talk by one family. */
+export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<string, string>> = {}): void {
+  test(`a network with ${["lan", ...Object.keys(more)].join(" and ")} over ${underlay} is one segment`, (t) =>
+    withOverlay(
+      underlay,
+      async (scene) => {
+        for (const value of ["1", "0"] as const) {
+          for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
+          await t.test(`floods arrive, with br_netfilter ${value}`, () => floodsArrive(scene));
+        }
+        await t.test("an address that a sandbox takes is reached", () => addressMoves(scene));
+        // An emulator sends too slowly to reach the limit.
+        if (!(overlayOption.encrypted in more))
+          await t.test("only floods are limited", () => floodIsLimited(scene));
+        await t.test("only hosts with a sandbox get copies", () => copiesFollowHosts(scene, underlay));
+      },
+      { [overlayOption.lan]: "", ...more },
+    ));
+}

@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { vxlanPort } from "../packets/index.ts";
+import { families } from "./attack.ts";
+import { setBridgeNetfilter } from "./attack-scene.ts";
+import { lanOverlayTest } from "./lan-overlay-tests.ts";
+import { openAmong } from "./tunnel-attacks.ts";
+import { withTunnelScene } from "./tunnel-scene.ts";
+import { waysTo } from "./tunnel-ways.ts";
+
+needsKernel("vxlan", "nftables bridge", "macvlan");
+
+for (const underlay of families) {
+  lanOverlayTest(underlay);
+
+  test(`only the nodes' own tunnels reach a lan network over ${underlay}`, () =>
+    withTunnelScene(
+      underlay,
+      async (scene) => {
+        for (const value of ["0", "1"] as const) {
+          for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
+          assert.deepEqual(await openAmong(scene, waysTo(scene, vxlanPort)), []);
+        }
+      },
+      { [overlayOption.lan]: "" },
+    ));
+}
