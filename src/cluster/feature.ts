@@ -6,7 +6,7 @@ import type { Clock, Id, Job, Pace, Random, Unsubscribe } from "../core/index.ts
 import type { Store, StoreReader } from "../store/index.ts";
 import type { AnyTable } from "./cluster-table.ts";
 import type { AddressReports } from "./manager/address-reports.ts";
-import type { NodeRecord, OverlayRecord } from "./manager/records.ts";
+import type { ClusterNetwork, NodeRecord } from "./manager/records.ts";
 import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
 import type { NodeRecords } from "./node/node-records.ts";
 import type { Goodbye } from "./protocol.ts";
@@ -92,9 +92,9 @@ export interface ClusterFeature {
   nodeJobs?(node: NodeParts): readonly NodeJob[];
 
   /** Throws NETWORK_HAS_ENDPOINTS while the feature needs an overlay network. */
-  refuseNetworkRemoval?(reader: StoreReader, network: OverlayRecord): void;
+  refuseNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
   /** Returns how many addresses of a network a worker needs for the feature, on top of its usual share. */
-  addressesNeeded?(reader: StoreReader, node: Id, network: OverlayRecord): number;
+  addressesNeeded?(reader: StoreReader, node: Id, network: ClusterNetwork): number;
   /** Returns what counts of another node's endpoints, as far as the feature's records can tell. */
   checkClaims?(claims: Claims): readonly RemoteRecord[];
   /** Called on the leader after its own goodbye, because there may be no other manager to act on it. */

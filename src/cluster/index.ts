@@ -21,24 +21,24 @@ export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export {
+  type ClusterNetwork,
   type NodeRecord,
+  networkTable,
   nodeTable,
-  type OverlayRecord,
-  overlayTable,
   votersAmong,
   weightOf,
 } from "./manager/records.ts";
 export type { AwaitedNode } from "./manager/rotation.ts";
-export type { OverlayRequest } from "./manager/subnets.ts";
-export { addOverlay, mtuProblemIn } from "./manager/subnets.ts";
+export type { ClusterNetworkRequest } from "./manager/subnets.ts";
+export { addNetwork, mtuProblemIn } from "./manager/subnets.ts";
 export { tablesWith } from "./manager/tables.ts";
 export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";
+export { narrowOverlays } from "./node/network-keeper.ts";
 export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
 export { NodeRecords } from "./node/node-records.ts";
-export { narrowOverlays } from "./node/overlay-keeper.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
 export { listOf, longestMessage, Message } from "./protocol.ts";

@@ -2,11 +2,11 @@
 
 import type { ServicePort } from "../api/index.ts";
 import {
+  type ClusterNetwork,
   type ClusterNode,
   managerPort,
   type NodeEndpoint,
   type NodeRecord,
-  type OverlayRecord,
 } from "../cluster/index.ts";
 import { type IpAddress, isIpv4, lengthOf, timeText, WeftError } from "../core/index.ts";
 import {
@@ -29,7 +29,7 @@ export async function readSwarm(node: ClusterNode) {
     );
   const { manager } = node;
   const { store } = manager;
-  const networks = new Map(manager.overlays().map((overlay) => [overlay.id, overlay]));
+  const networks = new Map(manager.networks().map((overlay) => [overlay.id, overlay]));
   const virtuals = virtualTable.list(store);
   // Only gossip knows the addresses of tasks.
   const used = [...new Set(virtuals.map(({ network }) => network))];
@@ -69,7 +69,7 @@ export async function readSwarm(node: ClusterNode) {
 }
 
 /** Returns the IPv4 address with its prefix length. With a second address, Prometheus would scrape each task twice. */
-function withLengths(addresses: readonly IpAddress[], network: OverlayRecord | undefined): string[] {
+function withLengths(addresses: readonly IpAddress[], network: ClusterNetwork | undefined): string[] {
   const address = addresses.find(isIpv4) ?? addresses[0];
   const subnet = network?.subnets.find(
     ({ family }) => family === (address && isIpv4(address) ? 4 : 6),
@@ -77,7 +77,7 @@ function withLengths(addresses: readonly IpAddress[], network: OverlayRecord | u
   return address === undefined || subnet === undefined ? [] : [`${address}/${lengthOf(subnet)}`];
 }
 
-function networkOf({ id, name, internal, labels }: OverlayRecord) {
+function networkOf({ id, name, internal, labels }: ClusterNetwork) {
   return {
     Id: id,
     Name: name,

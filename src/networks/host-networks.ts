@@ -10,7 +10,7 @@ import type {
   PruneReport,
 } from "../api/index.ts";
 import { type FilterKeys, filterBy, hasLabel, identityKeys, parseFlag, parseWord } from "../api/index.ts";
-import type { ClusterNode, OverlayRequest } from "../cluster/index.ts";
+import type { ClusterNetworkRequest, ClusterNode } from "../cluster/index.ts";
 import type { Controller, Network, NetworkOptions, NetworkRecord } from "../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HandoverOptions } from "../containers/index.ts";
 import { type Clock, isWeftError, parseTime, refuseShortId, WeftError } from "../core/index.ts";
@@ -45,7 +45,7 @@ export class HostNetworks implements NetworkOperations {
   async createNetwork(request: NetworkCreate): Promise<Created> {
     const { controller, cluster } = this.#init;
     const overlay =
-      request.Driver === "overlay" ? await cluster.createNetwork(overlayRequest(request)) : undefined;
+      request.Driver === "overlay" ? await cluster.createNetwork(clusterRequest(request)) : undefined;
     const network =
       overlay === undefined
         ? await controller.createNetwork(request.Driver, request.Name, networkOptions(request))
@@ -217,7 +217,7 @@ export class HostNetworks implements NetworkOperations {
  * Returns the cluster's request for an overlay network. Throws INVALID_OPTION for fields that only a host's own network can
  * have.
  */
-export function overlayRequest(request: NetworkCreate): OverlayRequest {
+export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   const { Name, EnableIPv4, EnableIPv6, Internal, ConfigOnly, ConfigFrom = "", IPAM } = request;
   const refused = [
     ["--ipv4=false", !EnableIPv4],

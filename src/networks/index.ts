@@ -2,7 +2,7 @@
 // Start with host-networks.ts, then policies/host-policies.ts.
 // May import: containers, cluster, api, cnm, policy, balancer, store, core.
 
-export { type ClusterNetworks, HostNetworks, networkOptions, overlayRequest } from "./host-networks.ts";
+export { type ClusterNetworks, clusterRequest, HostNetworks, networkOptions } from "./host-networks.ts";
 export { checkChange, networksOf, refuseAll, refuseByOptions } from "./policies/check-change.ts";
 export {
   clusterPolicies,

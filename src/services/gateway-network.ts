@@ -1,5 +1,5 @@
 import type { ServiceSpec } from "../api/index.ts";
-import type { OverlayRecord } from "../cluster/index.ts";
+import type { ClusterNetwork } from "../cluster/index.ts";
 import { compareGateways } from "../cnm/index.ts";
 
 /**
@@ -8,8 +8,8 @@ import { compareGateways } from "../cnm/index.ts";
  */
 export function gatewayNetworkOf(
   { Networks }: Pick<ServiceSpec["Sandbox"], "Networks">,
-  overlays: readonly OverlayRecord[],
-): OverlayRecord | undefined {
+  overlays: readonly ClusterNetwork[],
+): ClusterNetwork | undefined {
   const ranks = Networks.flatMap(({ Network, GwPriority = 0 }) => {
     const overlay = overlays.find(({ name }) => name === Network);
     if (overlay === undefined || overlay.internal) return [];

@@ -26,7 +26,7 @@ import {
   WeftError,
 } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
-import { clusterPolicies, type HostPolicies, networksOf, overlayRequest } from "../networks/index.ts";
+import { clusterPolicies, clusterRequest, type HostPolicies, networksOf } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
 import { followChanges } from "./manager/follow-changes.ts";
@@ -206,7 +206,7 @@ export class HostServices implements ServiceOperations {
     const changes = await services.deploy({
       policies: { put, survey },
       name,
-      networks: Networks.map(overlayRequest),
+      networks: Networks.map(clusterRequest),
       secrets: Secrets,
       configs: Configs,
       services: pinned.map(({ spec }) => spec),
@@ -243,7 +243,7 @@ export class HostServices implements ServiceOperations {
 
   #views(services: readonly ServiceRecord[]): readonly Service[] {
     const { manager } = this.#node;
-    const networks = new Map(manager.overlays().map(({ id, name }) => [id, name]));
+    const networks = new Map(manager.networks().map(({ id, name }) => [id, name]));
     return this.#services.status(services).map(({ update, ...service }) => ({
       Id: service.id,
       Created: timeText(service.created),

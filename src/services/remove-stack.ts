@@ -1,5 +1,5 @@
 import type { StackChange } from "../api/index.ts";
-import { answers, type ClusterNode, type OverlayRecord } from "../cluster/index.ts";
+import { answers, type ClusterNetwork, type ClusterNode } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
 import { type HostPolicies, writePolicies } from "../networks/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
@@ -27,7 +27,7 @@ export async function removeStack(
   signal: AbortSignal,
 ): Promise<readonly StackChange[]> {
   const services = Services.of(node.manager);
-  const networks = node.manager.overlays().filter(({ labels }) => labels[stackLabel] === name);
+  const networks = node.manager.networks().filter(({ labels }) => labels[stackLabel] === name);
   const secrets = (["secret", "config"] as const)
     .flatMap((kind) => latestSecrets(node.manager.store, kind))
     .filter(({ labels }) => labels[stackLabel] === name);
@@ -111,7 +111,7 @@ async function untilTasksEnd(node: ClusterNode, name: string, signal: AbortSigna
 async function removeNetwork(
   node: ClusterNode,
   clock: Clock,
-  network: OverlayRecord,
+  network: ClusterNetwork,
   signal: AbortSignal,
 ): Promise<void> {
   refuseUsedByServices(node.manager.store, network);

@@ -93,7 +93,7 @@ test("the removal of a stack waits for its tasks, and leaves a network that anot
   await scene.pass(2);
   const networks = () =>
     scene.manager
-      .overlays()
+      .networks()
       .map(({ name }) => name)
       .sort();
   await assert.rejects(
@@ -216,7 +216,7 @@ for (const way of ["create", "update", "deploy"] as const)
     // The stack's first service makes the network, and its second one names the machines.
     const Services = [specOf("first", "ingress"), spec];
     if (way === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
-    const ingress = scene.manager.overlays().find(({ name }) => name === "ingress");
+    const ingress = scene.manager.networks().find(({ name }) => name === "ingress");
     assert.equal(ingress?.subnets[0]?.subnet, "10.0.3.0/24");
   });
 

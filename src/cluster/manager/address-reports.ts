@@ -2,7 +2,7 @@ import { type Clock, type Id, waitUntil } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import { skipAhead } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
-import { nodeTable, overlayTable } from "./records.ts";
+import { networkTable, nodeTable } from "./records.ts";
 
 /** How long after its start a manager waits for the nodes' reports, and how often it looks, in ms. */
 const reportsWithinMs = 5000;
@@ -50,7 +50,7 @@ export class AddressReports {
     this.#awaited.clear();
     if (missing > 0)
       await this.#store.transact((transaction) => {
-        for (const overlay of overlayTable.list(transaction)) skipAhead(transaction, overlay);
+        for (const overlay of networkTable.list(transaction)) skipAhead(transaction, overlay);
       });
   }
 }

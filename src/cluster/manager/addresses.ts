@@ -14,7 +14,7 @@ import {
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
-import { nodeTable, type OverlayRecord, type OverlaySubnet } from "./records.ts";
+import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
 /** What a node says about its addresses in one subnet, and what it needs. */
 export interface AddressRequest {
@@ -76,7 +76,7 @@ export const addressTables: readonly AnyTable[] = [assignedTable, subscriptionTa
  */
 export function assignAddresses(
   transaction: Transaction,
-  overlay: OverlayRecord,
+  overlay: ClusterNetwork,
   node: Id,
   { subnet: prefix, kept, chosen, count, revision, quota = Number.POSITIVE_INFINITY }: AddressRequest,
 ): AssignedAddresses {
@@ -188,7 +188,7 @@ export function subscribe(transaction: Transaction, node: Id, network: Id): void
  * Continues the search for free addresses 3/8 of a subnet further. After a restore, the next addresses are the ones that nodes most
  * likely have got since the backup. With half a subnet, a second call would return to them.
  */
-export function skipAhead(transaction: Transaction, { id, subnets }: OverlayRecord): void {
+export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetwork): void {
   for (const { subnet, range } of subnets) {
     const { family, first, last } = rangeOf(range);
     const size = last - first + 1n;
@@ -206,7 +206,7 @@ export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: P
 }
 
 /** Whether an endpoint may have the address: it is neither the subnet's own nor its broadcast address, nor reserved. */
-function isAssignable({ subnet, reserved }: OverlaySubnet, address: IpAddress): boolean {
+function isAssignable({ subnet, reserved }: ClusterSubnet, address: IpAddress): boolean {
   if (!contains(subnet, address) || Object.values(reserved).includes(address)) return false;
   const { family, first, last } = rangeOf(subnet);
   if (lengthOf(subnet) >= (family === 4 ? 31 : 127)) return true; // RFC 3021, RFC 6164
@@ -221,7 +221,7 @@ function isAssignable({ subnet, reserved }: OverlaySubnet, address: IpAddress): 
 function chooseFree(
   transaction: Transaction,
   network: Id,
-  subnet: OverlaySubnet,
+  subnet: ClusterSubnet,
   count: number,
   assigned: ReadonlySet<IpAddress>,
 ): IpAddress[] {

@@ -18,7 +18,7 @@ import type { Manager } from "./manager.ts";
 import { openKeys } from "./node-keys.ts";
 import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status.ts";
 import { removeNode } from "./nodes.ts";
-import { nodeTable, overlayTable, removedManagerTable } from "./records.ts";
+import { networkTable, nodeTable, removedManagerTable } from "./records.ts";
 
 /** A backup has lines of JSON: this head, and then pieces of the entries. Each line is a member of the gzip file (RFC 1952 §2.2). */
 const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
@@ -133,8 +133,8 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     }
     removedManagerTable.delete(transaction, manager);
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
-    for (const overlay of overlayTable.list(transaction)) {
-      overlayTable.put(transaction, overlay.id, { ...overlay, recalls: now });
+    for (const overlay of networkTable.list(transaction)) {
+      networkTable.put(transaction, overlay.id, { ...overlay, recalls: now });
       skipAhead(transaction, overlay);
     }
     // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.

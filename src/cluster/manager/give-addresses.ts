@@ -13,8 +13,8 @@ import { type Addresses, type AddressesRequest, mostAddresses } from "../protoco
 import { assignAddresses, assignedTo, holdersOf, subscribe } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
-import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
-import { recallAddresses } from "./remove-overlay.ts";
+import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
+import { recallAddresses } from "./remove-network.ts";
 
 /** A node's request for addresses. */
 export interface AddressOrder {
@@ -73,7 +73,7 @@ export async function withFreeAddresses<T>(
     } catch (error) {
       const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
-      const overlay = overlayTable.get(store, String(error.details.network));
+      const overlay = networkTable.get(store, String(error.details.network));
       if (overlay === undefined) throw error; // the same transaction wanted to create the network
       const failed = attempts.get(overlay.id) ?? 0;
       const triesAgain = failed === 0 ? mayRecall() : failed < recallAttempts;
@@ -90,7 +90,7 @@ function give(
   { node, network, request, features, beforeCommit }: AddressOrder,
 ): Addresses {
   const asker = nodeOf(transaction, node);
-  const overlay = overlayOf(transaction, network);
+  const overlay = networkIn(transaction, network);
   const subnet = parsePrefix(request.Subnet);
   const former = new Set(assignedTo(transaction, overlay.id, node, subnet).addresses);
   const { addresses, revision } = assignAddresses(transaction, overlay, node, {
@@ -112,7 +112,7 @@ function quotaOf(
   reader: StoreReader,
   features: readonly ClusterFeature[],
   { id, role }: NodeRecord,
-  overlay: OverlayRecord,
+  overlay: ClusterNetwork,
   prefix: Prefix,
 ): number {
   if (role === "manager") return mostAddresses;
@@ -126,7 +126,7 @@ function quotaOf(
 }
 
 /** Names the node with the most addresses, and the nodes that cannot give their spare ones back. */
-function withHolders(reader: StoreReader, { id }: OverlayRecord, cause: WeftError): WeftError {
+function withHolders(reader: StoreReader, { id }: ClusterNetwork, cause: WeftError): WeftError {
   const counts = holdersOf(reader, id);
   const [largest] = nodeTable
     .list(reader)

@@ -34,10 +34,10 @@ import {
 import { NodeWatch } from "./node-watch.ts";
 import { type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
 import { RecordStreams } from "./record-stream.ts";
-import { type NodeRecord, nodeTable, type OverlayRecord, overlayOf, overlayTable } from "./records.ts";
-import { releaseRetired, removeOverlay } from "./remove-overlay.ts";
+import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
+import { releaseRetired, removeNetwork } from "./remove-network.ts";
 import { believedHeartbeat, certificatesOf, newTokens, Rotation } from "./rotation.ts";
-import { addOverlay, type OverlayRequest } from "./subnets.ts";
+import { addNetwork, type ClusterNetworkRequest } from "./subnets.ts";
 import { tablesWith } from "./tables.ts";
 
 const hour = 3_600_000;
@@ -209,25 +209,25 @@ export class Manager implements ManagerParts {
   }
 
   /** Returns all overlay networks. */
-  overlays(): readonly OverlayRecord[] {
-    return overlayTable.list(this.store);
+  networks(): readonly ClusterNetwork[] {
+    return networkTable.list(this.store);
   }
 
-  /** Creates an overlay network; see addOverlay() for what it throws. */
-  async createOverlay(request: OverlayRequest): Promise<OverlayRecord> {
+  /** Creates an overlay network; see addNetwork() for what it throws. */
+  async createNetwork(request: ClusterNetworkRequest): Promise<ClusterNetwork> {
     await this.addressReports.untilComplete(); // a node may use a subnet that the records lack
-    return this.store.transact((transaction) => addOverlay(transaction, this, request));
+    return this.store.transact((transaction) => addNetwork(transaction, this, request));
   }
 
   /** Removes an overlay network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
-  removeOverlay(id: Id, { force = false } = {}): Promise<void> {
-    return removeOverlay(this, this.features, id, force);
+  removeNetwork(id: Id, { force = false } = {}): Promise<void> {
+    return removeNetwork(this, this.features, id, force);
   }
 
   /** Lets a node get the records of a network. Throws NODE_REMOVED and NETWORK_NOT_FOUND. */
   subscribe(node: Id, network: string): Promise<void> {
     return this.store.transact((transaction) =>
-      subscribe(transaction, nodeOf(transaction, node).id, overlayOf(transaction, network).id),
+      subscribe(transaction, nodeOf(transaction, node).id, networkIn(transaction, network).id),
     );
   }
 

@@ -22,14 +22,14 @@ import { statusOf } from "./node-status.ts";
 import {
   type Availability,
   type NodeRecord,
+  networkTable,
   nodeTable,
-  overlayTable,
   removedManagerTable,
   retiredTable,
   votersAmong,
   weightOf,
 } from "./records.ts";
-import { releaseRetired } from "./remove-overlay.ts";
+import { releaseRetired } from "./remove-network.ts";
 
 /** What a user changes about a node. What is not given stays. */
 export interface NodeChange {
@@ -190,7 +190,7 @@ export function removeNode(transaction: Transaction, tables: readonly AnyTable[]
     retiredTable.list(transaction).map((network) => network.id),
   );
   if (role === "manager") removedManagerTable.put(transaction, id, true);
-  for (const overlay of overlayTable.list(transaction)) freeAll(transaction, overlay.id, id);
+  for (const overlay of networkTable.list(transaction)) freeAll(transaction, overlay.id, id);
 }
 
 /** Returns the record of a node. Throws NODE_REMOVED. */

@@ -102,7 +102,7 @@ export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
 }
 
 /** A subnet of an overlay network. */
-const OverlaySubnet = recordOf({
+const ClusterSubnet = recordOf({
   family: FamilyNumber,
   subnet: PrefixText,
   /** The part of the subnet that addresses are chosen from. */
@@ -110,16 +110,16 @@ const OverlaySubnet = recordOf({
   /** Addresses that other machines use, by name. No endpoint gets them. */
   reserved: mapOf(AddressText),
 });
-export type OverlaySubnet = z.infer<typeof OverlaySubnet>;
+export type ClusterSubnet = z.infer<typeof ClusterSubnet>;
 
 /** An overlay network, as the whole cluster knows it. */
-const OverlayRecord = recordOf({
+const ClusterNetwork = recordOf({
   id: IdText,
   name: z.string(),
   /** The VXLAN network identifier, 24 bits. */
   vni: z.number(),
   internal: z.boolean(),
-  subnets: arrayOf(OverlaySubnet),
+  subnets: arrayOf(ClusterSubnet),
   options: mapOf(z.string()),
   labels: mapOf(z.string()),
   /** Time of creation, in ms since 1970. */
@@ -127,25 +127,25 @@ const OverlayRecord = recordOf({
   /** How often the managers have called back the nodes' spare addresses. Each time, the nodes give theirs back. */
   recalls: z.number(),
 });
-export type OverlayRecord = z.infer<typeof OverlayRecord>;
+export type ClusterNetwork = z.infer<typeof ClusterNetwork>;
 
 /** The overlay networks by their ids. */
-export const overlayTable = new ClusterTable({
+export const networkTable = new ClusterTable({
   name: "overlays",
-  schema: OverlayRecord,
+  schema: ClusterNetwork,
   audience: "all nodes",
 });
 
 /** Networks that were removed by force. Their subnets and VNIs stay taken until the nodes that may use them have let go. */
 export const retiredTable = new ClusterTable({
   name: "retired-overlays",
-  schema: OverlayRecord,
+  schema: ClusterNetwork,
   audience: "all nodes",
 });
 
 /** Returns an overlay network. Throws NETWORK_NOT_FOUND. */
-export function overlayOf(reader: StoreReader, id: string): OverlayRecord {
-  const overlay = isId(id) ? overlayTable.get(reader, id) : undefined;
+export function networkIn(reader: StoreReader, id: string): ClusterNetwork {
+  const overlay = isId(id) ? networkTable.get(reader, id) : undefined;
   if (overlay === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
   return overlay;
 }

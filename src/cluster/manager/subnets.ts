@@ -36,17 +36,17 @@ import type { ManagerParts } from "../feature.ts";
 import { besideNodes } from "./beside-nodes.ts";
 import { clusterIn } from "./cluster-records.ts";
 import {
+  type ClusterNetwork,
+  type ClusterSubnet,
   mtuBetween,
   type NodeRecord,
+  networkTable,
   nodeTable,
-  type OverlayRecord,
-  type OverlaySubnet,
-  overlayTable,
   retiredTable,
 } from "./records.ts";
 
 /** A user's request for an overlay network. */
-export interface OverlayRequest {
+export interface ClusterNetworkRequest {
   readonly name: string;
   readonly ipv6: boolean;
   readonly internal: boolean;
@@ -71,14 +71,14 @@ export interface SubnetSource {
  */
 const startVnis = { first: 0x80_0000, count: 0x70_0000 } as const;
 
-/** Records a new overlay network with the cluster's address pools; see {@link createOverlay}. */
-export function addOverlay(
+/** Records a new overlay network with the cluster's address pools; see {@link createNetwork}. */
+export function addNetwork(
   transaction: Transaction,
   { clock, random }: Pick<ManagerParts, "clock" | "random">,
-  request: OverlayRequest,
-): OverlayRecord {
+  request: ClusterNetworkRequest,
+): ClusterNetwork {
   const { id: cluster, pools } = clusterIn(transaction);
-  return createOverlay(transaction, newId(random), request, { cluster, pools }, clock);
+  return createNetwork(transaction, newId(random), request, { cluster, pools }, clock);
 }
 
 /**
@@ -86,14 +86,14 @@ export function addOverlay(
  * NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP and POOLS_EXHAUSTED; the transaction
  * then writes nothing.
  */
-export function createOverlay(
+export function createNetwork(
   transaction: Transaction,
   id: Id,
-  request: OverlayRequest,
+  request: ClusterNetworkRequest,
   source: SubnetSource,
   clock: Clock,
-): OverlayRecord {
-  const overlays = overlayTable.list(transaction);
+): ClusterNetwork {
+  const overlays = networkTable.list(transaction);
   const retired = retiredTable.list(transaction);
   const others = [...overlays, ...retired];
   const nodes = nodeTable.list(transaction);
@@ -102,7 +102,7 @@ export function createOverlay(
   if (overlays.some((other) => other.name === name))
     throw new WeftError("NETWORK_EXISTS", `network with name ${name} already exists`);
   refuseRetired(request, retired);
-  const overlay: OverlayRecord = {
+  const overlay: ClusterNetwork = {
     id,
     name,
     vni: chooseVni(id, request, others, nodes),
@@ -113,7 +113,7 @@ export function createOverlay(
     created: clock.now(),
     recalls: 0,
   };
-  overlayTable.put(transaction, id, overlay);
+  networkTable.put(transaction, id, overlay);
   return overlay;
 }
 
@@ -123,7 +123,7 @@ export function createOverlay(
  */
 export function mtuProblemIn(
   reader: StoreReader,
-  network: Pick<OverlayRequest, "options" | "ipv6">,
+  network: Pick<ClusterNetworkRequest, "options" | "ipv6">,
 ): string | undefined {
   const nodes = nodeTable.list(reader);
   return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: mtuBetween(nodes) });
@@ -132,8 +132,8 @@ export function mtuProblemIn(
 /** Returns the VNI that the user chose, or a free one. Checks all options as the nodes' driver does. */
 function chooseVni(
   id: Id,
-  { options, ipv6, internal }: OverlayRequest,
-  others: readonly OverlayRecord[],
+  { options, ipv6, internal }: ClusterNetworkRequest,
+  others: readonly ClusterNetwork[],
   nodes: readonly NodeRecord[],
 ): number {
   const taken = new Map(others.map((other) => [other.vni, other.name]));
@@ -152,11 +152,11 @@ function chooseVni(
 
 /** The subnets are chosen from the records alone, so that no allocation is forgotten when another manager takes over. */
 function chooseSubnets(
-  { ipv6, subnets, machines = [] }: OverlayRequest,
-  others: readonly OverlayRecord[],
+  { ipv6, subnets, machines = [] }: ClusterNetworkRequest,
+  others: readonly ClusterNetwork[],
   nodes: readonly NodeRecord[],
   { cluster, pools }: SubnetSource,
-): readonly OverlaySubnet[] {
+): readonly ClusterSubnet[] {
   const given = parseAddressPools(pools);
   const poolsOf = {
     4: given[4].length > 0 ? given[4] : globalIpv4Pools,
@@ -222,7 +222,7 @@ function claimOf({ subnets }: NodeRecord, family: Family): number {
 /** The largest claims of a worker that count against a subnet that a user chooses: a /11, and a /44. */
 const largestClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
-function refuseRetired({ ipv6, subnets }: OverlayRequest, retired: readonly OverlayRecord[]): void {
+function refuseRetired({ ipv6, subnets }: ClusterNetworkRequest, retired: readonly ClusterNetwork[]): void {
   const chosen = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets }).flatMap(
     ({ subnet }) => subnet ?? [],
   );

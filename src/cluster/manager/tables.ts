@@ -6,12 +6,12 @@ import { speakerTable } from "./clones.ts";
 import { clusterTable, fabricTable, leaderTable } from "./cluster-records.ts";
 import { nodeKeysTable } from "./node-keys.ts";
 import { statusTables } from "./node-status.ts";
-import { nodeTable, overlayTable, removedManagerTable, retiredTable } from "./records.ts";
+import { networkTable, nodeTable, removedManagerTable, retiredTable } from "./records.ts";
 
 const ownTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable, leaderTable],
   ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, ...statusTables],
-  ...[overlayTable, retiredTable, ...addressTables],
+  ...[networkTable, retiredTable, ...addressTables],
   ...[broadcastTable, questionTable],
 ];
 

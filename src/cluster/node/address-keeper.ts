@@ -1,5 +1,5 @@
 import { type Clock, type Id, type Job, type Jobs, shortId, WeftError, waitUntil } from "../../core/index.ts";
-import type { OverlayRecord } from "../manager/records.ts";
+import type { ClusterNetwork } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller } from "../manager-route.ts";
 import { type NodeIpam, poolIdOf } from "./node-ipam.ts";
@@ -69,7 +69,7 @@ export class AddressKeeper {
     if (!isFollowing()) return;
     const owesReport = this.#owesReport;
     const duplicates: string[] = [];
-    for (const overlay of records.overlays) duplicates.push(...(await this.#claim(overlay)));
+    for (const overlay of records.networks) duplicates.push(...(await this.#claim(overlay)));
     this.#hasCompared = true;
     if (owesReport) {
       this.#owesReport = false;
@@ -84,7 +84,7 @@ export class AddressKeeper {
   }
 
   /** Claims this node's addresses in a network, if the records lack one. Returns a sentence for each that another holder keeps. */
-  async #claim({ id, name, subnets }: OverlayRecord): Promise<readonly string[]> {
+  async #claim({ id, name, subnets }: ClusterNetwork): Promise<readonly string[]> {
     const { records, ipam } = this.#init;
     const duplicates: string[] = [];
     for (const pool of subnets.map(({ subnet }) => poolIdOf(id, subnet))) {

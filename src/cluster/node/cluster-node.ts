@@ -18,14 +18,14 @@ import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import { mtuProblemIn, type OverlayRequest } from "../manager/subnets.ts";
+import { type ClusterNetworkRequest, mtuProblemIn } from "../manager/subnets.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
 import { Questions } from "../questions/questions.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
-import { deleteOverlays, refuseToLeave } from "./leaving.ts";
+import { deleteClusterNetworks, refuseToLeave } from "./leaving.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
@@ -198,7 +198,7 @@ export class ClusterNode {
         this.start(this.#controller); // it erases the spare records
     }
     await this.#joined.update();
-    for (const overlay of this.#records.overlays) await this.overlay.recall(overlay);
+    for (const overlay of this.#records.networks) await this.overlay.recall(overlay);
     return member;
   }
 
@@ -256,27 +256,27 @@ export class ClusterNode {
 
   /**
    * Creates an overlay network in the whole cluster. Resolves when it exists on this host. Throws NOT_A_MANAGER, and the
-   * errors of Manager.createOverlay() and Controller.createNetwork(); then the network exists nowhere.
+   * errors of Manager.createNetwork() and Controller.createNetwork(); then the network exists nowhere.
    */
   async createNetwork(
-    request: OverlayRequest,
+    request: ClusterNetworkRequest,
   ): Promise<{ readonly id: Id; readonly warning: string | undefined }> {
     const manager = this.manager;
-    const overlay = await manager.createOverlay(request);
-    await this.#records.takeOverlay(overlay.id, overlay);
+    const overlay = await manager.createNetwork(request);
+    await this.#records.takeNetwork(overlay.id, overlay);
     await this.#joined.update();
-    const problem = this.#joined.overlays.failureOf(overlay.id);
+    const problem = this.#joined.networks.failureOf(overlay.id);
     if (problem === undefined) return { id: overlay.id, warning: mtuProblemIn(manager.store, request) };
-    await manager.removeOverlay(overlay.id);
-    await this.#records.takeOverlay(overlay.id, undefined);
+    await manager.removeNetwork(overlay.id);
+    await this.#records.takeNetwork(overlay.id, undefined);
     throw problem;
   }
 
-  /** Removes an overlay network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeOverlay(). */
+  /** Removes an overlay network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeNetwork(). */
   async removeNetwork(id: Id, { force = false } = {}): Promise<void> {
     const session = this.#joined;
-    await this.manager.removeOverlay(id, { force });
-    await this.#records.takeOverlay(id, undefined);
+    await this.manager.removeNetwork(id, { force });
+    await this.#records.takeNetwork(id, undefined);
     await session.update();
   }
 
@@ -376,8 +376,8 @@ export class ClusterNode {
   async catchUp(networks: readonly string[]): Promise<void> {
     const session = this.#joined;
     await session.update();
-    for (const { id } of this.#records.overlays.filter(({ name }) => networks.includes(name))) {
-      const failure = session.overlays.failureOf(id);
+    for (const { id } of this.#records.networks.filter(({ name }) => networks.includes(name))) {
+      const failure = session.networks.failureOf(id);
       if (failure !== undefined) throw failure;
     }
   }
@@ -440,7 +440,7 @@ export class ClusterNode {
     await session.close({ leaves: true });
     for (const feature of this.#init.features)
       if (this.#controller !== undefined) await feature.leave?.(this.#controller);
-    await deleteOverlays(this.#controller);
+    await deleteClusterNetworks(this.#controller);
     this.overlay.peers.end();
     await this.#forgetCluster();
     for (const part of hostParts) await this.#controller?.planHost(part);

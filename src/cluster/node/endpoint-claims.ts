@@ -8,7 +8,7 @@ import {
   isNodeMac,
   nodeMac,
 } from "../../core/index.ts";
-import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
+import type { ClusterNetwork, NodeRecord } from "../manager/records.ts";
 import { mostEndpoints } from "../protocol.ts";
 
 /** The most names of all endpoints of a node on one network. Each name costs memory on every other node. */
@@ -17,7 +17,7 @@ const mostNames = 16_384;
 /** What the managers' records say about one node on one network. */
 export interface Claimant {
   readonly node: NodeRecord;
-  readonly overlay: OverlayRecord;
+  readonly overlay: ClusterNetwork;
   /** Returns the holder of an address of the network. Undefined if the records know of none. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
 }

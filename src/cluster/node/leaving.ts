@@ -13,7 +13,7 @@ export function refuseToLeave(controller: Controller | undefined, isLastManager:
 }
 
 /** Deletes the cluster's networks from this host, with their endpoints. */
-export async function deleteOverlays(controller: Controller | undefined): Promise<void> {
+export async function deleteClusterNetworks(controller: Controller | undefined): Promise<void> {
   for (const network of overlaysOf(controller)) {
     for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
     await network.delete();

@@ -38,7 +38,7 @@ export interface FactSources {
   /** Without it, the host's own networks and sandboxes are left out. */
   readonly controller?: Pick<Controller, "networks" | "sandboxes">;
   /** Without them, all overlay networks are left out. */
-  readonly records?: Pick<NodeRecords, "overlays">;
+  readonly records?: Pick<NodeRecords, "networks">;
 }
 
 /**
@@ -76,7 +76,7 @@ export async function nodeFacts(
  */
 function usedOf({ facts, nameservers = [], controller, records }: FactSources): NodeFacts["Used"] {
   const { taken, routed } = usedPrefixes(facts, nameservers);
-  const isForgotten = (network: string) => records?.overlays.every(({ id }) => id !== network);
+  const isForgotten = (network: string) => records?.networks.every(({ id }) => id !== network);
   const pools = (controller?.networks() ?? [])
     .filter(({ id, driver, joined }) => driver !== "overlay" || (joined && isForgotten(id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))

@@ -21,7 +21,7 @@ import {
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import { FolderStore, type Store, Table } from "../../store/index.ts";
-import { mtuBetween, type OverlayRecord } from "../manager/records.ts";
+import { type ClusterNetwork, mtuBetween } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
@@ -167,7 +167,7 @@ export class NodeOverlay implements OverlayFacts {
   async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
     const removal = this.#init.removal();
     if (removal !== undefined) throw removal;
-    if (!this.#init.records.overlays.some((overlay) => overlay.id === id))
+    if (!this.#init.records.networks.some((overlay) => overlay.id === id))
       throw new WeftError(
         "NETWORK_NOT_FOUND",
         "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
@@ -194,7 +194,7 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** Gives a network's spare addresses back. The routing mesh needs the host's own address, even without endpoints. */
-  recall({ id, subnets }: OverlayRecord): Promise<void> {
+  recall({ id, subnets }: ClusterNetwork): Promise<void> {
     const { own, addresses } = this.#init.records;
     // If the manager's answer was lost, this node has addresses without a record of them.
     const held =

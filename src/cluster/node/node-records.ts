@@ -14,10 +14,10 @@ import { type AssignedAddresses, assignedTable, subscriptionTable } from "../man
 import { type FabricRecord, fabricTable, settingsKey } from "../manager/cluster-records.ts";
 import { goodbyeTable } from "../manager/node-status.ts";
 import {
+  type ClusterNetwork,
   type NodeRecord,
+  networkTable,
   nodeTable,
-  type OverlayRecord,
-  overlayTable,
   removedManagerTable,
 } from "../manager/records.ts";
 import type { Goodbye, RecordChanges } from "../protocol.ts";
@@ -126,8 +126,8 @@ export class NodeRecords {
     return [...this.all(nodeTable).values()];
   }
 
-  get overlays(): readonly OverlayRecord[] {
-    return [...this.all(overlayTable).values()];
+  get networks(): readonly ClusterNetwork[] {
+    return [...this.all(networkTable).values()];
   }
 
   /** The last words of the nodes whose daemons have ended in order, and have not returned yet. */
@@ -147,7 +147,7 @@ export class NodeRecords {
 
   /** The networks whose packets the hosts encrypt. */
   get encrypted(): ReadonlySet<Id> {
-    this.#encrypted ??= new Set(this.overlays.filter(isEncrypted).map(({ id }) => id));
+    this.#encrypted ??= new Set(this.networks.filter(isEncrypted).map(({ id }) => id));
     return this.#encrypted;
   }
 
@@ -199,8 +199,8 @@ export class NodeRecords {
   }
 
   /** Takes a change that this host's own manager has just made, before the stream of records brings it. */
-  async takeOverlay(id: Id, overlay: OverlayRecord | undefined): Promise<void> {
-    await this.take({ Complete: false, Records: { [overlayTable.folder + id]: overlay ?? null } });
+  async takeNetwork(id: Id, overlay: ClusterNetwork | undefined): Promise<void> {
+    await this.take({ Complete: false, Records: { [networkTable.folder + id]: overlay ?? null } });
   }
 
   /** Writes the copies if the store lacks changes. Throws the store's errors. */

@@ -13,7 +13,7 @@ import {
 } from "../../core/index.ts";
 import type { Claims, ClusterFeature } from "../feature.ts";
 import type { HostProbes } from "../host-probes.ts";
-import type { NodeRecord, OverlayRecord } from "../manager/records.ts";
+import type { ClusterNetwork, NodeRecord } from "../manager/records.ts";
 import type { EntryText } from "../protocol.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { believed } from "./endpoint-claims.ts";
@@ -96,7 +96,7 @@ export class RemoteEndpoints {
    * host does not listen, and the records can change.
    */
   check(network?: Id): void {
-    const ids = network === undefined ? this.#init.records.overlays.map(({ id }) => id) : [network];
+    const ids = network === undefined ? this.#init.records.networks.map(({ id }) => id) : [network];
     for (const id of ids) this.#dueOf(id).isWhole = true;
     if (network === undefined) this.#compareDue([...this.#due.keys()], slice);
     else this.#compareDue(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
@@ -124,7 +124,7 @@ export class RemoteEndpoints {
    */
   async anticipate(): Promise<void> {
     const { records, controller, gossip } = this.#init;
-    const news = records.overlays
+    const news = records.networks
       .filter(({ id }) => gossip()?.isOn(id))
       .flatMap(({ id: network }) => {
         const used = new Set(controller.remotes(network).flatMap(({ addresses }) => addresses));
@@ -149,14 +149,14 @@ export class RemoteEndpoints {
    */
   forgetAll(): Promise<void> {
     const { records, controller } = this.#init;
-    const remotes = records.overlays.flatMap(({ id }) => controller.remotes(id));
+    const remotes = records.networks.flatMap(({ id }) => controller.remotes(id));
     return this.#apply(remotes.map(({ id }) => ({ news: "end", id })));
   }
 
   /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
   all(network: Id): readonly RemoteRecord[] {
     const { records, gossip } = this.#init;
-    const overlay = records.overlays.find(({ id }) => id === network);
+    const overlay = records.networks.find(({ id }) => id === network);
     const heard = byNode(gossip()?.endpoints(network) ?? []);
     if (overlay === undefined) return [];
     return records.nodes.flatMap((node) => {
@@ -232,7 +232,7 @@ export class RemoteEndpoints {
     const { records, controller, clock } = this.#init;
     const end = clock.monotonic() + mostMs;
     const gossip = this.#init.gossip();
-    const overlays = new Map(records.overlays.map((overlay) => [overlay.id, overlay]));
+    const overlays = new Map(records.networks.map((overlay) => [overlay.id, overlay]));
     for (const network of networks) {
       const [overlay, due] = [overlays.get(network), this.#due.get(network)];
       this.#due.delete(network);
@@ -277,7 +277,7 @@ export class RemoteEndpoints {
   /** Returns the endpoints of one node that the controller should have. */
   #desired(
     gossip: EndpointGossip,
-    overlay: OverlayRecord,
+    overlay: ClusterNetwork,
     node: NodeRecord,
     heard: readonly RemoteRecord[],
     remembered: readonly RemoteRecord[],
@@ -326,7 +326,7 @@ export class RemoteEndpoints {
   }
 
   /** Returns what counts of a node's endpoints: first by the cluster's records, then by those of each feature. */
-  #believed(overlay: OverlayRecord, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
+  #believed(overlay: ClusterNetwork, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
     const { records, features } = this.#init;
     const holderOf = (address: IpAddress) => records.addresses.holderOf(overlay.id, address);
     let endpoints = believed(claims.endpoints, { node: claims.node, overlay, holderOf }, claims.refuse);

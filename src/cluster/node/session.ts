@@ -16,8 +16,8 @@ import { hindranceOf } from "./hindrance.ts";
 import { ManagerRole } from "./manager-role.ts";
 import type { ManagerTermInit } from "./manager-term.ts";
 import { Managers } from "./managers.ts";
+import { NetworkKeeper } from "./network-keeper.ts";
 import { NodeCertificate } from "./node-certificate.ts";
-import { OverlayKeeper } from "./overlay-keeper.ts";
 import { Paths } from "./paths.ts";
 import { RecordFollower, type RecordNews } from "./record-follower.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
@@ -53,7 +53,7 @@ export class Session {
   readonly managers: Managers;
   readonly role: ManagerRole;
   readonly tunnels: TunnelKeeper;
-  readonly overlays: OverlayKeeper;
+  readonly networks: NetworkKeeper;
   /** The ways to the other nodes. */
   readonly paths: Paths;
   readonly remotes: RemoteEndpoints;
@@ -89,7 +89,7 @@ export class Session {
       wake: () => void this.update(),
     });
     this.tunnels = new TunnelKeeper(parts);
-    this.overlays = new OverlayKeeper(parts);
+    this.networks = new NetworkKeeper(parts);
     this.paths = new Paths(init);
     this.remotes = new RemoteEndpoints(parts);
     this.follower = new RecordFollower({
@@ -112,7 +112,7 @@ export class Session {
       onCloned: (error) => void this.#onRemoved(error),
     });
     this.#gossip = new GossipKeeper({ ...parts, remotes: this.remotes });
-    const node = { records, managers, controller, failureOfNetwork: (id: Id) => this.overlays.failureOf(id) };
+    const node = { records, managers, controller, failureOfNetwork: (id: Id) => this.networks.failureOf(id) };
     this.#featureJobs = features
       .flatMap((feature) => feature.nodeJobs?.(node) ?? [])
       .map((one) => [jobs.add(one.name), one]);
@@ -174,7 +174,7 @@ export class Session {
       await jobs.certificate.attempt(() => this.#certificate.keep());
       await jobs.gossip.attempt(() => this.#gossip.keep());
       await jobs.facts.attempt(() => this.#facts.keep());
-      await this.overlays.keepNetworks();
+      await this.networks.keepNetworks();
       for (const [job, ofFeature] of this.#featureJobs) await job.attempt(() => ofFeature.run());
       await jobs.remotes.attempt(() => this.remotes.check());
       this.#heartbeats.hurry();
@@ -286,7 +286,7 @@ export class Session {
     return {
       KeysRevision: this.#gossip.keysRevision,
       CasRevision: this.#facts.casRevision,
-      Released: this.overlays.released(),
+      Released: this.networks.released(),
       Hindrance: this.#hindrance(isHeard ? this.follower.unfollowedMs : 0),
       ...(isWeftError(failure, "ADDRESS_IN_USE") && { Warning: failure.message.slice(0, longestMessage) }),
     };

@@ -6,7 +6,7 @@ import type { NodeRecords } from "./node-records.ts";
 
 /** The parts of a node that {@link SilentHosts} uses. */
 export interface SilentHostsInit {
-  readonly records: Pick<NodeRecords, "fabric" | "goodbyes" | "overlays">;
+  readonly records: Pick<NodeRecords, "fabric" | "goodbyes" | "networks">;
   readonly controller: Pick<Controller, "remotes">;
   readonly clock: Pick<Clock, "monotonic">;
   readonly probes: Pick<HostProbes, "probe">;
@@ -59,7 +59,7 @@ export class SilentHosts {
     const { answered, accepted } = probes.probe(id, { address, port });
     if (answered === accepted || records.goodbyes.get(id)?.Reason === "restart") return answered;
     // The daemon has ended without a word, or the host has restarted without weft. Only a container can tell, through the tunnel.
-    const containers = records.overlays
+    const containers = records.networks
       .flatMap((overlay) => controller.remotes(overlay.id))
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))

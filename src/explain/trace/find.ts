@@ -95,7 +95,7 @@ export async function findNamesake(
 ): Promise<Namesake | undefined> {
   const plain = name.replace(/^(tasks|peers)\./, "");
   const services = controller.services().filter((one) => one.name === plain || one.aliases.includes(plain));
-  const overlays = new Map(node.records.overlays.map((overlay) => [overlay.id, overlay.name]));
+  const overlays = new Map(node.records.networks.map((overlay) => [overlay.id, overlay.name]));
   if (services[0] !== undefined)
     return {
       text: `service ${services[0].name}`,

@@ -230,7 +230,7 @@ async function takeConnections(
   signal: AbortSignal,
 ): Promise<never> {
   const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
-  const gateway = gatewayNetworkOf(task.sandbox, context.node.records.overlays);
+  const gateway = gatewayNetworkOf(task.sandbox, context.node.records.networks);
   for (;;) {
     signal.throwIfAborted();
     const weight = weightNow();

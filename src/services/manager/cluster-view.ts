@@ -2,7 +2,7 @@ import {
   fabricTable,
   type NodeRecord,
   type NodeStatus,
-  overlayTable,
+  networkTable,
   settingsKey,
 } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -91,7 +91,7 @@ export class ClusterView {
     if (known !== undefined) return known;
     const overlays = virtualTable
       .list(this.#reader, service.id)
-      .flatMap(({ network }) => overlayTable.get(this.#reader, network) ?? []);
+      .flatMap(({ network }) => networkTable.get(this.#reader, network) ?? []);
     const template = templateOf(service, overlays);
     this.#templates.set(service.id, template).set(template.id, template);
     return template;

@@ -2,12 +2,12 @@ import type { ServicePort, ServiceSpec } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
 import {
   assignAddresses,
+  type ClusterNetwork,
+  type ClusterNetworkRequest,
   freeAll,
   mtuProblemIn,
+  networkTable,
   nodeTable,
-  type OverlayRecord,
-  type OverlayRequest,
-  overlayTable,
 } from "../../cluster/index.ts";
 import { type Clock, compact, deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import { overlayOption } from "../../drivers/index.ts";
@@ -26,14 +26,14 @@ export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
   /** It has to match the transaction. */
   readonly index: TaskIndex;
-  readonly createOverlay: (transaction: Transaction, request: OverlayRequest) => OverlayRecord;
+  readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
 }
 
 /**
  * The network of services that name no network. weft creates it for the first such service, unless a user has created it. Its services
  * have not asked to meet, so they reach only each other's published ports.
  */
-const ingress: OverlayRequest = {
+const ingress: ClusterNetworkRequest = {
   name: "ingress",
   ipv6: true,
   internal: false,
@@ -80,7 +80,7 @@ export function putService(
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : changed(previous, spec, now);
-  putVirtuals(transaction, service, usedNetworks(overlayTable.list(transaction), parts.index, service));
+  putVirtuals(transaction, service, usedNetworks(networkTable.list(transaction), parts.index, service));
   serviceTable.put(transaction, service.id, service);
   return service;
 }
@@ -116,7 +116,7 @@ export function deleteService(transaction: Transaction, service: ServiceRecord):
 }
 
 /** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
-export function refuseUsedByServices(reader: StoreReader, { id, name }: OverlayRecord): void {
+export function refuseUsedByServices(reader: StoreReader, { id, name }: ClusterNetwork): void {
   const users = virtualTable.list(reader).filter(({ network }) => network === id);
   if (users.length > 0)
     throw new WeftError(
@@ -154,7 +154,7 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
 
 interface ServiceNetwork {
   readonly endpoint: ServiceSpec["Sandbox"]["Networks"][number];
-  readonly overlay: OverlayRecord;
+  readonly overlay: ClusterNetwork;
 }
 
 /** Finds a service's networks. Adds `ingress` if the service has no network, or none that can take its ports. */
@@ -164,7 +164,7 @@ function networksOf(
   { Sandbox, Ports }: ServiceSpec,
 ): readonly ServiceNetwork[] {
   if (Sandbox.NetworkMode !== "") return [];
-  const overlays = overlayTable.list(transaction);
+  const overlays = networkTable.list(transaction);
   const attach = (endpoint: ServiceNetwork["endpoint"]): ServiceNetwork => {
     const { Network } = endpoint;
     const found = overlays.find(({ id, name }) => name === Network || id === Network);
@@ -176,7 +176,7 @@ function networksOf(
     // Nobody has asked for IPv6, and a VPN between the nodes may leave no room for it.
     const overlay =
       found ??
-      parts.createOverlay(transaction, {
+      parts.createNetwork(transaction, {
         ...ingress,
         ipv6: mtuProblemIn(transaction, ingress) === undefined,
       });
@@ -242,7 +242,7 @@ function putVirtuals(
 ): void {
   const hasVips = spec.EndpointMode === "vip";
   const previous = virtualTable.list(transaction, id);
-  const aliasesIn = (overlay: OverlayRecord) => {
+  const aliasesIn = (overlay: ClusterNetwork) => {
     const endpoint = spec.Sandbox.Networks.find(({ Network }) => Network === overlay.name);
     // On a network that only old tasks have, the aliases stay as they are.
     return (
@@ -253,7 +253,7 @@ function putVirtuals(
     ({ Protocol, Published, Target }) => ({ protocol: Protocol, hostPort: Published, port: Target }),
   );
   // The service gets addresses as a node does, so no address can be given twice.
-  const vipsIn = (overlay: OverlayRecord) =>
+  const vipsIn = (overlay: ClusterNetwork) =>
     overlay.subnets.flatMap(
       ({ subnet }) =>
         assignAddresses(transaction, overlay, id, { subnet, kept: [], chosen: [], count: 1, revision: 0 })

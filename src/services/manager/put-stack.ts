@@ -1,5 +1,5 @@
 import type { Login, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
-import { type OverlayRecord, type OverlayRequest, overlayTable } from "../../cluster/index.ts";
+import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
 import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
@@ -15,7 +15,7 @@ import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
 /** The parts that a stack should have. */
 export interface StackRequest {
   readonly name: string;
-  readonly networks: readonly OverlayRequest[];
+  readonly networks: readonly ClusterNetworkRequest[];
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];
   readonly services: readonly ServiceSpec[];
@@ -29,7 +29,7 @@ export interface StackRequest {
 
 /**
  * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, POLICY_REFUSED, and the errors of
- * createOverlay(), putSecret() and {@link putService}; the transaction then writes nothing.
+ * createNetwork(), putSecret() and {@link putService}; the transaction then writes nothing.
  */
 export function putStack(
   transaction: Transaction,
@@ -118,12 +118,12 @@ function putNetwork(
   transaction: Transaction,
   parts: ServiceParts,
   stack: string,
-  network: OverlayRequest,
+  network: ClusterNetworkRequest,
 ): StackChange["Action"] {
   const request = { ...network, labels: { ...network.labels, [stackLabel]: stack } };
-  const previous = overlayTable.list(transaction).find(({ name }) => name === request.name);
+  const previous = networkTable.list(transaction).find(({ name }) => name === request.name);
   if (previous === undefined) {
-    parts.createOverlay(transaction, request);
+    parts.createNetwork(transaction, request);
     return "created";
   }
   if (fulfils(previous, request)) return "unchanged";
@@ -136,8 +136,8 @@ function putNetwork(
 }
 
 function fulfils(
-  overlay: OverlayRecord,
-  { ipv6, subnets, internal, options, labels }: OverlayRequest,
+  overlay: ClusterNetwork,
+  { ipv6, subnets, internal, options, labels }: ClusterNetworkRequest,
 ): boolean {
   const pools = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
   const desired = pools.map(({ family, subnet: chosen, ipRange, auxAddresses }, at) => {

@@ -1,5 +1,5 @@
 import type { Mount, ServiceSpec } from "../../api/index.ts";
-import { mtuProblemIn, nodeTable, overlayTable } from "../../cluster/index.ts";
+import { mtuProblemIn, networkTable, nodeTable } from "../../cluster/index.ts";
 import {
   defaultFolders,
   discoverySocketPath,
@@ -72,7 +72,7 @@ function unusedLogDriver({ Name, Sandbox: { LogConfig } }: ServiceSpec): readonl
 /** A network may be older than the node whose way is too narrow for it. */
 function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   return virtualTable.list(reader, id).flatMap(({ network }) => {
-    const overlay = overlayTable.get(reader, network);
+    const overlay = networkTable.get(reader, network);
     if (overlay === undefined || !spec.Sandbox.Networks.some(({ Network }) => Network === overlay.name))
       return [];
     const ipv6 = overlay.subnets.some(({ family }) => family === 6);
@@ -96,7 +96,7 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
           isSame(other.name) || (other.aliases.some(isSame) && (other.stack !== stack || isSame(name))),
       );
       if (holders.length === 0) return [];
-      const where = `network ${overlayTable.get(reader, network)?.name}`;
+      const where = `network ${networkTable.get(reader, network)?.name}`;
       const others = holders
         .map((other) => other.name)
         .sort()

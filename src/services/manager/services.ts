@@ -1,6 +1,6 @@
 import { type Login, type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
 import {
-  addOverlay,
+  addNetwork,
   type LeaderJob,
   type ManagerParts,
   nodeTable,
@@ -69,7 +69,7 @@ export class Services {
       new Services(manager, {
         clock: manager.clock,
         newId: () => newId(manager.random),
-        createOverlay: (transaction, request) => addOverlay(transaction, manager, request),
+        createNetwork: (transaction, request) => addNetwork(transaction, manager, request),
       });
     ofManagers.set(manager, services);
     return services;
@@ -203,8 +203,8 @@ export class Services {
     const machines = specs.flatMap(({ Sandbox }) => machinesIn(Sandbox));
     return {
       ...this.#parts,
-      createOverlay: (transaction, request) =>
-        this.#parts.createOverlay(transaction, { ...request, machines }),
+      createNetwork: (transaction, request) =>
+        this.#parts.createNetwork(transaction, { ...request, machines }),
     };
   }
 

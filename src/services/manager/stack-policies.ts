@@ -1,5 +1,5 @@
 import type { ServiceSpec, StackChange } from "../../api/index.ts";
-import { overlayTable } from "../../cluster/index.ts";
+import { networkTable } from "../../cluster/index.ts";
 import {
   checkChange,
   clusterPolicies,
@@ -38,7 +38,7 @@ export function putStackPolicies(
   }: { readonly name: string; readonly services: readonly ServiceSpec[]; readonly prune: boolean },
   { put, survey }: StackPolicies,
 ): readonly StackChange[] {
-  const overlays = overlayTable.list(transaction).map((overlay) => ({ ...overlay, driver: "overlay" }));
+  const overlays = networkTable.list(transaction).map((overlay) => ({ ...overlay, driver: "overlay" }));
   refuseAll(
     put.flatMap(({ name: policy, network }) => {
       const former = policyTable.get(transaction, policy);

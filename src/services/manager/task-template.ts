@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { ServiceSpec } from "../../api/index.ts";
-import type { OverlayRecord } from "../../cluster/index.ts";
+import type { ClusterNetwork } from "../../cluster/index.ts";
 import { canonicalJson, type Id } from "../../core/index.ts";
 import { SecretFile } from "../../secrets/index.ts";
 import { namedLabels } from "../placeholders.ts";
@@ -30,8 +30,8 @@ export function taskSettings({
 }
 
 /** Returns the template of a service's new tasks. `overlays` has to include the service's networks. */
-export function templateOf({ id, spec }: ServiceRecord, overlays: readonly OverlayRecord[]): TaskTemplate {
-  const isUsed = ({ name }: OverlayRecord) => spec.Sandbox.Networks.some(({ Network }) => Network === name);
+export function templateOf({ id, spec }: ServiceRecord, overlays: readonly ClusterNetwork[]): TaskTemplate {
+  const isUsed = ({ name }: ClusterNetwork) => spec.Sandbox.Networks.some(({ Network }) => Network === name);
   const content = {
     ...taskSettings(spec),
     service: id,

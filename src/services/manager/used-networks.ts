@@ -1,4 +1,4 @@
-import { freeAll, type OverlayRecord, overlayTable } from "../../cluster/index.ts";
+import { type ClusterNetwork, freeAll, networkTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
@@ -7,14 +7,14 @@ import type { TaskIndex } from "./task-index.ts";
 
 /** A network on which a service has its names and VIPs. */
 export interface UsedNetwork {
-  readonly overlay: OverlayRecord;
+  readonly overlay: ClusterNetwork;
   /** Whether the routing mesh leads into this network, because some tasks have their default route there. */
   readonly hasMesh: boolean;
 }
 
 /** Returns those of `overlays` that a service's configuration or its tasks have. They differ until an update has replaced all tasks. */
 export function usedNetworks(
-  overlays: readonly OverlayRecord[],
+  overlays: readonly ClusterNetwork[],
   index: TaskIndex,
   { id, spec }: ServiceRecord,
 ): readonly UsedNetwork[] {
@@ -33,7 +33,7 @@ export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, 
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
   const virtuals = virtualTable.list(transaction, id);
-  const overlays = virtuals.flatMap(({ network }) => overlayTable.get(transaction, network) ?? []);
+  const overlays = virtuals.flatMap(({ network }) => networkTable.get(transaction, network) ?? []);
   const networks = usedNetworks(overlays, index, service);
   for (const virtual of virtuals) {
     const key = `${id}/${virtual.network}`;

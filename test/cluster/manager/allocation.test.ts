@@ -3,9 +3,9 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { type AssignedAddresses, assignAddresses, freeAll } from "../../../src/cluster/manager/addresses.ts";
-import type { NodeRecord, OverlayRecord } from "../../../src/cluster/manager/records.ts";
-import { overlayTable, retiredTable } from "../../../src/cluster/manager/records.ts";
-import { createOverlay, type OverlayRequest } from "../../../src/cluster/manager/subnets.ts";
+import type { ClusterNetwork, NodeRecord } from "../../../src/cluster/manager/records.ts";
+import { networkTable, retiredTable } from "../../../src/cluster/manager/records.ts";
+import { type ClusterNetworkRequest, createNetwork } from "../../../src/cluster/manager/subnets.ts";
 import { type Id, isWeftError, parseAddress, parsePrefix, systemClock } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
 import { MemoryStore, type Store } from "../../../src/store/index.ts";
@@ -13,7 +13,7 @@ import { nodeRecord } from "./node-fixture.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const source = { cluster: id(15), pools: [] };
-const request: OverlayRequest = {
+const request: ClusterNetworkRequest = {
   name: "front",
   ipv6: false,
   internal: false,
@@ -21,9 +21,9 @@ const request: OverlayRequest = {
   options: {},
   labels: {},
 };
-const create = (store: Store, number: number, more: Partial<OverlayRequest> = {}) =>
+const create = (store: Store, number: number, more: Partial<ClusterNetworkRequest> = {}) =>
   store.transact((transaction) =>
-    createOverlay(
+    createNetwork(
       transaction,
       id(number),
       { ...request, name: `net${number}`, ...more },
@@ -39,13 +39,13 @@ test("a network's VNI follows from its id, unless a lost node may still use this
   const createWith = (start: string, last: string) =>
     store.transact((transaction) => {
       const own = `${start.padEnd(63, "0")}${last}` as Id; // 64 hexadecimal digits
-      return createOverlay(transaction, own, { ...request, name: start + last }, source, systemClock);
+      return createNetwork(transaction, own, { ...request, name: start + last }, source, systemClock);
     });
   const lost = await createWith("123456", "1");
   assert.equal(lost.vni, 0x92_3456);
   assert.equal((await createWith("ffffff", "1")).vni, 0x9f_ffff);
   await store.transact((transaction) => {
-    overlayTable.delete(transaction, lost.id);
+    networkTable.delete(transaction, lost.id);
     retiredTable.put(transaction, lost.id, lost);
   });
   assert.equal((await createWith("123456", "2")).vni, 0x92_3457);
@@ -81,7 +81,7 @@ test("each overlay network has subnets and a VNI of its own", async () => {
 test("a network that no node could create is refused at once, in the words of the nodes' driver", async () => {
   const store = new MemoryStore();
   const mtu = (value: string) => ({ options: { [overlayOption.mtu]: value } });
-  const cases: readonly (readonly [Partial<OverlayRequest>, RegExp])[] = [
+  const cases: readonly (readonly [Partial<ClusterNetworkRequest>, RegExp])[] = [
     [{ name: "a b" }, /invalid network name "a b"/],
     [{ options: { colour: "red" } }, /unknown option "colour" for driver overlay/],
     [{ options: { [overlayOption.icc]: "maybe" } }, /"maybe" should be true or false/],
@@ -173,7 +173,7 @@ test("an automatic subnet avoids what any node uses or routes", async () => {
           const role = number === 0 ? "manager" : "worker";
           nodeTable.put(transaction, id(number), nodeRecord(id(number), { role, used: { taken, routed } }));
         }
-        const overlay = createOverlay(
+        const overlay = createNetwork(
           transaction,
           id(9),
           { ...request, ipv6: true },
@@ -251,7 +251,7 @@ test("whatever nodes ask for, which answers they lose and which requests come la
       ),
       async (steps) => {
         const store = new MemoryStore();
-        const overlay: OverlayRecord = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/28" }] });
+        const overlay: ClusterNetwork = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/28" }] });
         const subnet = parsePrefix("10.1.0.0/28");
         const held = new Map<number, readonly string[]>();
         const revisions = new Map<number, number>();

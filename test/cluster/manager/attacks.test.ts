@@ -133,7 +133,7 @@ test("a worker's hostile requests are refused, and change nothing", () =>
     const { manager, address, log } = server;
     const { credentials } = await join(server, 1);
     await join(server, 2);
-    const { id } = await manager.createOverlay(front);
+    const { id } = await manager.createNetwork(front);
     const before = manager.nodes();
     const worker = new Connection({ ...address, tls: clientTls(credentials, isRemoved) }, false);
     for (const [path, body, code] of requests) {
@@ -471,7 +471,7 @@ test("a node's keys share one quota, and addresses cost tokens before they are w
       new NodeSession(parts, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
     const head = { token: "", bodyBytes: 0 };
     const session = sessionOf(keyOf(Certificate));
-    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/22" }] });
+    const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.0.0.0/22" }] });
     const ask = (third: number, count: number, Revision: number) => {
       const Kept = Array.from({ length: count }, (_, i) => `10.0.${third}.${i + 1}`);
       const request = { Subnet: "10.0.0.0/22", Kept, Chosen: [], Count: 0, Recall: false, Revision };

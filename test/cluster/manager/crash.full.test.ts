@@ -42,7 +42,7 @@ test("a manager that is killed three times among 100 allocations gives no addres
   };
   await address;
   const { token, network, subnet } = await inStore((manager) => {
-    const [overlay = assert.fail()] = manager.overlays();
+    const [overlay = assert.fail()] = manager.networks();
     return {
       token: manager.authority.joinToken("worker"),
       network: overlay.id,

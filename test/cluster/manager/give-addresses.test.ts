@@ -22,7 +22,7 @@ async function network() {
       .Node;
   const [boss, worker] = [await join(1, "manager"), await join(2, "worker")];
   const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "fd00::/64" }];
-  const { id } = await manager.createOverlay({ ...front, ipv6: true, subnets });
+  const { id } = await manager.createNetwork({ ...front, ipv6: true, subnets });
   const ask = async (node: Id, more: Partial<AddressesRequest>, mayRecall = true) => {
     const request = {
       Subnet: "10.0.0.0/24",
@@ -89,6 +89,6 @@ test("the other nodes give back their addresses only for a node that may ask for
     await assert.rejects(ask(worker, { Count: 1, Recall: true }, mayRecall), {
       code: "NO_AVAILABLE_ADDRESSES",
     });
-    assert.equal(manager.overlays()[0]?.recalls, Number(mayRecall));
+    assert.equal(manager.networks()[0]?.recalls, Number(mayRecall));
   }
 });

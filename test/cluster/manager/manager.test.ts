@@ -34,7 +34,7 @@ test("nodes join by a token, follow the records, and get addresses that no other
       ["fabric/settings", `nodes/${one.node}`, `nodes/${two.node}`].sort(),
     );
 
-    const { id, subnets } = await manager.createOverlay(front);
+    const { id, subnets } = await manager.createNetwork(front);
     assert.deepEqual(Object.keys((await next()).Records), [`overlays/${id}`]);
     const request = {
       Subnet: String(subnets[0]?.subnet),
@@ -64,7 +64,7 @@ test("nodes join by a token, follow the records, and get addresses that no other
         { ...request, Count: 0, Revision: given[i]?.Revision ?? 0 },
         id,
       );
-    await manager.removeOverlay(id);
+    await manager.removeNetwork(id);
     while ((await next()).Records[`overlays/${id}`] !== null);
     await assert.rejects(one.client.call(managerRoutes.assignAddresses, request, id), {
       code: "NETWORK_NOT_FOUND",
@@ -76,7 +76,7 @@ test("a removed node is cut off and refused, also by a new manager, and its addr
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials, client } = await join(server, 1);
-    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.1.0.0/30" }] });
+    const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.1.0.0/30" }] });
     const request = { Subnet: "10.1.0.0/30", Kept: [], Chosen: [], Count: 2, Recall: false, Revision: 0 };
     await client.call(managerRoutes.assignAddresses, request, id);
     const next = follow(client);
@@ -145,7 +145,7 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
     server.server.setTls(serverTls(renewed));
     const refusing = new ManagerClient(address, renewed, (id) => id === renewed.id);
     await assert.rejects(refusing.call(managerRoutes.update, facts(1)), { code: "NOT_A_MANAGER" });
-    await manager.createOverlay(front);
+    await manager.createNetwork(front);
     assert.equal((await next()).Complete, false);
   }));
 
@@ -171,7 +171,7 @@ test("settings change what comes later: the subnets of new networks and the life
     await manager.update({ pools });
     await manager.update({ certificateExpiry: hour });
     assert.deepEqual(manager.info(), { ...before, pools, certificateExpiry: hour });
-    assert.equal((await manager.createOverlay(front)).subnets[0]?.subnet, "10.50.0.0/26");
+    assert.equal((await manager.createNetwork(front)).subnets[0]?.subnet, "10.50.0.0/26");
     const renewed = await client.call(managerRoutes.renew, {
       SigningRequest: (await createSigningRequest()).request,
     });

@@ -14,7 +14,7 @@ const store = await LmdbStore.open({ path: process.argv[2] ?? "", schema: { vers
 const manager = new Manager(store, systemClock, systemRandom, [serviceFeature]);
 if (store.revision === 0) {
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
-  await manager.createOverlay(front);
+  await manager.createNetwork(front);
 }
 const { cas } = clusterIn(store);
 const { port } = await serveManager({

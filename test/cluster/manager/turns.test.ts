@@ -27,7 +27,7 @@ test("every request of a node that writes or signs needs the node's turn, except
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
-    const { id } = await manager.createOverlay({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
+    const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
     const { request } = await createSigningRequest();
     const parts = sessionParts(manager, systemClock, { warn: () => {} }, () => new AbortController().signal);
     const peer = { id: node, key: keyOf(credentials.certificate) };

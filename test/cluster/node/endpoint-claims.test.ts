@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeRecord, OverlayRecord } from "../../../src/cluster/manager/records.ts";
+import type { ClusterNetwork, NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { believed, type Claimant } from "../../../src/cluster/node/endpoint-claims.ts";
 import type { RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, parseAddress, parseMac, parsePrefix, rangeOf } from "../../../src/core/index.ts";
@@ -16,11 +16,11 @@ const holders = new Map([
 const subnets = ["10.0.0.0/16", "fd00::/64"]
   .map(parsePrefix)
   .map((subnet) => ({ family: rangeOf(subnet).family, subnet, range: subnet, reserved: {} }));
-const overlay: Partial<OverlayRecord> = { subnets };
+const overlay: Partial<ClusterNetwork> = { subnets };
 const node: Partial<NodeRecord> = { id: own, number: 1, vtep };
 const claimant: Claimant = {
   node: node as NodeRecord, // believed() reads no other fields of both
-  overlay: overlay as OverlayRecord,
+  overlay: overlay as ClusterNetwork,
   holderOf: (address) => holders.get(address),
 };
 

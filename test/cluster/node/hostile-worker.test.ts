@@ -397,7 +397,7 @@ test("a node gets back the addresses that a thief has released", async () => {
   const scene = await ServiceScene.create();
   const { cluster, manager } = scene;
   await scene.serve("web", { Replicas: 3 });
-  const [overlay] = scene.host(3).node.records.overlays;
+  const [overlay] = scene.host(3).node.records.networks;
   const [subnet] = overlay?.subnets ?? [];
   assert.ok(overlay !== undefined && subnet !== undefined);
   const robbed = scene.idOf(3);

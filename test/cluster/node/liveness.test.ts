@@ -253,7 +253,7 @@ test("a node whose disk was full when its spare addresses were called back has n
   await scene.run(2, "box");
   scene.host(2).isDiskFull = true;
   const { id } = scene.host(1).controller.network("front");
-  await assert.rejects(cluster.during(scene.manager.removeOverlay(id)), { code: "NETWORK_HAS_ENDPOINTS" });
+  await assert.rejects(cluster.during(scene.manager.removeNetwork(id)), { code: "NETWORK_HAS_ENDPOINTS" });
   scene.host(2).isDiskFull = false;
   await scene.pass(6);
   assert.deepEqual(scene.host(2).failingJobs(), []);

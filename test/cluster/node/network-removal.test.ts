@@ -10,7 +10,7 @@ function remove(scene: ServiceScene, force = false): Promise<void> {
 async function create(scene: ServiceScene, name: string, subnet?: string) {
   const subnets = subnet === undefined ? [] : [{ subnet }];
   await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name, subnets }));
-  const { subnets: given } = scene.manager.overlays().find((one) => one.name === name) ?? assert.fail();
+  const { subnets: given } = scene.manager.networks().find((one) => one.name === name) ?? assert.fail();
   return given[0]?.subnet;
 }
 

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { assignAddresses } from "../../../src/cluster/manager/addresses.ts";
-import type { OverlayRecord } from "../../../src/cluster/manager/records.ts";
-import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
+import type { ClusterNetwork } from "../../../src/cluster/manager/records.ts";
+import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
 import { type HeldAddresses, NodeIpam, networkOption } from "../../../src/cluster/node/node-ipam.ts";
 import {
   addressPart,
@@ -22,7 +22,7 @@ const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 
 /** A manager with one network, whose connection can be cut before a request or before its answer. */
 class TestManager {
   readonly #store = new MemoryStore();
-  overlay: OverlayRecord | undefined;
+  overlay: ClusterNetwork | undefined;
   connection: "works" | "loses requests" | "loses answers" | "delays requests" = "works";
   /** Requests that are still on their way. Their senders have given up. */
   readonly #late: (() => Promise<unknown>)[] = [];
@@ -38,7 +38,7 @@ class TestManager {
       labels: {},
     };
     this.overlay = await this.#store.transact((transaction) =>
-      createOverlay(transaction, id(1), request, { cluster: id(2), pools: [] }, systemClock),
+      createNetwork(transaction, id(1), request, { cluster: id(2), pools: [] }, systemClock),
     );
     return this;
   }

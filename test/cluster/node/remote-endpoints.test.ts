@@ -22,7 +22,7 @@ test("comparisons that gossip causes take a fifth of the time at most", async ()
     };
     const fake: unknown = {
       clock: new DaemonLife(time).clock,
-      records: { overlays: [{ id: network }] },
+      records: { networks: [{ id: network }] },
       gossip: compare,
       jobs: testJobs(),
     };
@@ -50,7 +50,7 @@ test("the entries of a goodbye are read once", () => {
   };
   const fake: unknown = {
     records: {
-      overlays: [{ id: network }],
+      networks: [{ id: network }],
       nodes: [{ id: node }],
       goodbyes: new Map([[node, { Endpoints: [entry] }]]),
     },
@@ -67,7 +67,7 @@ test("a comparison that fails is reported, and does not end the daemon", async (
   const { clock } = new DaemonLife(time);
   const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
-  const fake: unknown = { clock, jobs, gossip, records: { overlays: [{ id: network }] } };
+  const fake: unknown = { clock, jobs, gossip, records: { networks: [{ id: network }] } };
   new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the comparison gets no further
   await time.run(0);
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
@@ -96,11 +96,11 @@ test("a comparison ends after 50 ms or 1024 changes, and the next one waits for 
         isApplying = false;
       },
     };
-    const overlays = Array.from({ length: 5 }, () => ({ id: newId(systemRandom) }));
+    const networks = Array.from({ length: 5 }, () => ({ id: newId(systemRandom) }));
     const fake: unknown = {
       clock,
       controller,
-      records: { overlays, goodbyes: new Map(), node: () => undefined },
+      records: { networks, goodbyes: new Map(), node: () => undefined },
       gossip: () => ({ endpoints: () => [] }),
       jobs: testJobs(),
     };
@@ -124,7 +124,7 @@ test("the nodes of one network take turns, also if all of them change all the ti
   const fake: unknown = {
     clock,
     controller,
-    records: { overlays: [{ id: network }], goodbyes: new Map(), node: () => undefined },
+    records: { networks: [{ id: network }], goodbyes: new Map(), node: () => undefined },
     gossip: () => ({ endpoints: () => [] }),
     jobs: testJobs(),
   };

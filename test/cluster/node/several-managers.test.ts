@@ -74,7 +74,7 @@ test("a leader that the others do not hear loses its quorum, and catches up afte
   assert.deepEqual(await leaderships(cluster, [one, two, three]), ["follower", "leader", "no quorum"]);
   await createNetwork(cluster, three, "front");
   await cluster.time.run(1000);
-  assert.deepEqual([one.node.manager.overlays().length, networksOf(worker)], [0, ["front"]]);
+  assert.deepEqual([one.node.manager.networks().length, networksOf(worker)], [0, ["front"]]);
   cluster.heal();
   await cluster.time.run(10_000);
   assert.deepEqual(networksOf(one), ["front"]);

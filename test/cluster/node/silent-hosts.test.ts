@@ -13,7 +13,7 @@ function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: st
     records: {
       fabric: { times: { restartGrace: 60_000 } },
       goodbyes: new Map(Reason ? [[node.id, { Reason }]] : []),
-      overlays: [{}],
+      networks: [{}],
     },
     controller: { remotes: () => [{ node: node.id, names: ["box"], addresses: ["container"] }] },
     clock: { monotonic: () => now },

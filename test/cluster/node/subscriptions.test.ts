@@ -24,7 +24,7 @@ test("a node without a part in a network gets none of its addresses and backends
     [...ofTasks, ...ofNetworks].filter((folder) => foldersOn(scene, number).has(folder));
   assert.deepEqual([has(2), has(3)], [[...ofTasks, ...ofNetworks], []]);
 
-  const { id } = scene.manager.overlays()[0] ?? assert.fail();
+  const { id } = scene.manager.networks()[0] ?? assert.fail();
   const endpoints = await scene.cluster.during(scene.host(3).node.endpoints(id));
   assert.deepEqual([endpoints.filter(({ backend }) => backend).length, has(3)], [2, ofNetworks]);
   assert.equal(scene.host(3).node.droppedEntries, 0);
@@ -57,7 +57,7 @@ test("after a cut, a node gets only what has changed", async () => {
   });
   const before = scene.host(3).node.records.entries().length;
   scene.host(3).node.managers.reconnect();
-  const { id } = await cluster.during(scene.manager.createOverlay({ ...front, name: "back" }));
+  const { id } = await cluster.during(scene.manager.createNetwork({ ...front, name: "back" }));
   await scene.pass(3);
   assert.deepEqual(firsts, [[`overlays/${id}`]]);
   assert.equal(scene.host(3).node.records.entries().length, before + 1);
@@ -66,7 +66,7 @@ test("after a cut, a node gets only what has changed", async () => {
 test("without a manager, a node that has no part in a network says that it cannot list its endpoints", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
-  const { id } = scene.manager.overlays()[0] ?? assert.fail();
+  const { id } = scene.manager.networks()[0] ?? assert.fail();
   await scene.host(1).kill();
   await scene.pass(2);
   const endpointsOn = (number: number) => scene.cluster.during(scene.host(number).node.endpoints(id));

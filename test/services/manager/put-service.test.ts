@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
-import { overlayTable } from "../../../src/cluster/index.ts";
+import { networkTable } from "../../../src/cluster/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
 import { ServiceWorld } from "./service-world.ts";
@@ -24,7 +24,7 @@ async function worldWithNetworks(): Promise<ServiceWorld> {
     { name: "tiny", subnets: [{ subnet: "10.9.0.0/30" }] },
   ])
     await world.store.transact((transaction) =>
-      world.parts.createOverlay(transaction, { ...plain, ...network }),
+      world.parts.createNetwork(transaction, { ...plain, ...network }),
     );
   return world;
 }
@@ -114,7 +114,7 @@ test("ingress is closed, and has IPv6 if the narrowest way between the nodes has
     await world.addNode({ vtep: parseAddress(vtep), mtu: 9000 });
     await world.addNode({ vtep: parseAddress(`${vtep}0`), mtu });
     await world.put({ Ports: [port] });
-    const [{ subnets, options } = assert.fail()] = overlayTable.list(world.store);
+    const [{ subnets, options } = assert.fail()] = networkTable.list(world.store);
     assert.deepEqual(
       subnets.map(({ family }) => family),
       families,
@@ -147,7 +147,7 @@ test("the ports lead into the network of the tasks' default route", async () => 
     const Networks = Object.entries(priorities).map(([Network, GwPriority]) => ({ Network, GwPriority }));
     await world.put({ Ports: [port], Sandbox: { Command, Networks } });
     const withPorts = virtualTable.list(world.store).filter(({ ports }) => ports.length > 0);
-    const nameOf = (network: string) => overlayTable.list(world.store).find(({ id }) => id === network)?.name;
+    const nameOf = (network: string) => networkTable.list(world.store).find(({ id }) => id === network)?.name;
     assert.deepEqual(
       withPorts.map(({ network }) => nameOf(network)),
       [expected],
@@ -158,7 +158,7 @@ test("the ports lead into the network of the tasks' default route", async () => 
 
 /** Returns the networks of the service `web`, with a star where its ports lead. */
 function networksIn({ store }: ServiceWorld): string {
-  const nameOf = (network: string) => overlayTable.list(store).find(({ id }) => id === network)?.name;
+  const nameOf = (network: string) => networkTable.list(store).find(({ id }) => id === network)?.name;
   const names = virtualTable
     .list(store)
     .map(({ network, ports }) => nameOf(network) + "*".repeat(ports.length));

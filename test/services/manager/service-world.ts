@@ -5,7 +5,7 @@ import { nodeTable } from "../../../src/cluster/index.ts";
 import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
 import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
-import { createOverlay } from "../../../src/cluster/manager/subnets.ts";
+import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
 import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
 import { type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
@@ -49,8 +49,8 @@ export class ServiceWorld {
     const parts: Omit<ServiceParts, "index"> = {
       clock,
       newId: () => newId(this.#random),
-      createOverlay: (transaction, request) =>
-        createOverlay(transaction, newId(this.#random), request, source, clock),
+      createNetwork: (transaction, request) =>
+        createNetwork(transaction, newId(this.#random), request, source, clock),
     };
     this.services = new Services(
       {

@@ -19,7 +19,7 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   const { addresses } = lookup;
 
   // Only a node that follows a network knows who has its addresses.
-  for (const { id, subnets } of node.records.overlays)
+  for (const { id, subnets } of node.records.networks)
     if (subnets.some(({ subnet }) => addresses.some((address) => contains(subnet, address))))
       await node.overlay.follow(id);
 
@@ -33,7 +33,7 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   const count = [...tasks.values()].reduce((sum, one) => sum + one, 0);
   const copies = count > 1 && addresses.length === 1 ? Math.min(most.probes, 2 * count) : 1;
   const targets = addresses.flatMap((address) => Array.from({ length: copies }, () => address));
-  const holders = node.records.overlays.flatMap(({ id }) =>
+  const holders = node.records.networks.flatMap(({ id }) =>
     addresses.flatMap((address) => node.records.addresses.holderOf(id, address) ?? []),
   );
 

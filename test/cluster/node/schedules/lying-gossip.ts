@@ -33,10 +33,10 @@ function othersEndpoints(scene: Scene, network: Id) {
 function madeUp(scene: Scene): Announcement | undefined {
   const { dice, liar } = scene;
   if (!liar.isUp) return undefined;
-  const { overlays } = liar.node.records;
+  const { networks } = liar.node.records;
   const services = [...liar.node.records.all(virtualTable).values()];
   const name = dice.pick(lastingNetworks);
-  const overlay = overlays.find((one) => one.name === name);
+  const overlay = networks.find((one) => one.name === name);
   if (overlay === undefined) return undefined;
   const service = dice.any(services.filter(({ network }) => network === overlay.id));
   const { family, last } = rangeOf(dice.pick(overlay.subnets).subnet);

@@ -44,7 +44,7 @@ function tellFalseFacts(scene: Scene): Promise<void> {
 
 async function claimAddresses(scene: Scene): Promise<void> {
   const { dice, liar } = scene;
-  const overlay = dice.any(liar.isUp ? liar.node.records.overlays : []);
+  const overlay = dice.any(liar.isUp ? liar.node.records.networks : []);
   if (overlay === undefined) return;
   const { subnet } = dice.pick(overlay.subnets);
   const { family, first } = rangeOf(subnet);

@@ -23,7 +23,7 @@ export function createNetwork(scene: Scene, name: string): Promise<boolean> {
       options,
       labels: {},
     });
-    scene.createdNetworks.push(...manager.overlays().filter((overlay) => overlay.id === id));
+    scene.createdNetworks.push(...manager.networks().filter((overlay) => overlay.id === id));
   });
 }
 
@@ -55,7 +55,7 @@ async function removeContainer(scene: Scene): Promise<void> {
 async function createOrRemove(scene: Scene): Promise<void> {
   const { dice, cluster } = scene;
   const name = dice.pick(passingNetworks);
-  const id = scene.deciding[0]?.node.records.overlays.find((overlay) => overlay.name === name)?.id;
+  const id = scene.deciding[0]?.node.records.networks.find((overlay) => overlay.name === name)?.id;
   const host = dice.any(scene.up);
   if (id === undefined) {
     await createNetwork(scene, name);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Manager } from "../../../../src/cluster/manager/manager.ts";
-import type { OverlayRecord } from "../../../../src/cluster/manager/records.ts";
+import type { ClusterNetwork } from "../../../../src/cluster/manager/records.ts";
 import { type Id, isWeftError } from "../../../../src/core/index.ts";
 import { firstMoment } from "../daemon-life.ts";
 import type { MemoryCluster, MemoryHost } from "../memory-cluster.ts";
@@ -27,7 +27,7 @@ export class Scene {
   /** The networks that were removed without force. */
   readonly removedNetworks = new Set<Id>();
   /** The networks that were created since the invariants were last checked. */
-  readonly createdNetworks: OverlayRecord[] = [];
+  readonly createdNetworks: ClusterNetwork[] = [];
   /** The invariants that hold at any time. Each throws if it is broken. */
   readonly invariants: (() => void)[] = [];
   readonly #ids: ReadonlyMap<MemoryHost, Id>;

@@ -33,7 +33,7 @@ export async function checkSettled(scene: Scene): Promise<void> {
         .map(({ id }) => id)
         .sort(),
       manager
-        .overlays()
+        .networks()
         .map(({ id }) => id)
         .sort(),
       `the networks of ${host.name}`,

@@ -3,7 +3,7 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { freeAll, holdersOf } from "./addresses.ts";
 import { answers, statusOf } from "./node-status.ts";
-import { type NodeRecord, nodeTable, overlayOf, overlayTable, retiredTable } from "./records.ts";
+import { type NodeRecord, networkIn, networkTable, nodeTable, retiredTable } from "./records.ts";
 
 /** How long the nodes may take to give back their addresses, how often they are asked, and how often the manager looks, in ms. */
 const returnOfAddressesMs = 3000;
@@ -16,7 +16,7 @@ const checkAddressesEveryMs = 20;
  * starts meanwhile. With `force`, the addresses of nodes that do not answer are no obstacle. Throws NETWORK_NOT_FOUND and
  * NETWORK_HAS_ENDPOINTS.
  */
-export async function removeOverlay(
+export async function removeNetwork(
   { store, clock }: ManagerParts,
   features: readonly ClusterFeature[],
   id: Id,
@@ -27,7 +27,7 @@ export async function removeOverlay(
     usersOf(reader, id).filter((node) => !force || answers(statusOf(reader, node.id)));
   for (;;) {
     const isRemoved = await store.transact((transaction) => {
-      const overlay = overlayOf(transaction, id);
+      const overlay = networkIn(transaction, id);
       for (const feature of features) feature.refuseNetworkRemoval?.(transaction, overlay);
       if (obstacles(transaction).length === 0) return remove(transaction, id);
       if (clock.monotonic() - start >= returnOfAddressesMs)
@@ -47,8 +47,8 @@ export async function removeOverlay(
 
 /** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
 export function recallAddresses(transaction: Transaction, id: string): void {
-  const overlay = overlayOf(transaction, id);
-  overlayTable.put(transaction, id, { ...overlay, recalls: overlay.recalls + 1 });
+  const overlay = networkIn(transaction, id);
+  networkTable.put(transaction, id, { ...overlay, recalls: overlay.recalls + 1 });
 }
 
 /** Records that a node has nothing left of networks that were removed by force. After the last such node, their subnets are free. */
@@ -69,13 +69,13 @@ function usersOf(reader: StoreReader, network: Id): readonly NodeRecord[] {
 
 function remove(transaction: Transaction, id: Id): true {
   if (usersOf(transaction, id).length === 0) freeAll(transaction, id);
-  else retiredTable.put(transaction, id, overlayOf(transaction, id));
-  overlayTable.delete(transaction, id);
+  else retiredTable.put(transaction, id, networkIn(transaction, id));
+  networkTable.delete(transaction, id);
   return true;
 }
 
 function inUse(reader: StoreReader, id: Id, users: readonly NodeRecord[]): WeftError {
-  const { name } = overlayOf(reader, id);
+  const { name } = networkIn(reader, id);
   const names = (nodes: readonly NodeRecord[]) =>
     nodes
       .map(({ hostname }) => hostname)

@@ -1,32 +1,32 @@
 import type { Network, NetworkOptions } from "../../cnm/index.ts";
 import { type Id, type Job, type Jobs, WeftError } from "../../core/index.ts";
 import { mtuProblem, overlayOption } from "../../drivers/index.ts";
-import { mtuBetween, type OverlayRecord, overlayTable, retiredTable } from "../manager/records.ts";
+import { type ClusterNetwork, mtuBetween, networkTable, retiredTable } from "../manager/records.ts";
 import { mostReleased } from "../protocol.ts";
 import { clusterIpam, networkOption } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
 
-/** The parts of a node that {@link OverlayKeeper} uses. */
-export interface OverlayKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
+/** The parts of a node that {@link NetworkKeeper} uses. */
+export interface NetworkKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
   readonly jobs: Jobs;
 }
 
 /** Gives this host's controller the networks of the cluster. */
-export class OverlayKeeper {
-  readonly #init: OverlayKeeperInit;
+export class NetworkKeeper {
+  readonly #init: NetworkKeeperInit;
   /** How often the managers have called back the spare addresses of each network, as far as this node has followed. */
   readonly #recalls = new Map<Id, number>();
   readonly #networkJobs = new Map<Id, Job>();
   readonly #recallJob: Job;
   readonly #mtuJob: Job;
 
-  constructor(init: OverlayKeeperInit) {
+  constructor(init: NetworkKeeperInit) {
     this.#init = init;
     this.#recallJob = init.jobs.add("spare addresses");
     this.#mtuJob = init.jobs.add("packet sizes");
     // After a restart, the node keeps its spare addresses: a node that still lacks addresses calls them back again.
-    for (const { id, recalls } of init.records.overlays) this.#recalls.set(id, recalls);
+    for (const { id, recalls } of init.records.networks) this.#recalls.set(id, recalls);
   }
 
   /** Returns why this host lacks a network of the cluster, or still has a removed one. Undefined if all is well. */
@@ -37,18 +37,18 @@ export class OverlayKeeper {
   /** Creates the networks of the cluster on this host, and deletes those that were removed. Never rejects. */
   async keepNetworks(): Promise<void> {
     const { records, controller } = this.#init;
-    const { own, fabric, overlays } = records;
+    const { own, fabric, networks } = records;
     if (fabric === undefined || own === undefined) return;
-    const desired = new Set(overlays.map(({ id }) => id));
+    const desired = new Set(networks.map(({ id }) => id));
     const present = controller.networks().filter(({ driver }) => driver === "overlay");
     const presentIds = new Set(present.map(({ id }) => id));
     this.#forgetJobs((id) => !desired.has(id) && !presentIds.has(id));
     for (const network of present.filter(({ id }) => !desired.has(id)))
       await this.#jobOf(network).attempt(() => this.#delete(network));
     await this.#recallJob.attempt(() => this.#followRecalls());
-    for (const overlay of overlays)
+    for (const overlay of networks)
       await this.#jobOf(overlay).attempt(async () => {
-        if (!presentIds.has(overlay.id) && records.all(overlayTable).has(overlay.id))
+        if (!presentIds.has(overlay.id) && records.all(networkTable).has(overlay.id))
           await controller.createNetwork("overlay", overlay.name, networkOptions(overlay));
       });
     // A network on too narrow a path still works for small packets, and wherever the path is wide. So it is created anyway.
@@ -80,7 +80,7 @@ export class OverlayKeeper {
     await network.delete();
   }
 
-  #jobOf({ id, name }: Pick<OverlayRecord, "id" | "name">): Job {
+  #jobOf({ id, name }: Pick<ClusterNetwork, "id" | "name">): Job {
     const job = this.#networkJobs.get(id) ?? this.#init.jobs.add(`network ${name}`);
     this.#networkJobs.set(id, job);
     return job;
@@ -96,7 +96,7 @@ export class OverlayKeeper {
 
   /** Gives back the spare addresses that the managers have called back. After an error, the next call tries again. */
   async #followRecalls(): Promise<void> {
-    for (const overlay of this.#init.records.overlays) {
+    for (const overlay of this.#init.records.networks) {
       const { id, recalls } = overlay;
       if (recalls !== (this.#recalls.get(id) ?? recalls)) await this.#init.overlay.recall(overlay);
       this.#recalls.set(id, recalls);
@@ -104,7 +104,7 @@ export class OverlayKeeper {
   }
 }
 
-function networkOptions({ id, vni, internal, subnets, options, labels }: OverlayRecord) {
+function networkOptions({ id, vni, internal, subnets, options, labels }: ClusterNetwork) {
   return {
     id,
     internal,
@@ -122,10 +122,10 @@ function networkOptions({ id, vni, internal, subnets, options, labels }: Overlay
 }
 
 /** Says for each overlay network why the way between the nodes is too narrow for it. */
-export function narrowOverlays({ own, nodes, overlays }: NodeRecords): string[] {
+export function narrowOverlays({ own, nodes, networks }: NodeRecords): string[] {
   if (own === undefined) return [];
   const underlay = { vtep: own.vtep, mtu: mtuBetween(nodes) };
-  return overlays.flatMap((overlay) => {
+  return networks.flatMap((overlay) => {
     const problem = mtuProblem(networkOptions(overlay), underlay);
     return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;
   });
