@@ -126,7 +126,7 @@ export class BridgeDriver extends NativeDriver {
     const adopted = this.#mayAdopt(bridge, options.bridgeName !== undefined);
     if (adopted) refuseSmallBridge(network, options, bridge, this.#facts);
     const parent = findBridgeParent(
-      { ...options, ipv6: network.ipv6, name: network.name },
+      { ...options, ipv6: network.ipv6, name: network.name, pools: network.pools },
       bridge,
       this.#facts,
     );
@@ -217,7 +217,7 @@ export class BridgeDriver extends NativeDriver {
         ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
         : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
       const mayMeanLan = !isDefault && !network.internal && conflict === subnet && !isOverlay;
-      const toLan = mayMeanLan ? lanAdvice(network.name, link, this.#facts) : undefined;
+      const toLan = mayMeanLan ? lanAdvice(network, link, this.#facts) : undefined;
       const advice = toLan === undefined ? remedy : `${remedy}. ${toLan}`;
       throw new WeftError(
         "POOL_OVERLAP",

@@ -11,7 +11,7 @@ import {
   refuseMtu,
 } from "../parent/index.ts";
 import type { BridgeAnswer, BridgeFacts } from "./facts.ts";
-import { lanAdvice } from "./lan-advice.ts";
+import { type AskedNetwork, lanAdvice } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption } from "./options.ts";
 
 /**
@@ -27,14 +27,14 @@ export function foreignPorts(
 }
 
 /** The options of a network that its parent has to fit. */
-type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6" | "name">;
+type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6"> & AskedNetwork;
 
 /**
  * Returns the link that will become a port of a network's bridge, or undefined if the network has no parent. Throws
  * PARENT_HAS_ADDRESSES, and the errors of {@link findParent}.
  */
 export function findBridgeParent(
-  { parent, mtu, ipv6, name }: ParentOptions,
+  { parent, mtu, ipv6, name, pools }: ParentOptions,
   bridge: string,
   facts: BridgeFacts,
 ): ParentAnswer | undefined {
@@ -42,7 +42,7 @@ export function findBridgeParent(
   refuseBridges(parent, bridge, facts);
   refuseMissing("nftables bridge", "a bridge network with a parent", facts.parents);
   const answer = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
-  const toLan = lanAdvice(name, parent, facts);
+  const toLan = lanAdvice({ name, pools }, parent, facts);
   refuseHostAddresses(
     parent,
     `let the host have an address as the network's gateway${toLan === undefined ? "" : `. ${toLan}`}`,

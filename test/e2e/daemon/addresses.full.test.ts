@@ -48,6 +48,7 @@ suite("addresses", () => {
     const joinWithRouter: typeof joinToHost = async (host) => {
       await joinToHost(host);
       host.netns.exec("ip", "route", "add", "default", "via", "192.0.2.2");
+      host.netns.exec("ip", "address", "add", "192.0.2.200/24", "dev", "up0"); // it has to move too
     };
     let [macvlan, move, bridge] = ["", "", ""];
     await withDaemon(
