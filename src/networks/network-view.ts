@@ -1,12 +1,13 @@
 import type { IpamConfig, Network as NetworkDocument, NetworkParent } from "../api/index.ts";
 import type { VirtualService } from "../balancer/index.ts";
 import type { NodeEndpoint } from "../cluster/index.ts";
-import type { Network, NetworkRecord, NetworkStatus } from "../cnm/index.ts";
+import { type Network, type NetworkRecord, type NetworkStatus, optionObstacleOf } from "../cnm/index.ts";
 import { addressOf } from "../containers/index.ts";
 import { addressPart, familyOf, type Id, type Prefix, timeText } from "../core/index.ts";
 
 /** Returns the description of a network for lists, which has no containers. */
 export function networkView(record: NetworkRecord): NetworkDocument {
+  const obstacle = optionObstacleOf(record);
   return {
     Name: record.name,
     Id: record.id,
@@ -25,6 +26,7 @@ export function networkView(record: NetworkRecord): NetworkDocument {
     ConfigOnly: record.configOnly ?? false,
     ConfigFrom: record.configFrom ?? "",
     Options: { ...record.options },
+    ...(obstacle && { NoPolicy: `${obstacle.text}: ${obstacle.advice}` }),
     Labels: { ...record.labels },
     Containers: {},
   };

@@ -4,7 +4,7 @@ import type { Flow, FlowEnd, FlowReport } from "../../src/api/index.ts";
 import { readPolicyFiles } from "../../src/cli/compose/index.ts";
 import { suggestPolicies } from "../../src/cli/text/suggestion.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { inTurn, sampleFlow } from "../api/fake-service.ts";
+import { inTurn, sampleFlow, sampleNetwork } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const input = "name: db\nnetwork: app\nselect: {}\ningress: []\ntests:\n  - { expect: deny }\n";
@@ -133,4 +133,15 @@ test("a suggestion allows the flows, and closes all else", () => {
       ingress: [{ from: [{ service: "api" }], ports }],
     },
   ]);
+});
+
+test("suggest does not watch a network that takes no policy", async () => {
+  const network = async () => ({ ...sampleNetwork, Name: "ha", NoPolicy: "it is a lan" });
+  const { status, stdout, stderr } = await weft(["policy", "suggest", "ha", "--for", "1ms"], {
+    service: { network },
+  });
+  assert.deepEqual(
+    [status, stdout, stderr],
+    [1, "", "weft: cannot suggest policies for network ha: it is a lan\n"],
+  );
 });

@@ -141,6 +141,9 @@ export const Network = z
       .string()
       .meta({ description: "The name of the config-only network. Empty if there is none." }),
     Options: StringMap,
+    NoPolicy: z.string().optional().meta({
+      description: "Present if the network's options allow no policy. It says why, and what to do.",
+    }),
     Labels: StringMap,
     Containers: z
       .record(z.string(), NetworkEndpoint)

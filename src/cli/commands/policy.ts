@@ -3,7 +3,7 @@ import { text as readStream } from "node:stream/consumers";
 import { type Command, InvalidArgumentError } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
 import type { Flow, PolicyInfo, PolicyMatrix, PolicyReport } from "../../api/index.ts";
-import { durationText, parseDuration } from "../../core/index.ts";
+import { durationText, parseDuration, WeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { readUserFile } from "../options/user-file.ts";
@@ -175,7 +175,9 @@ function suggestCommand(command: Command, context: CliContext): void {
     .argument("<network>", "Name or ID")
     .option("--for <duration>", "How long to watch; Ctrl-C ends it sooner (default: 1m)", duration)
     .action(async (reference: string, { for: ms = 60_000 }: { readonly for?: number }) => {
-      const { Name: name, IPAM } = await context.client.network(reference);
+      const { Name: name, IPAM, NoPolicy } = await context.client.network(reference);
+      if (NoPolicy !== undefined)
+        throw new WeftError("POLICY_REFUSED", `cannot suggest policies for network ${name}: ${NoPolicy}`);
       const flows = await watchFlows(context, name, ms);
       const { suggestPolicies } = await import("../text/suggestion.ts"); // other commands start sooner without the schemas
       const { text, warnings } = suggestPolicies(

@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StackSpec, type StackSpecInput } from "../../../src/api/index.ts";
+import { networkView } from "../../../src/networks/network-view.ts";
+import { HostServices } from "../../../src/services/index.ts";
+import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
+import { dbPolicy } from "./policy-scene.ts";
+
+const reason =
+  "a network with the option lan takes no policy, because its containers can choose their addresses";
+const withAdvice = `${reason}: use an overlay network without this option`;
+const refusal = { code: "POLICY_REFUSED", details: { problems: [`policy db: network: ${withAdvice}`] } };
+
+test("apply and a stack refuse a policy for a lan network, and its matrix and its view say why", async () => {
+  const scene = await ServiceScene.create(1);
+  const during = <T>(work: Promise<T>) => scene.cluster.during(work);
+  const { node, policies, controller } = scene.host(1);
+  await during(node.createNetwork({ ...front, name: "ha", options: { lan: "" } }));
+  await scene.pass(1);
+  const services = new HostServices(node, scene.manager.clock, async () => "", policies);
+  const deploy = (network: string, more: Partial<StackSpecInput> = {}) =>
+    during(
+      services.deployStack(
+        "shop",
+        StackSpec.parse({ Services: [], Policies: [{ ...dbPolicy, network }], ...more }),
+      ),
+    );
+
+  for (const DryRun of [true, false])
+    await assert.rejects(
+      during(policies.applyPolicies({ Policies: [{ ...dbPolicy, network: "ha" }], DryRun })),
+      refusal,
+    );
+  await assert.rejects(deploy("ha"), refusal);
+  await assert.rejects(
+    deploy("shop_ha", { Networks: [{ Name: "shop_ha", Options: { lan: "true" } }] }),
+    refusal,
+  );
+  await scene.pass(1);
+  assert.deepEqual(
+    [policies.policies({}), controller.networks().filter(({ name }) => name === "shop_ha")],
+    [[], []],
+  );
+
+  const said = async (name: string) => [
+    (await during(policies.matrix(name))).Warnings,
+    networkView(controller.network(name).info()).NoPolicy,
+  ];
+  assert.deepEqual(await said("ha"), [[reason], withAdvice]);
+  assert.deepEqual(await said("front"), [[], undefined]);
+});
