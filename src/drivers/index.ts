@@ -38,5 +38,6 @@ export {
   vniOf,
 } from "./overlay/options.ts";
 export { OverlayDriver } from "./overlay/overlay-driver.ts";
+export { tunnelName } from "./overlay/plan.ts";
 export type { ParentAnswer, ParentFacts, ParentUse, ParentUser } from "./parent/index.ts";
 export { RemoteDriver } from "./remote/remote-driver.ts";

@@ -2,6 +2,6 @@ import { overlayOption } from "../../src/drivers/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { lanOverlayTest } from "./lan-overlay-tests.ts";
 
-needsKernel("vxlan", "nftables bridge", "ESP");
+needsKernel("vxlan", "nftables bridge", "macvlan", "ESP");
 
 lanOverlayTest("ipv4", { [overlayOption.encrypted]: "" });

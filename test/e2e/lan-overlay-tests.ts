@@ -5,6 +5,7 @@ import { floodFindings } from "../../src/explain/doctor/flood-findings.ts";
 import { LinuxFacts } from "../../src/facts/index.ts";
 import { broadcastMac, frame, packet, RawLink, sendFrom, udp } from "../packets/index.ts";
 import { runProgram } from "../peers/programs.ts";
+import type { Agent } from "./agent.ts";
 import { type FamilyName, families, labelled, labelsIn } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
 import { withEars } from "./ears.ts";
@@ -27,16 +28,27 @@ async function floodsArrive({ hosts: [one, ...others] }: OverlayScene): Promise<
     });
 }
 
-async function addressMoves({ hosts: [one, two, three] }: OverlayScene): Promise<void> {
-  const agent = await three.host.agent(three.sandbox);
+async function addressMoves({ hosts: [one, two, three] }: OverlayScene, agent: Agent): Promise<void> {
   for (const holder of [one, two]) {
-    await holder.host.agent(holder.sandbox);
     await ip(holder, `address add ${floating.ipv4}/24 dev eth0`);
     await ip(holder, `address add ${floating.ipv6}/64 dev eth0 nodad`);
     await ip(three, "neighbour flush dev eth0");
     for (const family of families) assert.equal(await agent.reach(floating[family]), sandboxOf(3)[family]);
     await ip(holder, `address del ${floating.ipv4}/24 dev eth0`);
     await ip(holder, `address del ${floating.ipv6}/64 dev eth0`);
+  }
+}
+
+async function macMoves({ hosts: [one, two, three] }: OverlayScene, agent: Agent): Promise<void> {
+  const mac = "00:00:5e:00:01:33"; // VRRP's (RFC 9568 §7.3)
+  for (const family of families)
+    await ip(three, `neighbour replace ${floating[family]} dev eth0 lladdr ${mac}`);
+  for (const holder of [one, two]) {
+    await ip(holder, `link add vrrp link eth0 address ${mac} up type macvlan`);
+    await ip(holder, `address add ${floating.ipv4}/32 dev vrrp`);
+    await ip(holder, `address add ${floating.ipv6}/128 dev vrrp nodad`);
+    for (const family of families) assert.equal(await agent.reach(floating[family]), sandboxOf(3)[family]);
+    await ip(holder, "link del vrrp");
   }
 }
 
@@ -91,8 +103,8 @@ async function copiesFollowHosts({ hosts: [{ host, network }] }: OverlayScene, u
   host.netns.exec("bridge", "link", "set", "dev", link, "flood", "off");
   assert.deepEqual(await host.controller.repair(), []);
   assert.deepEqual([copies(), await host.controller.drift()], [[second, third], []]);
-  const last = host.controller.remotes(network.id).find(({ names }) => names.includes("box3"));
-  await host.controller.hear([{ news: "end", id: last?.id ?? assert.fail() }]);
+  const ofThird = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third);
+  await host.controller.hear(ofThird.map(({ id }) => ({ news: "end", id })));
   await host.controller.idle();
   assert.deepEqual(copies(), [second]);
 }
@@ -107,11 +119,15 @@ export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<strin
           for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
           await t.test(`floods arrive, with br_netfilter ${value}`, () => floodsArrive(scene));
         }
-        await t.test("an address that a sandbox takes is reached", () => addressMoves(scene));
+        const [one, two, three] = scene.hosts;
+        for (const { host, sandbox } of [one, two]) await host.agent(sandbox);
+        const agent = await three.host.agent(three.sandbox);
+        await t.test("an address that a sandbox takes is reached", () => addressMoves(scene, agent));
+        await t.test("a MAC address that moves is reached from a third host", () => macMoves(scene, agent));
         // An emulator sends too slowly to reach the limit.
         if (!(overlayOption.encrypted in more))
           await t.test("only floods are limited", () => floodIsLimited(scene));
-        await t.test("only hosts with a sandbox get copies", () => copiesFollowHosts(scene, underlay));
+        await t.test("only hosts with an endpoint get copies", () => copiesFollowHosts(scene, underlay));
       },
       { [overlayOption.lan]: "", ...more },
     ));

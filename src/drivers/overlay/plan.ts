@@ -4,7 +4,6 @@ import {
   type Id,
   type InterfaceAddress,
   type IpAddress,
-  isNodeMac,
   type MacAddress,
   nodeMac,
   shortId,
@@ -22,7 +21,7 @@ import { hostEndpointId, type OverlayNode, overlayAnswerOf } from "./facts.ts";
 import { asBridgeOptions, isClosed, isEncrypted, isLan, overlayMtu, vniOf } from "./options.ts";
 
 /** Returns the name of an overlay network's VXLAN link. */
-function tunnelName(network: Id): string {
+export function tunnelName(network: Id): string {
   return `vx-${shortId(network)}`;
 }
 
@@ -115,8 +114,10 @@ export function planRemote(
   return objects.map((object) => ({ object }));
 }
 
-/** A host that is on the network only for the routing mesh has no use for floods. */
+/** A host without a container gets floods too, if it has the network for the routing mesh: it has to answer ARP and neighbour discovery. */
 function planFlooding(link: string, mac: MacAddress, vtep: IpAddress): readonly KernelObject[] {
-  const copy: KernelObject = { kind: "fdb", netns: hostNetns, link, mac: floodMac, destination: vtep };
-  return [unicastAddress(link, mac), ...(isNodeMac(mac) ? [] : [copy])];
+  return [
+    unicastAddress(link, mac),
+    { kind: "fdb", netns: hostNetns, link, mac: floodMac, destination: vtep },
+  ];
 }

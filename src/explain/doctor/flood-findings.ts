@@ -1,9 +1,19 @@
 import type { Finding } from "../../api/index.ts";
 import type { Controller } from "../../cnm/index.ts";
-import { droppedFloods, floodLimit, floodMemoryMinutes, hostLinkName } from "../../drivers/index.ts";
+import {
+  droppedFloods,
+  floodLimit,
+  floodMemoryMinutes,
+  hostLinkName,
+  tunnelName,
+} from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 
-/** Reports the containers whose broadcasts and multicasts did not all reach the other nodes of a `lan` network. */
+const toContainer = `send at most ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB a second to broadcast, multicast and unknown MAC addresses, or use a macvlan network`;
+const toHost =
+  "find the program that floods on this host, or the container that makes the host answer to a MAC address that weft has not given out";
+
+/** Reports the containers whose broadcasts and multicasts did not all reach the other nodes of a `lan` network, and this host if its own did not. */
 export function floodFindings(
   facts: Pick<HostFacts, "elementsBeside">,
   controller: Pick<Controller, "networks">,
@@ -12,18 +22,22 @@ export function floodFindings(
     facts.elementsBeside(droppedFloods).map(({ key: [port], packets }) => [port, packets]),
   );
   if (dropped.size === 0) return [];
-  return controller.networks().flatMap((network) =>
-    network.endpoints().flatMap(({ id, name }): Finding[] => {
-      const frames = dropped.get(hostLinkName(id));
+  return controller.networks().flatMap((network) => {
+    const senders = [
+      ...network.endpoints().map(({ id, name }) => ({ name, port: hostLinkName(id), advice: toContainer })),
+      { name: "this host", port: tunnelName(network.id), advice: toHost },
+    ];
+    return senders.flatMap(({ name, port, advice }): Finding[] => {
+      const frames = dropped.get(port);
       if (frames === undefined) return [];
       return [
         {
           Check: `floods on ${network.name}`,
           Level: "warning",
           Found: `${frames} frames of ${name} did not reach the other nodes, the last one within ${floodMemoryMinutes} minutes`,
-          Advice: `send at most ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB a second to broadcast, multicast and unknown MAC addresses, or use a macvlan network`,
+          Advice: advice,
         },
       ];
-    }),
-  );
+    });
+  });
 }

@@ -395,7 +395,7 @@ test("a kernel without ESP is refused only for an encrypted network", async () =
   );
 });
 
-test("a lan network floods to each host with a container, and cannot be closed", async () => {
+test("a lan network floods to each host with an endpoint, also its own, and cannot be closed", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const lan = asked({ options: { [overlayOption.lan]: "" } });
   const network = { ...lan, answer: await driver.createNetwork(lan, []) };
@@ -408,7 +408,10 @@ test("a lan network floods to each host with a container, and cannot be closed",
     "unicast vx-net,02:42:0a:58:00:04",
     "00:00:00:00:00:00 to 192.0.2.2 by vx-net",
   ]);
-  assert.deepEqual(planFor(nodeMac(2)), [`unicast vx-net,${nodeMac(2)}`]);
+  assert.deepEqual(planFor(nodeMac(2)), [
+    `unicast vx-net,${nodeMac(2)}`,
+    "00:00:00:00:00:00 to 192.0.2.2 by vx-net",
+  ]);
   assert.throws(
     () => driver.checkNetwork({ ...lan, options: { ...lan.options, [bridgeOption.icc]: "false" } }),
     /conflicting options/,
