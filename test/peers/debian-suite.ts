@@ -21,7 +21,7 @@ export function debianFolder(suite: string, ...packages: readonly string[]): str
   });
 }
 
-/** Packages that others depend on, but that no test's program uses. They have hundreds of megabytes. */
+/** Packages that others depend on, but that a test gets only if it names them. They have hundreds of megabytes. */
 const needless = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
 
 /**
@@ -41,7 +41,7 @@ export function debianArchives(...packages: readonly string[]): string {
       ...packages,
     );
     const names = Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
-      (name) => !needless.test(name),
+      (name) => packages.includes(name) || !needless.test(name),
     );
     run(work, "apt-get", ...options, "download", "-q", ...names);
     for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))

@@ -1,0 +1,264 @@
+// Debian's keepalived and Avahi in containers on a network with the option `lan`.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { copyFileSync, existsSync } from "node:fs";
+import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { families } from "../e2e/attack.ts";
+import { until } from "../e2e/until.ts";
+import { needsKernel } from "../needs-kernel.ts";
+import { makeDebianRoot } from "../peers/debian-root.ts";
+import { findProgram } from "../peers/programs.ts";
+import {
+  type ClusterScene,
+  clusterTests,
+  type TestContainer,
+  type TestNode,
+  type TestPlace,
+} from "./test-cluster.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const clusterTest = clusterTests();
+
+const floating = { ipv4: "10.20.0.250", ipv6: "fd20::250" } as const;
+
+/** keepalived's default times: an advertisement each second, and a new master after three are missed. */
+const vrrp = (name: string, address: string) => `vrrp_instance ${name} {
+  interface eth0
+  virtual_router_id 51
+  priority $PRIORITY
+  virtual_ipaddress {
+    ${address}
+  }
+}
+`;
+const keepalived = (priority: number) =>
+  `$PRIORITY=${priority}\n${vrrp("four", `${floating.ipv4}/24`)}${vrrp("six", `${floating.ipv6}/64`)}`;
+
+const files = {
+  "etc/passwd": "root:x:0:0::/:/bin/sh\navahi:x:100:100::/:/bin/false\n",
+  "etc/group": "root:x:0:\navahi:x:100:\nnetdev:x:101:\n",
+  "etc/first.conf": keepalived(200),
+  "etc/second.conf": keepalived(100),
+  "etc/bus.conf": `<busconfig><listen>unix:path=/run/bus</listen><policy context="default">
+    <allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>`,
+  "run/.keep": "",
+  "tmp/.keep": "",
+};
+
+/** Creates the network `ha`, and gives each node the programs. */
+async function prepare({ lab, nodes }: ClusterScene): Promise<void> {
+  const rootOf = ({ name }: TestNode) => join(lab.folder, "nodes", name, "debian");
+  const [one, ...others] = nodes;
+  if (!existsSync(rootOf(one))) {
+    makeDebianRoot(rootOf(one), ["keepalived", "libperl5.36", "avahi-daemon", "avahi-utils"], files);
+    copyFileSync(findProgram("busybox"), join(rootOf(one), "bin/busybox"));
+    for (const node of others) execFileSync("cp", ["-al", rootOf(one), rootOf(node)]);
+  }
+  const subnets = ["--subnet", "10.20.0.0/24", "--ipv6", "--subnet", "fd20::/64"];
+  const reserved = families.flatMap((family) => ["--aux-address", `${family}=${floating[family]}`]);
+  await one.ok("network", "create", "-d", "overlay", "-o", "lan", ...subnets, ...reserved, "ha");
+}
+
+/** Starts a container on `ha` with a line for the shell. */
+async function runDebian(
+  node: TestNode,
+  name: string,
+  options: readonly string[],
+  line: string,
+): Promise<TestContainer> {
+  await node.ok(
+    "run",
+    "-d",
+    "--name",
+    name,
+    "--hostname",
+    name,
+    "--network",
+    "ha",
+    ...options,
+    "--rootfs",
+    "/var/lib/debian",
+    "busybox",
+    "sh",
+    "-c",
+    line,
+  );
+  return node.container(name);
+}
+
+/** Whether an address answers one echo request within 0.2 s. */
+function answers(from: TestPlace, address: string): Promise<boolean> {
+  return from.exec("timeout", "0.2", findProgram("busybox"), "ping", "-c", "1", address).then(
+    () => true,
+    () => false, // no answer is a result here
+  );
+}
+
+async function untilReached(from: TestPlace, addresses: readonly string[]): Promise<void> {
+  await Promise.all(addresses.map((address) => until(`${address} answers`, () => answers(from, address))));
+}
+
+clusterTest(
+  "keepalived has one master, and its addresses move when the master's node is cut off",
+  async (scene) => {
+    const { lab, nodes } = scene;
+    const [one, two, three] = nodes;
+    await prepare(scene);
+    const start = (node: TestNode, name: string) =>
+      runDebian(
+        node,
+        name,
+        ["--cap-add", "NET_ADMIN"],
+        `exec keepalived --dont-fork --log-console --vrrp -f /etc/${name}.conf`,
+      );
+    const addresses = Object.values(floating);
+    const held = async (container: TestContainer) => {
+      const listed = await container.exec("ip", "-brief", "address");
+      return addresses.filter((address) => listed.includes(`${address}/`));
+    };
+    const client = await one.run("client", "--network", "ha");
+    const first = await start(three, "first");
+    const second = await start(two, "second");
+    const untilFirstIsMaster = () =>
+      until(
+        "only the first is master",
+        async () => (await held(first)).length === 2 && (await held(second)).length === 0,
+      );
+    await untilFirstIsMaster();
+    await untilReached(client, addresses);
+
+    await lab.ok("cut", one.name, three.name);
+    const cut = performance.now();
+    await lab.ok("cut", two.name, three.name);
+    try {
+      await untilReached(client, addresses);
+      console.log(
+        `both floating addresses answered again ${Math.round(performance.now() - cut)} ms after the cut`,
+      );
+      assert.deepEqual(await held(second), addresses);
+      await untilReached(one, addresses);
+    } finally {
+      await lab.ok("heal");
+    }
+    await untilFirstIsMaster();
+    await untilReached(client, addresses);
+  },
+);
+
+clusterTest("Avahi finds a service on another node", async (scene) => {
+  const [one, two] = scene.nodes;
+  await prepare(scene);
+  const start = (node: TestNode, name: string, then: string) =>
+    runDebian(
+      node,
+      name,
+      ["-e", "DBUS_SYSTEM_BUS_ADDRESS=unix:path=/run/bus"],
+      `dbus-daemon --config-file /etc/bus.conf --fork && avahi-daemon --no-drop-root --no-chroot --no-rlimits --daemonize && exec ${then}`,
+    );
+  const printer = await start(one, "printer", "avahi-publish --service office _ipp._tcp 631");
+  await start(two, "laptop", "avahi-browse --resolve --parsable _ipp._tcp");
+  let found = "";
+  for (const family of ["IPv4", "IPv6"])
+    await until(
+      `the service is found by ${family}`,
+      async () => {
+        found = await two.ok("logs", "laptop");
+        const [, address] =
+          new RegExp(`^=;eth0;${family};office;.*;printer\\.local;(.*);631;`, "m").exec(found) ?? [];
+        return families.some((one) => printer.address(one) === address);
+      },
+      () => found,
+    );
+});
+
+clusterTest("a node that has the network only for the routing mesh reaches the tasks", async (scene) => {
+  const [one, , three] = scene.nodes;
+  await prepare(scene);
+  const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
+  await one.ok(
+    "service",
+    "create",
+    "--name",
+    "web",
+    "--network",
+    "ha",
+    "-p",
+    "8080:80",
+    "--constraint",
+    `node.hostname==${one.name}`,
+    ...server,
+  );
+  const [task] = Object.values((await one.client.network("ha")).Containers);
+  assert.ok(task !== undefined);
+  for (const [from, address] of [
+    [scene.outside, three.ipv4],
+    [three, "127.0.0.1"],
+  ] as const)
+    await until(
+      `${address} serves`,
+      () =>
+        from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
+          (text) => text.startsWith("root"),
+          () => false,
+        ), // it is asked again
+    );
+  await untilReached(
+    three,
+    [task.IPv4Address, task.IPv6Address].map((address) => address.replace(/\/.*/, "")),
+  );
+});
+
+/** Sends broadcasts as fast as it can, until it is killed or 60 s have passed. */
+const floodProgram = `const socket = require("node:dgram").createSocket("udp4");
+const data = Buffer.alloc(1300);
+const send = () => socket.send(data, () => setImmediate(send));
+socket.bind(() => {
+  socket.setBroadcast(true);
+  socket.connect(9, "10.20.0.255", () => { for (let i = 0; i < 100; i++) send(); });
+});
+setTimeout(process.exit, 60_000);`;
+/** The limit lets so many frames pass in 14 s. That is longer than gossip and the manager need to give a node up. */
+const floodedFrames = 15_000;
+
+clusterTest(
+  "a container that floods starves neither the nodes' messages nor its neighbours",
+  async (scene) => {
+    const { nodes } = scene;
+    const [one, two, three] = nodes;
+    await prepare(scene);
+    const [far, loud, calm] = [
+      await one.run("far", "--network", "ha"),
+      await two.run("loud", "--network", "ha"),
+      await two.run("calm", "--network", "ha"),
+    ];
+    await three.run("third", "--network", "ha");
+    const health = async () => ({
+      states: (await one.client.nodes()).map(({ Status }) => Status),
+      alive: await Promise.all(
+        nodes.map(async ({ client }) => {
+          const { Endpoints = [] } = await client.network("ha", { verbose: true });
+          return new Set(Endpoints.filter(({ NodeAlive }) => NodeAlive).map(({ Node }) => Node)).size;
+        }),
+      ),
+    });
+    const healthy = { states: ["ready", "ready", "ready"], alive: [3, 3, 3] };
+    await until("all nodes are well", async () => isDeepStrictEqual(await health(), healthy));
+
+    loud.start(process.execPath, ["-e", floodProgram], { stdio: "inherit" });
+    const arrived = async () =>
+      Number(/eth0:\s*\d+\s+(\d+)/.exec(await far.exec("cat", "/proc/net/dev"))?.[1]);
+    await until("the flood has lasted", async () => {
+      assert.deepEqual(await health(), healthy);
+      return (await arrived()) > floodedFrames;
+    });
+    // These two have not talked yet, so they need a broadcast and a multicast.
+    await untilReached(
+      calm,
+      families.map((family) => far.address(family)),
+    );
+    const { stdout } = await two.weft("doctor");
+    assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
+  },
+);
