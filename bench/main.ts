@@ -28,7 +28,7 @@ import { placement, placementPart } from "./large-cluster/placement.ts";
 import { taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
-import { overlay, overlayPart } from "./overlay/overlay.ts";
+import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/overlay.ts";
 import { beside, besideParts } from "./peers/beside.ts";
 import { besideTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
@@ -47,6 +47,7 @@ const allParts = [
   conflictProbePart,
   ...besideParts,
   overlayPart,
+  lanOverlayPart,
   dockerNetworksPart,
   podmanNetworksPart,
   imagesPart,
@@ -117,6 +118,8 @@ const figures = besideParts.some((part) => parts.has(part)) ? await beside(parts
 if (figures !== undefined && !values.json) for (const line of besideTable(figures)) console.log(line);
 const hosts = parts.has(overlayPart) ? await overlay(rounds) : undefined;
 if (hosts !== undefined && !values.json) for (const line of besideTable(hosts)) console.log(line);
+const lan = parts.has(lanOverlayPart) ? await lanOverlay(rounds) : undefined;
+if (lan !== undefined && !values.json) for (const line of besideTable(lan)) console.log(line);
 const engines = parts.has(dockerNetworksPart) ? await dockerNetworks(rounds) : undefined;
 if (engines !== undefined && !values.json) for (const line of besideTable(engines)) console.log(line);
 const podman = parts.has(podmanNetworksPart) ? await podmanNetworks(rounds) : undefined;
@@ -155,6 +158,7 @@ if (values.json) {
     ...(probe && { conflictProbe: probe }),
     ...(figures && { beside: figures }),
     ...(hosts && { overlay: hosts }),
+    ...(lan && { lanOverlay: lan }),
     ...(engines && { dockerNetworks: engines }),
     ...(podman && { podmanNetworks: podman }),
     ...(pulled && { images: pulled }),

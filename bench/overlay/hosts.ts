@@ -25,6 +25,11 @@ export function underlayOf(number: number): PlainAddresses {
   return { ipv4: `192.0.2.${number}`, ipv6: `2001:db8::${number}` };
 }
 
+/** Creates the switch `sw0` between the hosts. */
+export function addSwitch(wires: TestNetns): void {
+  wires.exec("ip", "link", "add", "sw0", "up", "type", "bridge");
+}
+
 /** Connects a host to the switch `sw0` between the hosts. */
 export function plugHost(wires: TestNetns, host: TestNetns, number: number): void {
   host.exec("ip", "link", "set", "lo", "up");

@@ -5,7 +5,7 @@ import type { Path } from "../peers/lan.ts";
 import { type BesideRow, type Contestant, Samples } from "../peers/row.ts";
 import { requestRate, startServers, streamRate } from "../peers/traffic.ts";
 import { withDockerHosts } from "./docker-hosts.ts";
-import type { OverlayHosts } from "./hosts.ts";
+import { addSwitch, type OverlayHosts } from "./hosts.ts";
 import { startTimes } from "./names.ts";
 import { PacketWay } from "./packets.ts";
 import { layPlainHosts } from "./plain-hosts.ts";
@@ -21,8 +21,7 @@ export async function overlay(rounds: number): Promise<BesideFigures> {
   const rows: BesideRow[] = [];
   const names = ["wires", "docker1", "docker2", "plain1", "plain2", "box1", "box2"] as const;
   await withNetns(names, async ({ wires, docker1, docker2, plain1, plain2, box1, box2 }) => {
-    wires.exec("ip", "link", "add", "sw0", "type", "bridge");
-    wires.exec("ip", "link", "set", "sw0", "up");
+    addSwitch(wires);
     const [one, two] = [
       { host: plain1, container: box1 },
       { host: plain2, container: box2 },
@@ -39,6 +38,34 @@ export async function overlay(rounds: number): Promise<BesideFigures> {
         rows.push(...(await startRows(all, rounds * 4)), ...(await trafficRows(all, rounds)));
       }),
     );
+  });
+  return { versions, rows };
+}
+
+/** The name of the part that {@link lanOverlay} measures. */
+export const lanOverlayPart = "lan-overlay";
+
+/**
+ * Measures unicast on an overlay network with `-o lan`, and on one without, in turn. Each has its own hosts, because the rules of a
+ * `lan` network see the frames of all bridges of their host.
+ */
+export async function lanOverlay(rounds: number): Promise<BesideFigures> {
+  for (const program of ["ip", "iperf3", "wrk"]) findProgram(program);
+  const versions: Record<string, string> = {};
+  const rows: BesideRow[] = [];
+  await withNetns(["wires"], async ({ wires }) => {
+    addSwitch(wires);
+    await withWeftHosts(wires, 1, (plain) => {
+      const measure = async (lan: OverlayHosts) => {
+        versions.weft = lan.version;
+        const all = new Map<Contestant, OverlayHosts>([
+          ["weft", lan],
+          ["no -o lan", plain],
+        ]);
+        rows.push(...(await trafficRows(all, rounds)));
+      };
+      return withWeftHosts(wires, 3, measure, ["-o", "lan"]);
+    });
   });
   return { versions, rows };
 }

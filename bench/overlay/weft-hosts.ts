@@ -4,11 +4,12 @@ import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.t
 import type { TestNetns } from "../../test/netns-fixture.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
-/** Runs `work` with two hosts of a weft cluster, whose numbers are `first` and the next one. */
+/** Runs `work` with two hosts of a weft cluster, whose numbers are `first` and the next one. `options` are for `network create`. */
 export async function withWeftHosts(
   wires: TestNetns,
   first: number,
   work: (hosts: OverlayHosts) => Promise<void>,
+  options: readonly string[] = [],
 ): Promise<void> {
   const withHost = (number: number, then: (daemon: TestDaemon) => Promise<void>) =>
     withDaemon(then, { prepare: ({ netns }) => plugHost(wires, netns, number) });
@@ -18,7 +19,7 @@ export async function withWeftHosts(
       await one.ok("cluster", "init", "--advertise-addr", ipv4);
       const token = await one.ok("cluster", "join-token", "worker", "-q");
       await two.ok("cluster", "join", "--token", token, ipv4);
-      await one.ok("network", "create", "-d", "overlay", network);
+      await one.ok("network", "create", "-d", "overlay", ...options, network);
       await work(await runContainers(one, two));
       await two.ok("rm", "-f", client);
       await one.ok("rm", "-f", server);

@@ -1,7 +1,7 @@
 import { quantile } from "../measure.ts";
 
-/** Who can be measured, in the order of columns: weft, its peers, and the kernel's own share without and with NAT. */
-export const contestants = ["weft", "dockerd", "podman", "kernel", "bare NAT"] as const;
+/** Who can be measured, in the order of columns: weft, weft without the option that is measured, its peers, and the kernel's own share without and with NAT. */
+export const contestants = ["weft", "no -o lan", "dockerd", "podman", "kernel", "bare NAT"] as const;
 
 /** One of them. */
 export type Contestant = (typeof contestants)[number];
