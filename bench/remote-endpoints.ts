@@ -31,6 +31,8 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
     tunnelEnds: () => undefined,
     encryption: () => undefined,
     joinNetwork: async () => [parseInterfaceAddress("10.88.255.254/16")],
+    hearOf: async () => {},
+    whyAbsent: () => undefined,
     leaveNetwork: () => {},
   };
   await withHost(

@@ -3,17 +3,28 @@
  * endpoints and sandboxes; a {@link Launcher} runs commands in sandboxes.
  */
 export * from "./cnm/index.ts";
-export { type ErrorCode, type ErrorKind, errorCatalogue, isWeftError, WeftError } from "./core/index.ts";
+export {
+  type ErrorCode,
+  type ErrorKind,
+  errorCatalogue,
+  type IpAddress,
+  isWeftError,
+  WeftError,
+} from "./core/index.ts";
 export type {
+  AddressingNeeds,
+  ClusterHost,
   Driver,
   DriverCapabilities,
   DriverCluster,
   DriverEndpoint,
   DriverJoin,
+  DriverKit,
   DriverNetwork,
   DriverOptions,
   DriverPool,
   DriverPorts,
+  DriverTables,
   DriverUnderlay,
   EndpointAnswer,
   JoinAnswer,
@@ -25,12 +36,13 @@ export type {
   Publication,
   Publishing,
   RemoteEndpoint,
+  TableEntry,
 } from "./drivers/index.ts";
-export { ImperativeDriver } from "./drivers/index.ts";
+export { driverKit, ImperativeDriver, NativeDriver } from "./drivers/index.ts";
 export type { Feature } from "./facts/index.ts";
 export type { AddressPoolConfig, IpamDriver, SubnetConfig } from "./ipam/index.ts";
-export { isKernelError, KernelError } from "./kernel/index.ts";
+export { isKernelError, KernelError, type KernelObject } from "./kernel/index.ts";
 export type { PortBinding, PortProtocol, PortRange, PortSpec, PublishedPort } from "./ports/index.ts";
-export type { Drift } from "./reconciler/index.ts";
+export type { Drift, Wanted } from "./reconciler/index.ts";
 export * from "./runtime/index.ts";
 export type { CheckedStore, StoreEntry, StoreReader, Transaction } from "./store/index.ts";

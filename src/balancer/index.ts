@@ -3,5 +3,6 @@
 // May import: ports, kernel, store, core.
 
 export { planMeshAnswers } from "./mesh-answers.ts";
+export { addressForProxy, hasMeshPorts, meshPortsOf } from "./mesh-ports.ts";
 export { planMeshPort, planVip } from "./plan.ts";
-export { Backend, MeshPort, type Target, VirtualService } from "./virtual-service.ts";
+export { Backend, MeshPort, OpenMeshPort, type Target, VirtualService } from "./virtual-service.ts";

@@ -2,8 +2,8 @@ import { type Family, familyOf, type IpAddress } from "../core/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 import { slotsByKey, slotsInTurn } from "./slots.ts";
-import { type BalancerTable, byClient, chainFor, meshTables, vipTables } from "./tables.ts";
-import type { MeshPort, Target, VirtualService } from "./virtual-service.ts";
+import { type BalancerTable, boundTables, byClient, chainFor, meshTables, vipTables } from "./tables.ts";
+import type { OpenMeshPort, Target, VirtualService } from "./virtual-service.ts";
 
 /** Returns the objects that lead the connections of the sandbox at `netns` from a VIP to the targets of the VIP's family. */
 export function planVip(
@@ -27,10 +27,10 @@ export function planVip(
 
 const clientKeys = Array.from({ length: byClient.slots }, (_, slot) => String(slot));
 
-/** Returns the objects that lead a port on all of the host's addresses of `family` to the targets of this family. */
+/** Returns the objects that lead a port at its address, or else at all of the host's addresses of `family`, to the targets of this family. */
 export function planMeshPort(
   family: Family,
-  { protocol, hostPort, port }: MeshPort,
+  { protocol, hostAddress, hostPort, port }: OpenMeshPort,
   balance: VirtualService["balance"],
   targets: readonly Target[],
 ): readonly KernelObject[] {
@@ -40,8 +40,8 @@ export function planMeshPort(
   const chain = isByClient ? byClient.chain : chainFor(slots.length);
   return serviceObjects(
     hostNetns,
-    meshTables[family],
-    [protocol, hostPort],
+    hostAddress === undefined ? meshTables[family] : boundTables[family],
+    hostAddress === undefined ? [protocol, hostPort] : [hostAddress, protocol, hostPort],
     chain,
     slots.map((address) => [address, port]),
   );

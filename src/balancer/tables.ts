@@ -1,5 +1,5 @@
 import type { Family } from "../core/index.ts";
-import { type NftTableObject, serviceTableName } from "../kernel/index.ts";
+import { boundTableName, type NftTableObject, serviceTableName } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 import { slotCountFor, slotCounts } from "./slots.ts";
 
@@ -60,8 +60,14 @@ export const vipTables: Readonly<Record<Family, BalancerTable>> = { 4: vipTable(
 
 /** The tables that lead a host's ports of the routing mesh to tasks. The client's address stays. */
 export const meshTables: Readonly<Record<Family, BalancerTable>> = {
-  4: meshTable("ip"),
-  6: meshTable("ip6"),
+  4: meshTable("ip", { isBound: false }),
+  6: meshTable("ip6", { isBound: false }),
+};
+
+/** Like {@link meshTables}, for ports that are open at one address. Their keys begin with this address. */
+export const boundTables: Readonly<Record<Family, BalancerTable>> = {
+  4: meshTable("ip", { isBound: true }),
+  6: meshTable("ip6", { isBound: true }),
 };
 
 function vipTable(family: TableFamily): BalancerTable {
@@ -87,30 +93,38 @@ function vipTable(family: TableFamily): BalancerTable {
   };
 }
 
-function meshTable(family: TableFamily): BalancerTable {
-  const port = [meta("l4proto"), payload("th dport")];
+function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean }): BalancerTable {
+  const fields = isBound ? ([`${family} daddr`] as const) : [];
+  const key = [...(isBound ? [addressType[family]] : []), "inet_proto", "inet_service"] as const;
+  const port = [...fields.map((field) => payload(field)), meta("l4proto"), payload("th dport")];
   const translate = (slot: nftables.Term) => dnat(family, map(concat(...port, slot), "slots"));
   // A task could not answer to these IPv6 addresses. Such connections reach the proxy.
   const proxied = [match(payload("ip6 daddr"), "==", "::1"), match(payload("ip6 saddr"), "==", "fe80::/10")];
-  const entry = rules(family, [
+  const entry = [
     ...(family === "ip6" ? proxied.map((condition) => [condition, accept]) : []),
     [match(fib("daddr", "type"), "==", "local"), verdictMap(concat(...port), "services")],
-  ]);
+  ];
+  // A neighbour can send a packet for 127.0.0.1 to the host's MAC address. The host's own packets are translated in `output`.
+  const fromWire =
+    isBound && family === "ip" ? [[match(payload("ip daddr"), "==", "127.0.0.0/8"), accept]] : [];
   const client = jhash(payload(`${family} saddr`), byClient.slots, { seed: clientSeed });
   return {
     family,
-    table: serviceTableName,
+    table: isBound ? boundTableName : serviceTableName,
     sets: {
-      services: { key: ["inet_proto", "inet_service"], data: "verdict" },
+      services: { key, data: "verdict" },
       slots: {
-        key: ["inet_proto", "inet_service", slotType],
+        key: [...key, slotType],
         data: [addressType[family], "inet_service"],
-        typeof: { key: [{ meta: "l4proto" }, "th dport", slotField], data: [`${family} daddr`, "th dport"] },
+        typeof: {
+          key: [...fields, { meta: "l4proto" }, "th dport", slotField],
+          data: [`${family} daddr`, "th dport"],
+        },
       },
     },
     chains: {
-      prerouting: { hook: natHook("prerouting"), rules: entry },
-      output: { hook: natHook("output"), rules: entry },
+      prerouting: { hook: natHook("prerouting"), rules: rules(family, [...fromWire, ...entry]) },
+      output: { hook: natHook("output"), rules: rules(family, entry) },
       [byClient.chain]: { rules: rules(family, [[translate(client)], [goTo(chainFor(1))]]) },
       ...slotChains(family, translate),
     },

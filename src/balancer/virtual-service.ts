@@ -11,6 +11,10 @@ export const MeshPort = recordOf({
 });
 export type MeshPort = z.infer<typeof MeshPort>;
 
+/** A port of the routing mesh on one host. Without `hostAddress`, it is open at all of the host's addresses. */
+export const OpenMeshPort = recordOf({ ...MeshPort.unwrap().shape, hostAddress: AddressText.optional() });
+export type OpenMeshPort = z.infer<typeof OpenMeshPort>;
+
 /** A service on one network, as its clients see it: names, virtual IPs (VIPs) and ports. */
 export const VirtualService = recordOf({
   /** A service on several networks has another id on each network. */
@@ -29,6 +33,11 @@ export const VirtualService = recordOf({
    * network, the service has the same ports on both.
    */
   ports: arrayOf(MeshPort),
+  /**
+   * More such ports, which are open only at the addresses that the selector `on` chooses. They have a list of their own, because an
+   * older node ignores unknown fields, and would open them at all addresses. meshPortsOf() returns both lists.
+   */
+  boundPorts: arrayOf(recordOf({ ...MeshPort.unwrap().shape, on: z.string() })).optional(),
 });
 export type VirtualService = z.infer<typeof VirtualService>;
 

@@ -1,8 +1,8 @@
-// The cluster knows nodes, identity and overlay networks. Everything else is a feature that hands in its parts. CONTRIBUTING.md has
+// The cluster knows nodes, identity and networks. Everything else is a feature that hands in its parts. CONTRIBUTING.md has
 // a small example.
 
 import type { Controller, RemoteRecord } from "../cnm/index.ts";
-import type { Clock, Id, Job, Pace, Random, Unsubscribe } from "../core/index.ts";
+import type { Clock, Id, Job, KeyedLock, Pace, Random, Unsubscribe } from "../core/index.ts";
 import type { Store, StoreReader } from "../store/index.ts";
 import type { AnyTable } from "./cluster-table.ts";
 import type { AddressReports } from "./manager/address-reports.ts";
@@ -19,6 +19,8 @@ export interface ManagerParts {
   readonly random: Random;
   /** For withFreeAddresses(), by which a feature takes addresses. */
   readonly addressReports: AddressReports;
+  /** For withFreeAddresses() too. A node has one order at a time at each plugin, so that it cannot crowd the others out. */
+  readonly pluginOrders: KeyedLock;
 }
 
 /** A request of a node whose certificate the manager has checked. */
@@ -57,7 +59,7 @@ export interface NodeParts {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly controller: Controller;
-  /** Returns why this host lacks an overlay network. Undefined if it has the network. */
+  /** Returns why this host lacks a network of the cluster. Undefined if it has the network. */
   readonly failureOfNetwork: (network: Id) => unknown;
 }
 
@@ -91,10 +93,12 @@ export interface ClusterFeature {
   /** Called when a host begins to take part in its cluster. */
   nodeJobs?(node: NodeParts): readonly NodeJob[];
 
-  /** Throws NETWORK_HAS_ENDPOINTS while the feature needs an overlay network. */
+  /** Throws NETWORK_HAS_ENDPOINTS while the feature needs a network. */
   refuseNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
   /** Returns how many addresses of a network a worker needs for the feature, on top of its usual share. */
   addressesNeeded?(reader: StoreReader, node: Id, network: ClusterNetwork): number;
+  /** Whether a node may have the addresses that the feature has fixed for `owner`; see fixAddresses(). */
+  mayUseFixed?(reader: StoreReader, node: Id, owner: Id): boolean;
   /** Returns what counts of another node's endpoints, as far as the feature's records can tell. */
   checkClaims?(claims: Claims): readonly RemoteRecord[];
   /** Called on the leader after its own goodbye, because there may be no other manager to act on it. */

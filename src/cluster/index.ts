@@ -13,10 +13,11 @@ export {
   type NodeParts,
   nodeRoute,
 } from "./feature.ts";
-export { assignAddresses, freeAll } from "./manager/addresses.ts";
+export { assignAddresses, freeAll, takeAway } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./manager/cluster-records.ts";
 export { findNode } from "./manager/find-node.ts";
+export { fixAddresses, unfixAddresses } from "./manager/fixed-addresses.ts";
 export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
@@ -32,7 +33,8 @@ export type { AwaitedNode } from "./manager/rotation.ts";
 export type { ClusterNetworkRequest } from "./manager/subnets.ts";
 export { addNetwork, mtuProblemIn } from "./manager/subnets.ts";
 export { tablesWith } from "./manager/tables.ts";
-export { ClusterNode, type NodeEndpoint } from "./node/cluster-node.ts";
+export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./node/cluster-networks.ts";
+export { ClusterNode } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
 export { isManagerAway } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";

@@ -10,7 +10,7 @@ import {
   type Random,
   WeftError,
 } from "../core/index.ts";
-import type { Driver, DriverOptions, HostPart } from "../drivers/index.ts";
+import type { Driver, DriverOptions, HostPart, OverlayFacts } from "../drivers/index.ts";
 import type { ForeignChain, HostFacts } from "../facts/index.ts";
 import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
 import type { HeldAddress } from "../kernel/index.ts";
@@ -34,6 +34,8 @@ export interface CnmContext {
   readonly drivers: Map<string, Driver>;
   readonly ipamDrivers: Map<string, IpamDriver>;
   readonly plugins: PluginDrivers | undefined;
+  /** Undefined if this host cannot be in a cluster. */
+  readonly cluster: Pick<OverlayFacts, "hearOf" | "leaveNetwork" | "whyAbsent"> | undefined;
   /** Returns how many addresses of a pool are in use, or undefined if the IPAM driver does not report it. */
   readonly poolUsage: (ipamDriver: string, poolId: PoolId) => PoolStatus | undefined;
   readonly facts: HostFacts;

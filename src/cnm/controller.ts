@@ -1,7 +1,15 @@
 import type { VirtualService } from "../balancer/index.ts";
-import { Events, type Family, type Id, type Prefix, runAll, WeftError } from "../core/index.ts";
-import type { ClusterHost, HostPart } from "../drivers/index.ts";
-import type { Feature } from "../facts/index.ts";
+import {
+  Events,
+  type Family,
+  type Id,
+  type IpAddress,
+  type Prefix,
+  runAll,
+  WeftError,
+} from "../core/index.ts";
+import type { HostPart } from "../drivers/index.ts";
+import { type Feature, selectedAddresses } from "../facts/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
 import { StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
@@ -10,6 +18,7 @@ import type { ControllerOptions, ControllerParts } from "./controller-options.ts
 import { openParts } from "./controller-parts.ts";
 import { createContext } from "./create-context.ts";
 import { hearOfRemotes, type RemoteNews } from "./endpoints/remote-endpoints.ts";
+import { HostDrivers } from "./host-drivers.ts";
 import { CountedKernel } from "./metrics/counted-kernel.ts";
 import { type ControllerStats, statsOf } from "./metrics/stats.ts";
 import { applyHostResolvConf } from "./names/host-resolv-conf.ts";
@@ -23,7 +32,7 @@ import { driverPlans, removeDriverPlans } from "./plans.ts";
 import { hearLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
 import { OwnRecords } from "./records/own-records.ts";
-import type { NetworkRecord, RemoteRecord } from "./records/records.ts";
+import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
 import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
 import { hostLock } from "./recovery/interrupted-removals.ts";
@@ -64,6 +73,7 @@ export class Controller {
   readonly events = new Events<ControllerEvent>();
   /** The policies of the networks, and their flows. */
   readonly policies: Policies;
+  readonly drivers: HostDrivers;
   readonly #context: CnmContext;
   readonly #parts: ControllerParts;
   readonly #allocator: BuiltinAllocator;
@@ -82,6 +92,7 @@ export class Controller {
     this.#context = createContext(inner, this.#journal, this.#allocator, this.events);
     this.#repair = new SelfRepair(this.#context);
     this.policies = new Policies(this.#context);
+    this.drivers = new HostDrivers(this.#context);
     parts.hearLookups?.((lookup) => this.#run(() => hearLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
   }
 
@@ -144,7 +155,11 @@ export class Controller {
 
   /** Returns the network with this id, name or unique id prefix. Throws NETWORK_NOT_FOUND, AMBIGUOUS_ID. */
   network(nameOrId: string): Network {
-    return new Network(this.#context, this.#context.tables.findNetwork(nameOrId));
+    try {
+      return new Network(this.#context, this.#context.tables.findNetwork(nameOrId));
+    } catch (error) {
+      throw this.#context.cluster?.whyAbsent(nameOrId) ?? error;
+    }
   }
 
   /** Returns all networks, oldest first. */
@@ -206,9 +221,14 @@ export class Controller {
     return this.#run(() => hearOfRemotes(this.#context, news));
   }
 
-  /** Returns what {@link setServices} was last given. */
-  services(): readonly VirtualService[] {
+  /** Returns what {@link setServices} was last given, with the ports that are open on this host. */
+  services(): readonly HostServiceRecord[] {
     return [...this.#context.tables.services.all()];
+  }
+
+  /** Returns this host's present addresses that the selector of a service's port chooses. Throws KernelError. */
+  selectedAddresses(selector: string): readonly IpAddress[] {
+    return selectedAddresses(this.#context.facts, selector);
   }
 
   /**
@@ -230,15 +250,6 @@ export class Controller {
   /** Moves the files by which container engines know the networks. Throws FILE_EXISTS; then the files stay where they are. */
   setEngineFolders(folders: EngineFolders): Promise<void> {
     return this.#run(() => moveEngineFiles(this.#context, folders));
-  }
-
-  /** Tells the drivers of the cluster's hosts. Tries all drivers, and then throws their errors. */
-  async discover(hosts: readonly ClusterHost[]): Promise<void> {
-    const drivers = [...this.#context.drivers.values()];
-    await runAll(
-      "news of the cluster's hosts",
-      drivers.map((driver) => () => driver.discover?.(hosts)),
-    );
   }
 
   /** Returns the differences between the host and the records. They arise when another program changes the host. */

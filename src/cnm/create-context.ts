@@ -53,6 +53,7 @@ export function createContext(
     drivers: driversOf(parts, tables, journal),
     ipamDrivers: new Map([...builtin, ...parts.ipamDrivers].map((driver) => [driver.name, driver])),
     plugins: parts.plugins,
+    cluster: parts.overlay,
     poolUsage: (driver, poolId) => (driver === "default" ? allocator.poolStatus(poolId) : undefined),
     facts: parts.facts,
     paths,

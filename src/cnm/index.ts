@@ -12,6 +12,7 @@ export { compareGateways } from "./endpoints/gateway.ts";
 export { handedOverLink } from "./endpoints/handover-plan.ts";
 export type { RemoteNews } from "./endpoints/remote-endpoints.ts";
 export type { Reservation } from "./endpoints/reserve-address.ts";
+export type { HostDrivers } from "./host-drivers.ts";
 export type { KernelFigures } from "./metrics/counted-kernel.ts";
 export type { ControllerStats } from "./metrics/stats.ts";
 export { checkHostname, checkName, isName, sameName } from "./names.ts";

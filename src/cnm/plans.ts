@@ -8,7 +8,6 @@ import {
   WeftError,
 } from "../core/index.ts";
 import {
-  announced,
   type HostPart,
   hostParts,
   type JoinAnswer,
@@ -17,7 +16,6 @@ import {
   type Publishing,
 } from "../drivers/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../kernel/index.ts";
-import { toldDigests } from "../policy/index.ts";
 import {
   formatHostPort,
   type PortBinding,
@@ -37,11 +35,11 @@ import {
   sandboxOwner,
 } from "./context.ts";
 import { driverEndpoint, driverJoin, driverNetwork, sandboxNetns } from "./driver-calls.ts";
+import { publishedNames, tableEntries } from "./endpoints/announcements.ts";
 import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
 import { handoverPlan } from "./endpoints/handover-plan.ts";
-import { namesOf, published, resolverPlan } from "./names/resolver.ts";
+import { resolverPlan } from "./names/resolver.ts";
 import { engineFiles } from "./networks/engine-files.ts";
-import { containerOf } from "./policies/members.ts";
 import { heldPorts } from "./published-ports/port-holder.ts";
 import { isTaken, planTakenPort, takenPortsOf } from "./published-ports/taken-ports.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
@@ -105,37 +103,8 @@ export function endpointPlan(
       ? withEndpointOptions(planAt(netns, ifname), endpoint, netns, ifname)
       : handoverPlan(endpoint, netns, planAt);
   const routes = ifname === "" ? [] : staticRoutes(netns, ifname, answer);
-  const names = driver.capabilities.names ? publishedNames(network, endpoint, sandbox) : [];
-  return [...interfaces, ...routes, ...names];
-}
-
-/** Returns the objects by which others find an endpoint by name, on this host and, if the network has them, on others. */
-function publishedNames(
-  network: NetworkRecord,
-  endpoint: EndpointRecord,
-  sandbox: SandboxRecord,
-): readonly Wanted[] {
-  const { id, macAddress, join } = endpoint;
-  const spec = namesOf(network, endpoint, sandbox);
-  const here = { object: published(spec) };
-  if (network.scope !== "global" || macAddress === undefined) return [here];
-  const { names, addresses } = spec;
-  const { labels } = containerOf(sandbox);
-  return [
-    here,
-    {
-      object: announced({
-        id,
-        network: network.id,
-        names,
-        addresses,
-        macAddress,
-        backend: join?.backend,
-        labels: labels === undefined ? undefined : toldDigests(labels),
-        announced: join?.answer?.announced,
-      }),
-    },
-  ];
+  const names = driver.capabilities.names ? publishedNames(driver, network, endpoint, sandbox) : [];
+  return [...interfaces, ...routes, ...names, ...tableEntries(driver, network, endpoint)];
 }
 
 function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): SandboxRecord | undefined {

@@ -3,6 +3,7 @@
 // May import: no other folder.
 
 export * from "./address.ts";
+export * from "./address-selector.ts";
 export * from "./architecture.ts";
 export * from "./clock.ts";
 export type { DaemonLog } from "./daemon-log.ts";

@@ -130,6 +130,10 @@ export const DaemonConfig = z.strictObject({
     .describe(
       "The folder in which Podman 5 looks for networks, usually `/etc/containers/networks`. weft writes a file for each of its networks there.",
     ),
+  "weft-drivers": z
+    .array(z.string().refine(isAbsolute, "it should be an absolute path"))
+    .default([])
+    .describe("JavaScript modules that each make a network driver. They run in the daemon, as root."),
   "weft-plugin-timeout": z
     .number()
     .min(1)

@@ -55,6 +55,7 @@ import {
   readConfig,
 } from "./config.ts";
 import { imageDigests } from "./image-digests.ts";
+import { loadDrivers } from "./load-drivers.ts";
 import { captureConsole, openLog } from "./log.ts";
 import { openContainers } from "./open-containers.ts";
 import { Host } from "./operations/host.ts";
@@ -156,7 +157,8 @@ async function open(
   undo.push(() => closeSync(ownNetns));
   const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
   const ending = new AbortController();
-  const controllerParts = await openParts({ root, hostNetns, ...controllerOptions(config) });
+  const extraDrivers = loadDrivers(config["weft-drivers"]);
+  const controllerParts = await openParts({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
   const jobs = new Jobs({ clock, random, log });
   const node: ClusterNode = new ClusterNode({
     ...controllerParts,
@@ -225,7 +227,7 @@ async function open(
     controller,
     registry,
     manager,
-    cluster: node,
+    cluster: node.networks,
     clock,
     emit: (event) => events.add(event),
     overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
@@ -283,6 +285,7 @@ async function open(
     node,
     executors,
     secretFiles: new SecretFiles(realRoot),
+    addressesOf: (selector) => controller.selectedAddresses(selector),
     onRun: ({ name, sandbox }, pid) => discovery.renewIn(name, pid, sandbox.Command.Mounts),
     clock,
     jobs,

@@ -38,7 +38,7 @@ export async function answerTo(
   if (kind === "networks")
     return select(networks, ({ Id, Name, Labels }) => ({ id: Id, name: Name, labels: Labels }), {
       scope: (_, value) => value === "swarm",
-      driver: (_, value) => value === "overlay",
+      driver: ({ Driver }, value) => Driver === value,
     });
   if (kind === "nodes")
     return select(

@@ -33,7 +33,7 @@ export async function readSwarm(node: ClusterNode) {
   const virtuals = virtualTable.list(store);
   // Only gossip knows the addresses of tasks.
   const used = [...new Set(virtuals.map(({ network }) => network))];
-  const endpoints = (await Promise.all(used.map((network) => node.endpoints(network)))).flat();
+  const endpoints = (await Promise.all(used.map((network) => node.networks.endpoints(network)))).flat();
   const endpointsOfTasks = new Map<string, NodeEndpoint[]>();
   for (const endpoint of endpoints)
     for (const key of endpoint.names.map((name) => `${endpoint.node} ${name}`))
@@ -77,12 +77,12 @@ function withLengths(addresses: readonly IpAddress[], network: ClusterNetwork | 
   return address === undefined || subnet === undefined ? [] : [`${address}/${lengthOf(subnet)}`];
 }
 
-function networkOf({ id, name, internal, labels }: ClusterNetwork) {
+function networkOf({ id, name, driver, internal, labels }: ClusterNetwork) {
   return {
     Id: id,
     Name: name,
     Scope: "swarm",
-    Driver: "overlay",
+    Driver: driver,
     Internal: internal,
     Ingress: false,
     Labels: labels,
@@ -152,6 +152,8 @@ function containerOf({ Command, Hostname, Labels }: FilledTask["sandbox"]) {
   return { Image: Command.Image ?? "", Hostname, Labels };
 }
 
-function portOf({ Protocol, Target, Published, Mode }: ServicePort) {
-  return { Protocol, TargetPort: Target, PublishedPort: Published, PublishMode: Mode };
+/** Docker's ports of services have no address. `HostIp` has the name that it has in the ports of containers. */
+function portOf({ Protocol, Target, Published, Mode, HostAddress }: ServicePort) {
+  const port = { Protocol, TargetPort: Target, PublishedPort: Published, PublishMode: Mode };
+  return HostAddress === undefined ? port : { ...port, HostIp: HostAddress };
 }

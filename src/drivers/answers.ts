@@ -76,3 +76,11 @@ export const RemoteEndpoint = recordOf({
   announced: mapOf(z.string()).optional(),
 });
 export type RemoteEndpoint = z.infer<typeof RemoteEndpoint>;
+
+/** An entry of a driver's table. Each host has its own entries, so two hosts can use the same key. */
+export const TableEntry = recordOf({
+  table: z.string().max(255),
+  key: z.string().max(255),
+  value: z.string().max(2048),
+});
+export type TableEntry = z.infer<typeof TableEntry>;

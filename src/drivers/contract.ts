@@ -10,7 +10,7 @@ import type {
 import type { KernelError, NetnsRef } from "../kernel/index.ts";
 import type { PortProtocol, PortSpec, PublishedPort } from "../ports/index.ts";
 import type { Wanted } from "../reconciler/index.ts";
-import type { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "./answers.ts";
+import type { JoinAnswer, NetworkAnswer, RemoteEndpoint, TableEntry } from "./answers.ts";
 import type { ParentUser } from "./parent/parent.ts";
 
 /** Options by their full names, such as `com.docker.network.bridge.name`. */
@@ -194,6 +194,13 @@ export interface Driver extends DriverChanges {
   readonly bridging?: DriverBridging | undefined;
   /** Set if weft connects the networks over the hosts of a cluster. */
   readonly cluster?: DriverCluster | undefined;
+  /** Set if the driver keeps tables in the gossip of a cluster's networks. */
+  readonly tables?: DriverTables | undefined;
+  /**
+   * Asks a driver in another process whether its networks are for all hosts of a cluster. Default: the scope in
+   * {@link capabilities}. Throws PLUGIN_UNREACHABLE.
+   */
+  askScope?(): Promise<DriverCapabilities["scope"]>;
   /**
    * Finds the driver's process, if it has one of its own. weft calls this before it creates a network. Throws
    * DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE.
@@ -241,6 +248,17 @@ export interface Driver extends DriverChanges {
 
 /** The methods by which an imperative driver changes the host. A dry run calls none of them. */
 export interface DriverChanges {
+  /**
+   * Gives a network of the whole cluster what has to be unique among `others`, such as a VNI. Returns options that the network gets
+   * on all hosts. Only the leader calls it, and only for the scope `global`. Before a leader allocates its first network, it calls
+   * this for the existing ones, with the options that they have got.
+   */
+  allocateNetwork?(
+    network: Omit<DriverNetwork, "answer">,
+    others: readonly Omit<DriverNetwork, "answer">[],
+  ): Promise<DriverOptions>;
+  /** Undoes {@link allocateNetwork}, also if that call has failed. After a crash, the next leader may call it again. */
+  freeNetwork?(network: Id): Promise<void>;
   /**
    * Creates a network. `others` are the driver's existing networks, and for a driver whose traffic the host forwards,
    * all such networks. If it rejects, it leaves nothing behind.
@@ -325,6 +343,20 @@ export interface DriverCluster {
    * it is told that the answer is new ({@link Controller.planHost}).
    */
   planHost(part: HostPart): readonly Wanted[];
+}
+
+/**
+ * The methods of a driver that keeps tables in a network's gossip. The hosts with an endpoint on the network get the entries. Both
+ * methods are pure, so weft keeps and repairs the result as it does for all plans.
+ */
+export interface DriverTables {
+  /** Returns the entries that this host has while an endpoint is in a sandbox. Several endpoints can want the same entry. */
+  entriesOf(network: DriverNetwork, endpoint: DriverEndpoint): readonly TableEntry[];
+  /**
+   * Returns the objects that this host needs for an entry of another host. weft has checked that `host` is the address of the
+   * entry's node. That node may be hostile, so the driver has to check the entry itself.
+   */
+  planEntry(network: DriverNetwork, entry: TableEntry, host: IpAddress): readonly Wanted[];
 }
 
 /**

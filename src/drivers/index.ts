@@ -2,8 +2,8 @@
 // Start with contract.ts, then bridge/plan.ts.
 // May import: policy, balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
 
-export { type Announcement, announced, announcementType } from "./announcement.ts";
-export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute } from "./answers.ts";
+export { type Announcement, announced, announcedEntry, announcementType } from "./announcement.ts";
+export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute, TableEntry } from "./answers.ts";
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
@@ -22,6 +22,7 @@ export {
 export { reservedPort } from "./firewall/published-ports.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
+export { type DriverKit, driverKit } from "./kit.ts";
 export { MacvlanDriver } from "./macvlan/macvlan-driver.ts";
 export { NativeDriver } from "./native-driver.ts";
 export { HostDriver, NullDriver } from "./null-driver.ts";

@@ -13,5 +13,6 @@ export { type Platform, platforms, readPlatform } from "./platform.ts";
 export { type NameServer, parseResolvConf, type ResolvConf } from "./resolv-conf.ts";
 export { type HostRoute, type HostSubnet, isSpecific, localTable, mainTable } from "./route-follower.ts";
 export type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
+export { selectedAddresses } from "./selected-addresses.ts";
 export { addressPrefix, type UsedPrefixes, usedPrefixes } from "./used-prefixes.ts";
 export type { WayOut } from "./way-out.ts";

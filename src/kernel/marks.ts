@@ -36,6 +36,8 @@ export const policyTableName = "weft-policy";
 
 /** Name of the tables that spread connections over the tasks of services: in sandboxes for VIPs, on the host for ports. */
 export const serviceTableName = "weft-services";
+/** Name of the host's tables that do the same for ports that are open at one address. */
+export const boundTableName = "weft-services-bound";
 /** Name of the tables by which a task answers the clients of the routing mesh. */
 export const meshTableName = "weft-mesh";
 /** Name of the host's table that exists only while another program has taken a published port. */
@@ -52,6 +54,7 @@ const ownTables = new Set([
   encryptionTableName,
   policyTableName,
   serviceTableName,
+  boundTableName,
   meshTableName,
   takenPortsTableName,
 ]);

@@ -10,24 +10,24 @@ import type {
   PruneReport,
 } from "../api/index.ts";
 import { type FilterKeys, filterBy, hasLabel, identityKeys, parseFlag, parseWord } from "../api/index.ts";
-import type { ClusterNetworkRequest, ClusterNode } from "../cluster/index.ts";
+import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../cluster/index.ts";
 import type { Controller, Network, NetworkOptions, NetworkRecord } from "../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HandoverOptions } from "../containers/index.ts";
 import { type Clock, isWeftError, parseTime, refuseShortId, WeftError } from "../core/index.ts";
-import { clusterView, containersView, networkView, parentView } from "./network-view.ts";
+import { absentView, clusterView, containersView, networkView, parentView } from "./network-view.ts";
 
 /** Networks that exist on every host and cannot be removed. */
 const predefined = new Set(["bridge", "host", "none"]);
-
-/** The networks that the hosts of a cluster share. */
-export type ClusterNetworks = Pick<ClusterNode, "createNetwork" | "removeNetwork" | "endpoints">;
 
 /** The parts of a daemon that {@link HostNetworks} uses. */
 export interface HostNetworksInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
-  readonly cluster: ClusterNetworks;
+  readonly cluster: Pick<
+    ClusterNetworks,
+    "isJoined" | "create" | "remove" | "record" | "absent" | "catchUp" | "endpoints"
+  >;
   readonly clock: Pick<Clock, "now">;
   readonly emit: (event: NewEvent) => void;
   /** Returns what the subnets of a new network hide. */
@@ -44,25 +44,29 @@ export class HostNetworks implements NetworkOperations {
 
   async createNetwork(request: NetworkCreate): Promise<Created> {
     const { controller, cluster } = this.#init;
-    const overlay =
-      request.Driver === "overlay" ? await cluster.createNetwork(clusterRequest(request)) : undefined;
-    const network =
-      overlay === undefined
-        ? await controller.createNetwork(request.Driver, request.Name, networkOptions(request))
-        : controller.network(overlay.id);
-    this.#emit("create", network);
-    const narrow = overlay?.warning === undefined ? [] : [overlay.warning];
-    return { Id: network.id, Warnings: [...narrow, ...(this.#init.overlapsOf?.(network) ?? [])] };
+    const shared = (await this.#isForCluster(request))
+      ? await cluster.create(clusterRequest(request))
+      : undefined;
+    const id = (
+      shared ?? (await controller.createNetwork(request.Driver, request.Name, networkOptions(request)))
+    ).id;
+    if (request.ConfigOnly && cluster.isJoined) await cluster.catchUp(); // a network of the cluster may have waited for it
+    const network = controller.networks().find((one) => one.id === id);
+    this.#emit("create", { id, name: request.Name, driver: network?.driver ?? request.Driver });
+    const overlaps = (network && this.#init.overlapsOf?.(network)) ?? [];
+    return { Id: id, Warnings: [...(shared?.warning === undefined ? [] : [shared.warning]), ...overlaps] };
   }
 
-  /** Returns the networks that pass the filters, in the order of their creation. */
+  /** Returns the networks that pass the filters, in the order of their creation. The cluster's networks that this host lacks come last. */
   networks(filters: Filters): readonly NetworkDocument[] {
+    const { controller, cluster } = this.#init;
     const passes = filterBy(filters, this.#filterKeys());
-    return this.#init.controller
+    const present = controller
       .networks()
-      .map((network) => network.info())
-      .filter(passes)
-      .map(networkView);
+      .map((network) => networkView(network.info(), cluster.record(network.id)));
+    return [...present, ...cluster.absent().map(absentView)].filter((view) =>
+      passes({ ...view, id: view.Id, name: view.Name }),
+    );
   }
 
   /**
@@ -71,11 +75,13 @@ export class HostNetworks implements NetworkOperations {
    */
   async network(reference: string, { verbose }: { readonly verbose: boolean }): Promise<NetworkDocument> {
     const { controller, registry, cluster } = this.#init;
+    const absent = this.#findAbsent(reference);
+    if (absent !== undefined) return absentView(absent);
     const network = controller.network(reference);
     const Containers = containersView(network, (id) => registry.get(id));
     const { interfaceName, parent, pools } = network.status();
     const view = {
-      ...networkView(network.info()),
+      ...networkView(network.info(), cluster.record(network.id)),
       Containers,
       ...(parent === undefined ? {} : { Parent: parentView(parent) }),
     };
@@ -99,11 +105,12 @@ export class HostNetworks implements NetworkOperations {
   }
 
   async removeNetwork(reference: string, options = { force: false }): Promise<void> {
-    const network = this.#init.controller.network(reference);
+    const { controller, cluster } = this.#init;
+    const absent = this.#findAbsent(reference)?.network;
+    const network = absent ?? controller.network(reference);
     refuseShortId("network", reference, network.name);
-    await (network.driver === "overlay"
-      ? this.#init.cluster.removeNetwork(network.id, options)
-      : network.delete());
+    const here = absent === undefined ? controller.network(network.id) : undefined;
+    await (here?.info().scope === "local" ? here.delete() : cluster.remove(network.id, options));
     this.#emit("destroy", network);
   }
 
@@ -176,27 +183,57 @@ export class HostNetworks implements NetworkOperations {
     if (network !== undefined) this.#emit("disconnect", network, { sandbox });
   }
 
-  #filterKeys(): FilterKeys<NetworkRecord> {
-    const dangling = (record: NetworkRecord) =>
-      !predefined.has(record.name) && this.#init.controller.network(record.id).endpoints().length === 0;
+  /** Whether the managers have to create a network. Throws NETWORK_SCOPE, DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE. */
+  async #isForCluster({ Driver, Scope, ConfigOnly }: NetworkCreate): Promise<boolean> {
+    const { controller, cluster } = this.#init;
+    if (Scope === "local" && Driver === "overlay")
+      throw new WeftError(
+        "NETWORK_SCOPE",
+        "an overlay network is for the whole cluster: omit --scope, or use the driver bridge",
+      );
+    if (Scope !== undefined) return Scope !== "local";
+    if (Driver === "overlay" || ConfigOnly) return Driver === "overlay";
+    const driver = await controller.drivers.network(Driver);
+    // Outside a cluster, a plugin may connect the hosts by itself.
+    return (
+      driver.capabilities.scope === "global" || (cluster.isJoined && (await driver.askScope?.()) === "global")
+    );
+  }
+
+  /** A network of this host comes first. It may be the reason why the cluster's network with the same name is absent. */
+  #findAbsent(reference: string): AbsentNetwork | undefined {
+    const { controller, cluster } = this.#init;
+    const found = cluster
+      .absent()
+      .find(
+        ({ network: { id, name } }) =>
+          name === reference || (reference.length >= 12 && id.startsWith(reference)),
+      );
+    return found && controller.networks().some(({ name }) => name === reference) ? undefined : found;
+  }
+
+  #filterKeys(): FilterKeys<NetworkDocument & { readonly id: string; readonly name: string }> {
+    const dangling = ({ Name, Id, Absent }: NetworkDocument) =>
+      !predefined.has(Name) &&
+      (Absent !== undefined || this.#init.controller.network(Id).endpoints().length === 0);
     return {
       ...identityKeys,
-      driver: ({ driver }, value) => driver === value,
-      label: ({ labels }, value) => hasLabel(labels, value),
+      driver: ({ Driver }, value) => Driver === value,
+      label: ({ Labels }, value) => hasLabel(Labels, value),
       scope: {
         read: (value) => {
           // Docker calls the scope of overlay networks `swarm`.
           const wanted = parseWord("scope", value === "swarm" ? "global" : value, ["local", "global"]);
-          return ({ scope }) => scope === wanted;
+          return ({ Scope }) => Scope === wanted;
         },
       },
       type: {
         read: (value) => {
           const isBuiltin = parseWord("type", value, ["builtin", "custom"]) === "builtin";
-          return ({ name }) => isBuiltin === predefined.has(name);
+          return ({ Name }) => isBuiltin === predefined.has(Name);
         },
       },
-      dangling: (record, value) => dangling(record) === parseFlag("dangling", value),
+      dangling: (network, value) => dangling(network) === parseFlag("dangling", value),
     };
   }
 
@@ -213,23 +250,34 @@ export class HostNetworks implements NetworkOperations {
   }
 }
 
-/**
- * Returns the cluster's request for an overlay network. Throws INVALID_OPTION for fields that only a host's own network can
- * have.
- */
+/** Returns the request for a network of the whole cluster. Throws INVALID_OPTION for what only a host's own network can have. */
 export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
-  const { Name, EnableIPv4, EnableIPv6, Internal, ConfigOnly, ConfigFrom = "", IPAM } = request;
+  const { Name, Driver, EnableIPv4, EnableIPv6, Internal, ConfigOnly } = request;
+  const { options = {}, labels = {}, ipam = {}, configFrom } = networkOptions(request);
+  const { driver = "default", options: ipamOptions = {}, subnets = [] } = ipam;
   const refused = [
     ["--ipv4=false", !EnableIPv4],
     ["--config-only", ConfigOnly],
-    ["--config-from", ConfigFrom !== ""],
-    ["--ipam-driver", IPAM?.Driver !== undefined && IPAM.Driver !== "default"],
-    ["--ipam-opt", Object.keys(IPAM?.Options ?? {}).length > 0],
+    ["--config-from", configFrom !== undefined && Driver === "overlay"],
+    [`--ipam-driver ${driver}`, driver === "null" || driver === "cluster"],
+    ["--ipam-opt without --ipam-driver", driver === "default" && Object.keys(ipamOptions).length > 0],
   ].flatMap(([option, isGiven]) => (isGiven ? [option] : []));
+  const what = Driver === "overlay" ? "an overlay network" : "a network of the whole cluster";
   if (refused.length > 0)
-    throw new WeftError("INVALID_OPTION", `an overlay network cannot have ${refused.join(" or ")}: omit it`);
-  const { options = {}, labels = {}, ipam } = networkOptions(request);
-  return { name: Name, ipv6: EnableIPv6, internal: Internal, subnets: ipam?.subnets ?? [], options, labels };
+    throw new WeftError("INVALID_OPTION", `${what} cannot have ${refused.join(" or ")}: omit it`);
+  return {
+    ...{
+      name: Name,
+      driver: Driver,
+      ipv6: EnableIPv6,
+      internal: Internal,
+      subnets,
+      options,
+      labels,
+      configFrom,
+    },
+    ipam: driver === "default" ? undefined : { driver, options: ipamOptions },
+  };
 }
 
 /** Returns the controller's options for a request to create a network. */
@@ -243,6 +291,7 @@ export function networkOptions(request: NetworkCreate): NetworkOptions {
     internal: request.Internal,
     attachable: request.Attachable,
     configOnly: request.ConfigOnly,
+    ...(request.Scope === undefined ? {} : { scope: request.Scope }),
     ...(ConfigFrom === undefined || ConfigFrom === "" ? {} : { configFrom: ConfigFrom }),
     ipam: {
       ...(IPAM?.Driver === undefined ? {} : { driver: IPAM.Driver }),

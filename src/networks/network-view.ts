@@ -1,12 +1,12 @@
 import type { IpamConfig, Network as NetworkDocument, NetworkParent } from "../api/index.ts";
-import type { VirtualService } from "../balancer/index.ts";
-import type { NodeEndpoint } from "../cluster/index.ts";
+import { meshPortsOf, type VirtualService } from "../balancer/index.ts";
+import type { AbsentNetwork, ClusterNetwork, NodeEndpoint } from "../cluster/index.ts";
 import { type Network, type NetworkRecord, type NetworkStatus, optionObstacleOf } from "../cnm/index.ts";
 import { addressOf } from "../containers/index.ts";
-import { addressPart, familyOf, type Id, type Prefix, timeText } from "../core/index.ts";
+import { addressPart, familyOf, type Id, type Prefix, selectorPrefix, timeText } from "../core/index.ts";
 
-/** Returns the description of a network for lists, which has no containers. */
-export function networkView(record: NetworkRecord): NetworkDocument {
+/** Returns the description of a network for lists, which has no containers. `shared` is its record in the cluster. */
+export function networkView(record: NetworkRecord, shared?: ClusterNetwork): NetworkDocument {
   const obstacle = optionObstacleOf(record);
   return {
     Name: record.name,
@@ -16,11 +16,13 @@ export function networkView(record: NetworkRecord): NetworkDocument {
     Driver: record.driver,
     EnableIPv4: record.ipv4,
     EnableIPv6: record.ipv6,
-    IPAM: {
-      Driver: record.ipamDriver,
-      Options: { ...record.ipamOptions },
-      Config: record.pools.map(ipamConfig),
-    },
+    IPAM: shared
+      ? sharedIpam(shared)
+      : {
+          Driver: record.ipamDriver,
+          Options: { ...record.ipamOptions },
+          Config: record.pools.map(ipamConfig),
+        },
     Internal: record.internal,
     Attachable: record.attachable ?? false,
     ConfigOnly: record.configOnly ?? false,
@@ -30,6 +32,38 @@ export function networkView(record: NetworkRecord): NetworkDocument {
     Labels: { ...record.labels },
     Containers: {},
   };
+}
+
+/** Returns the description of a network of the cluster that this host lacks. */
+export function absentView({ network, reason }: AbsentNetwork): NetworkDocument {
+  return {
+    Name: network.name,
+    Id: network.id,
+    Created: timeText(network.created),
+    Scope: "global",
+    Driver: network.driver,
+    EnableIPv4: true,
+    EnableIPv6: network.subnets.some(({ family }) => family === 6),
+    IPAM: sharedIpam(network),
+    Internal: network.internal,
+    Attachable: true,
+    ConfigOnly: false,
+    ConfigFrom: network.configFrom ?? "",
+    Options: { ...network.options },
+    Labels: { ...network.labels },
+    Containers: {},
+    Absent: reason,
+  };
+}
+
+function sharedIpam({ ipam, subnets }: ClusterNetwork): NetworkDocument["IPAM"] {
+  const Config = subnets.map(({ subnet, range, gateway, reserved }) => ({
+    Subnet: subnet,
+    ...(range === subnet ? {} : { IPRange: range }),
+    ...(gateway === undefined ? {} : { Gateway: gateway }),
+    ...(Object.keys(reserved).length === 0 ? {} : { AuxiliaryAddresses: { ...reserved } }),
+  }));
+  return { Driver: ipam?.driver ?? "default", Options: { ...ipam?.options }, Config };
 }
 
 /**
@@ -67,15 +101,17 @@ export function clusterView(
     Node: hostname,
     IPv4Address: addresses.find((address) => familyOf(address) === 4) ?? "",
     IPv6Address: addresses.find((address) => familyOf(address) === 6) ?? "",
-    MacAddress: macAddress,
+    MacAddress: macAddress ?? "",
     VTEP: vtep,
     NodeAlive: isAlive,
   });
-  const serviceView = ({ id, name, aliases, vips, ports }: VirtualService) => ({
+  const serviceView = ({ id, name, aliases, vips, ...ports }: VirtualService) => ({
     Name: name,
     Aliases: [...aliases],
     VIPs: [...vips],
-    Ports: ports.map(({ hostPort, port, protocol }) => `${hostPort}->${port}/${protocol}`),
+    Ports: meshPortsOf(ports).map(
+      ({ on, hostPort, port, protocol }) => `${selectorPrefix(on)}${hostPort}->${port}/${protocol}`,
+    ),
     Tasks: byName(
       endpoints.flatMap(({ names, backend }) =>
         backend?.service === id ? { Name: names[0] ?? "", Weight: backend.weight } : [],

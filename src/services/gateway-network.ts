@@ -8,13 +8,18 @@ import { compareGateways } from "../cnm/index.ts";
  */
 export function gatewayNetworkOf(
   { Networks }: Pick<ServiceSpec["Sandbox"], "Networks">,
-  overlays: readonly ClusterNetwork[],
+  networks: readonly ClusterNetwork[],
 ): ClusterNetwork | undefined {
   const ranks = Networks.flatMap(({ Network, GwPriority = 0 }) => {
-    const overlay = overlays.find(({ name }) => name === Network);
-    if (overlay === undefined || overlay.internal) return [];
-    const families = overlay.subnets.length;
-    return [{ overlay, priority: GwPriority, internal: false, families, networkName: Network }];
+    const network = networks.find(({ name }) => name === Network);
+    if (network === undefined || !hasWayOut(network)) return [];
+    const families = network.subnets.length;
+    return [{ network, priority: GwPriority, internal: false, families, networkName: Network }];
   });
-  return ranks.sort(compareGateways)[0]?.overlay;
+  return ranks.sort(compareGateways)[0]?.network;
+}
+
+/** Whether a network gives its sandboxes a default route. A macvlan network knows its router only from the user. */
+export function hasWayOut({ internal, driver, subnets }: ClusterNetwork): boolean {
+  return !internal && (driver !== "macvlan" || subnets.some(({ gateway }) => gateway !== undefined));
 }

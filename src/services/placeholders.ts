@@ -10,7 +10,7 @@ import {
   taskLabel,
   WeftError,
 } from "../core/index.ts";
-import { serviceNameOf, type TaskRecord, type TaskTemplate, taskName } from "./records.ts";
+import { hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate, taskName } from "./records.ts";
 
 /** A task with all that its node needs to run it. Its sandbox has no placeholders. */
 export type FilledTask = TaskRecord & Pick<TaskTemplate, "sandbox" | "ports" | "secrets" | "health">;
@@ -100,10 +100,10 @@ export function fillTask(
   template: TaskTemplate,
   node: PlacedTask["node"] | undefined,
 ): FilledTask {
-  const { sandbox, ports, secrets, health } = template;
+  const { sandbox, secrets, health } = template;
   return {
     ...task,
-    ports,
+    ports: hostPortsOf(template),
     secrets,
     health,
     sandbox: node ? filledSandbox({ task, template, node }) : sandbox,

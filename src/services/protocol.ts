@@ -24,7 +24,12 @@ export const TaskReport = z.object({
 export type TaskReport = z.infer<typeof TaskReport>;
 
 /** Why a node could not open a port of the routing mesh. `Service` is the id of a VirtualService. */
-export const ClosedPort = z.object({ Service: IdText, Message });
+export const ClosedPort = z.object({
+  Service: IdText,
+  Message,
+  /** Set if the node has no address that this `HostAddress` chooses. That is a problem only if no node has one. */
+  Lacks: z.string().max(64).optional(),
+});
 export type ClosedPort = z.infer<typeof ClosedPort>;
 
 /** The most tasks or ports in one {@link TaskReports}. */

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { z } from "zod";
 import { HealthCheck, Reservations, ServicePort, ServiceSpec, TaskSandbox, TaskState } from "../api/index.ts";
-import { VirtualService } from "../balancer/index.ts";
+import { meshPortsOf, VirtualService } from "../balancer/index.ts";
 import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../core/index.ts";
 import { SecretFile } from "../secrets/index.ts";
@@ -59,8 +59,10 @@ const TaskTemplate = recordOf({
   networks: arrayOf(IdText),
   /** The labels of the service that placeholders name. */
   labels: mapOf(z.string()),
-  /** The ports of mode `host`. */
+  /** The ports of mode `host` that are open at all addresses. {@link hostPortsOf} returns all ports of this mode. */
   ports: arrayOf(ServicePort),
+  /** Those with a `HostAddress`. An older node ignores that field, so it must not find them in `ports`. */
+  boundPorts: arrayOf(ServicePort).optional(),
   /** Its secrets and configs. The node asks a manager for their data. */
   secrets: arrayOf(SecretFile).optional(),
   reserved: Reservations.optional(),
@@ -68,6 +70,14 @@ const TaskTemplate = recordOf({
   constraints: arrayOf(z.string()),
 });
 export type TaskTemplate = z.infer<typeof TaskTemplate>;
+
+/** Returns the ports of mode `host` of a template. */
+export function hostPortsOf({
+  ports,
+  boundPorts,
+}: Pick<TaskTemplate, "ports" | "boundPorts">): readonly ServicePort[] {
+  return boundPorts === undefined ? ports : [...ports, ...boundPorts];
+}
 
 /** The templates by their ids. Only nodes with such a task get one, because its command and its variables may be secret. */
 export const templateTable = new ClusterTable({
@@ -249,11 +259,12 @@ const unchecked = { checked: "", closed: [] };
 /** Returns the ports in a task to which its published ports lead. `virtuals` may include those of other services. */
 export function publishedPorts(
   virtuals: Iterable<VirtualService>,
-  { service, ports }: Pick<TaskTemplate, "service" | "ports">,
+  template: Pick<TaskTemplate, "service" | "ports" | "boundPorts">,
 ) {
+  const [{ service }, ports] = [template, hostPortsOf(template)];
   const mesh = [...virtuals]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
-    .flatMap((one) => one.ports);
+    .flatMap(meshPortsOf);
   return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
 }
 

@@ -118,7 +118,7 @@ async function removeNetwork(
   const end = clock.monotonic() + waitForEndpointsMs;
   for (;;) {
     try {
-      return await node.removeNetwork(network.id);
+      return await node.networks.remove(network.id);
     } catch (error) {
       if (!isWeftError(error, "NETWORK_HAS_ENDPOINTS") || clock.monotonic() > end) throw error;
     }

@@ -28,6 +28,10 @@ export const serviceFeature: ClusterFeature = {
     taskTable
       .list(reader, `${node}/`)
       .filter((task) => !hasEnded(task) && templateFor(reader, task).networks.includes(id)).length,
+  mayUseFixed: (reader, node, service) =>
+    taskTable
+      .list(reader, `${node}/`)
+      .some((task) => task.service === service && task.desiredState === "running" && !hasEnded(task)),
   checkClaims: checkBackends,
   handOver: (manager, reason) => Services.of(manager).handOver(reason),
   leave: async (controller) => void (await controller.setServices([])),

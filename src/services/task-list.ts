@@ -12,7 +12,7 @@ import { type ClusterNode, findNode, nodeTable } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { templateFor } from "./manager/task-index.ts";
-import { hasEnded, serviceNameOf, type TaskRecord, type TaskTemplate } from "./records.ts";
+import { hasEnded, hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate } from "./records.ts";
 
 /**
  * Describes the cluster's tasks that pass the filters: by service and slot, and in each slot the newest first. Throws
@@ -111,7 +111,8 @@ function taskViews(
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };
   return tasks.map((task) => {
-    const { sandbox, ports } = known?.get(task.template) ?? templateFor(manager.store, task);
+    const template = known?.get(task.template) ?? templateFor(manager.store, task);
+    const [{ sandbox }, ports] = [template, hostPortsOf(template)];
     return {
       Id: task.id,
       Name: task.name,

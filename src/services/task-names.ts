@@ -17,7 +17,7 @@ export function tasksCalled(tasks: readonly TaskRecord[], reference: string): re
 
 /**
  * Says where to find the service or task that a user has named in the place of a sandbox. Returns undefined if this node knows none of
- * this name. A worker knows only its own tasks, and the names of the services on overlay networks.
+ * this name. A worker knows only its own tasks, and the names of the services on the cluster's networks.
  */
 export function whereTasksRun(node: ClusterNode, reference: string): string | undefined {
   const { records } = node;

@@ -68,6 +68,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
       Labels: { x: "", y: "1=2" },
     }),
   ],
+  ["network create --scope swarm web", network({ Name: "web", Scope: "swarm" })],
   ["network ls", ["networks", {}]],
   [
     "network list -f driver=bridge -f label=a -f label=b=c",

@@ -262,3 +262,39 @@ clusterTest(
     assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
   },
 );
+
+clusterTest(
+  "a node that has moved its address to a bridge on its LAN stays on the overlay networks",
+  async ({ nodes: [one, , three] }) => {
+    await one.ok("network", "create", "-d", "overlay", "app");
+    const [here, there] = [
+      await one.run("here", "--network", "app"),
+      await three.run("there", "--network", "app"),
+    ];
+    const move = [
+      "link add br-lan up type bridge",
+      "link set eth0 master br-lan",
+      `addr del ${three.ipv4}/24 dev eth0`,
+      `addr add ${three.ipv4}/24 dev br-lan`,
+    ];
+    for (const command of move) await three.exec("ip", ...command.split(" "));
+    await three.ok(
+      "network",
+      "create",
+      "--subnet",
+      "198.18.0.0/24",
+      "--gateway",
+      three.ipv4,
+      "-o",
+      "com.docker.network.bridge.name=br-lan",
+      "wire",
+    );
+    const ping = () => here.exec("busybox", "ping", "-c1", "-W1", there.address("ipv4"));
+    await until("the tunnel carries packets", () =>
+      ping().then(
+        () => true,
+        () => false,
+      ),
+    );
+  },
+);

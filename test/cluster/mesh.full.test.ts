@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { clusterTests, outsideAddresses, TestContainer } from "./test-cluster.ts";
+import { clusterTests, outsideAddresses, TestContainer, type TestPlace } from "./test-cluster.ts";
 import { fetched, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -174,3 +174,86 @@ clusterTest("a port of mode host is open only where a task runs", async ({ nodes
   assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
   assert.equal(await fetched(outside, `http://${one.ipv4}:8080/`), "");
 });
+
+clusterTest(
+  "services share a port at different addresses, and answer nowhere else",
+  async ({ nodes, outside }) => {
+    const [one, two, three] = nodes;
+    await one.ok("network", "create", "-d", "overlay", "mynet");
+    const serve = (name: string, ...ports: readonly string[]) =>
+      one.weft(
+        "service",
+        "create",
+        "--name",
+        name,
+        "--network",
+        "mynet",
+        ...ports.flatMap((port) => ["-p", port]),
+        ...webServer,
+      );
+    await serve("local", "127.0.0.1:8080:80");
+    await serve("six", "[::1]:8080:80", `[${three.ipv6}]:8080:80`);
+    await serve("wire", `${two.ipv4}:8080:80`);
+    const reach = async (place: TestPlace, host: string, name: string) =>
+      untilReached(place, [`http://${host}:8080/`], await settled(one, name));
+    for (const node of nodes) {
+      await reach(node, "127.0.0.1", "local");
+      await reach(node, "[::1]", "six");
+    }
+    await reach(outside, `[${three.ipv6}]`, "six");
+    await reach(outside, two.ipv4, "wire");
+    for (const host of [one.ipv4, three.ipv4, `[${one.ipv6}]`, `[${two.ipv6}]`])
+      assert.equal(await fetched(outside, `http://${host}:8080/`), "", host);
+    assert.match(await one.ok("service", "ls"), /127\.0\.0\.1:8080->80\/tcp/);
+    assert.match((await serve("all", "8080:80")).stderr, /8080\/tcp is already in use by service/);
+    assert.match(await three.ok("trace", "node3", "[::1]:8080"), /six\.1\./);
+
+    await one.ok(
+      "service",
+      "update",
+      "--publish-rm",
+      "8080",
+      "--publish-add",
+      "198.51.100.0/24:8080:80",
+      "wire",
+    );
+    await until("the doctor warns", async () =>
+      /no node has an address that matches 198.51.100.0\/24.*give a node such/s.test(
+        (await one.weft("doctor")).stdout,
+      ),
+    );
+    await until(
+      "the former address is closed",
+      async () => (await fetched(outside, `http://${two.ipv4}:8080/`)) === "",
+    );
+    await three.exec("ip", "address", "add", "198.51.100.3/32", "dev", "lo");
+    await reach(three, "198.51.100.3", "wire");
+    await three.exec("ip", "address", "delete", "198.51.100.3/32", "dev", "lo");
+    await until(
+      "the port has gone with its address",
+      async () => !(await three.exec("ss", "-ltn")).includes("198.51.100.3"),
+    );
+    for (const node of nodes) assert.equal(await node.ok("drift"), "");
+  },
+);
+
+clusterTest(
+  "a port of mode host in a subnet is open only at the node's address there",
+  async ({ nodes: [one, two], outside }) => {
+    const port = "published=8080,target=80,mode=host,host-ip=198.18.0.0/24";
+    await one.ok(
+      "service",
+      "create",
+      "--name",
+      "web",
+      "-p",
+      port,
+      "--constraint",
+      "node.hostname==node2",
+      ...webServer,
+    );
+    assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
+    assert.equal(await fetched(outside, `http://[${two.ipv6}]:8080/`), "");
+    assert.equal(await fetched(two, "http://127.0.0.1:8080/"), "");
+  },
+);

@@ -183,7 +183,7 @@ export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as c
 
 /**
  * Returns a function like `test` for tests that share one lab. Its nodes are in one cluster, unless `joined` is false.
- * After each test, its containers, services and overlay networks are removed.
+ * After each test, its containers, services and the cluster's networks are removed.
  */
 export function clusterTests({
   joined = true,
@@ -232,7 +232,7 @@ async function clean({ nodes }: ClusterScene): Promise<void> {
       `${node.name} has no task`,
       async () => (await node.ok("ps", "-aq", "-f", "label=weft.task")) === "",
     );
-  const networks = await manager.client.networks({ filters: { driver: ["overlay"] } });
+  const networks = await manager.client.networks({ filters: { scope: ["global"] } });
   if (networks.length > 0) await manager.ok("network", "rm", ...networks.map(({ Name }) => Name));
 }
 

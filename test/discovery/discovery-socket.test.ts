@@ -21,7 +21,7 @@ async function twoServices() {
   await scene.serve("web", {
     Replicas: 2,
     Labels: { "traefik.enable": "true" },
-    Ports: [{ Published: 81, Target: 80 }],
+    Ports: [{ Published: 81, Target: 80, HostAddress: "eth0" }],
   });
   await scene.serve("db", { Mode: "global", EndpointMode: "dnsrr" });
   const swarm = await scene.cluster.during(readSwarm(scene.host(1).node));
@@ -36,8 +36,8 @@ test("clients learn services, tasks, networks and nodes, but no command and no v
   const [{ Id: network, Name }] = await ask("/v1.24/networks");
   const { Endpoint, Spec } = await ask("/v1.52/services/web");
   assert.deepEqual(
-    [Name, Spec.Mode, Endpoint.Ports[0].PublishedPort],
-    ["front", { Replicated: { Replicas: 2 } }, 81],
+    [Name, Spec.Mode, Endpoint.Ports[0].PublishedPort, Endpoint.Ports[0].HostIp],
+    ["front", { Replicated: { Replicas: 2 } }, 81, "eth0"],
   );
   assert.match(
     JSON.stringify(Endpoint.VirtualIPs),

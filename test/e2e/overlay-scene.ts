@@ -87,6 +87,8 @@ function factsOf(
     tunnelEnds: () => ({ port, own: vtepOf(number), all: nodes().map(vtepOf), etcd }),
     encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
+    hearOf: async () => {},
+    whyAbsent: () => undefined,
     leaveNetwork: () => {},
   };
 }

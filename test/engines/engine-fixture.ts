@@ -11,9 +11,8 @@ import { HostNetworks } from "../../src/networks/host-networks.ts";
 import { type ContainerFixture, containerTest } from "../containers/container-fixture.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { FixedFacts } from "../facts/fixed-facts.ts";
+import { noCluster } from "../networks/no-cluster.ts";
 import { FakeEngine } from "./fake-engine.ts";
-
-const refuse = async () => assert.fail("this host is in no cluster");
 
 /** A daemon's engines with the kernel in memory, and an engine's API. */
 export class EngineFixture {
@@ -69,7 +68,7 @@ export class EngineFixture {
   #assemble(): [HostNetworks, HostEngines] {
     const { registry, manager, clock } = this.containers;
     const { controller } = this;
-    const cluster = { createNetwork: refuse, removeNetwork: refuse, endpoints: refuse };
+    const cluster = noCluster;
     const networks = new HostNetworks({ controller, registry, manager, cluster, clock, emit: () => {} });
     const write = (line: string) =>
       this.logged.push(`${JSON.parse(line).msg}: ${JSON.parse(line).err?.message}`);

@@ -5,11 +5,7 @@ import { overlayOption } from "../../src/drivers/index.ts";
 import { HostNetworks } from "../../src/networks/host-networks.ts";
 import { type ContainerFixture, containerTest, withCommand } from "../containers/container-fixture.ts";
 import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
-
-const refuse = async () => {
-  throw new Error("this host is in no cluster");
-};
-const noCluster = { createNetwork: refuse, removeNetwork: refuse, endpoints: refuse };
+import { noCluster } from "./no-cluster.ts";
 
 const networksOf = ({ world, registry, manager, clock, events }: ContainerFixture) =>
   new HostNetworks({

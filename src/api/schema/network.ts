@@ -25,6 +25,10 @@ export const NetworkCreate = z
   .strictObject({
     Name: z.string(),
     Driver: z.string().default("bridge"),
+    Scope: z.enum(["local", "global", "swarm"]).optional().meta({
+      description:
+        "global, or Docker's word swarm: the network is for all nodes of the cluster. Default: the driver's scope.",
+    }),
     EnableIPv4: z.boolean().default(true),
     EnableIPv6: z.boolean().default(false),
     Internal: z.boolean().default(false),
@@ -74,7 +78,7 @@ const ClusterEndpoint = z
     Node: z.string().meta({ description: "The hostname of the endpoint's node." }),
     IPv4Address: z.string().meta({ description: "Empty if there is none." }),
     IPv6Address: z.string(),
-    MacAddress: z.string(),
+    MacAddress: z.string().meta({ description: "Empty unless the network is an overlay." }),
     VTEP: z.string().meta({ description: "The address to which the tunnel sends the endpoint's frames." }),
     NodeAlive: z.boolean().meta({ description: "Whether gossip hears the endpoint's node." }),
   })
@@ -148,6 +152,7 @@ export const Network = z
     Containers: z
       .record(z.string(), NetworkEndpoint)
       .meta({ description: "The endpoints by the ids of their sandboxes. Empty in lists." }),
+    Absent: z.string().optional().meta({ description: "Why this node lacks a network of the cluster." }),
     Parent: NetworkParent.optional().meta({
       description: "Present if the network is built on a link of the host. Absent in lists.",
     }),

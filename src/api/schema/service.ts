@@ -29,6 +29,10 @@ export const ServicePort = z
       .max(65_535)
       .default(0)
       .meta({ description: "The port of the nodes. For 0, weft chooses one from 30000 to 32767." }),
+    HostAddress: z.string().max(64).optional().meta({
+      description:
+        "Opens the port only at this address of the nodes, at their addresses in this subnet, or at those of this interface. 0.0.0.0 and :: mean all addresses.",
+    }),
     Target: z.number().int().min(1).max(65_535).meta({ description: "The port in the task." }),
     Protocol: z.enum(["tcp", "udp", "sctp"]).default("tcp"),
     Mode: z.enum(["ingress", "host"]).default("ingress").meta({
@@ -90,6 +94,10 @@ export const ServiceSpec = z
     Health: HealthCheck.optional(),
     EndpointMode: z.enum(["vip", "dnsrr"]).default("vip").meta({
       description: "Whether the service's name leads to a virtual IP, or to the tasks' own addresses.",
+    }),
+    FixedVIPs: z.array(z.string()).optional().meta({
+      description:
+        "The service's virtual IPs, at most one in each subnet of its networks. The managers choose the others.",
     }),
     Balance: z
       .enum(["round-robin", "client"])

@@ -1,4 +1,4 @@
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import type { IpamConfig, NetworkCreateInput } from "../../api/index.ts";
 import {
   contains,
@@ -31,6 +31,11 @@ import {
 /** The options of `weft network create` by the field of the API request that they set. */
 const networkOptions = {
   Driver: text("-d, --driver <driver>", "Network driver (default: bridge)"),
+  Scope: {
+    flags: "--scope <scope>",
+    help: "local, or swarm for all nodes of the cluster (default: the driver's)",
+    parse: parseScope,
+  },
   EnableIPv4: [
     flag("--ipv4", "Assign IPv4 addresses (default: true)"),
     hidden(flag("--no-ipv4", "Assign no IPv4 addresses")),
@@ -78,11 +83,17 @@ export function networkCreateCommand(command: Command, context: CliContext): voi
     });
 }
 
+function parseScope(text: string): NonNullable<NetworkCreateInput["Scope"]> {
+  if (text === "local" || text === "swarm" || text === "global") return text;
+  throw new InvalidArgumentError("It should be local or swarm.");
+}
+
 const examples = `
 Examples:
   weft network create web
   weft network create --subnet 10.7.0.0/24 --ip-range 10.7.0.128/25 --ipv6 db
-  weft network create --internal -o com.docker.network.bridge.name=brnet brnet`;
+  weft network create --internal -o com.docker.network.bridge.name=brnet brnet
+  weft network create -d macvlan --scope swarm --config-from wire --subnet 192.0.2.0/24 lan`;
 
 /** The values of `--subnet`, `--ip-range`, `--gateway` and `--aux-address`. */
 interface IpamOptions {

@@ -32,7 +32,11 @@ const listing: Listing<Network> = {
     { name: "ID", header: "NETWORK ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
     { name: "Driver", header: "DRIVER", value: ({ Driver }) => Driver },
-    { name: "Scope", header: "SCOPE", value: ({ Scope }) => Scope },
+    {
+      name: "Scope",
+      header: "SCOPE",
+      value: ({ Scope, Absent }) => (Absent === undefined ? Scope : `${Scope}, not on this node`),
+    },
     { name: "IPv4", header: "IPV4", value: ({ EnableIPv4 }) => String(EnableIPv4) },
     { name: "IPv6", header: "IPV6", value: ({ EnableIPv6 }) => String(EnableIPv6) },
     { name: "Internal", header: "INTERNAL", value: ({ Internal }) => String(Internal) },

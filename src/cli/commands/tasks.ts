@@ -1,7 +1,7 @@
 // What `weft service ps`, `weft stack ps` and `weft node ps` share.
 import type { Command } from "commander";
 import type { ServicePort, Task } from "../../api/index.ts";
-import { durationText } from "../../core/index.ts";
+import { durationText, selectorPrefix } from "../../core/index.ts";
 import { addListingOptions, idText, type Listing } from "../text/listing.ts";
 
 /** The columns of a list of tasks. */
@@ -26,12 +26,12 @@ export function imageText(image: string, whole: boolean): string {
   return whole ? image : image.replace(/@sha256:.*/, "");
 }
 
-/** Returns ports as `*:8080->80/tcp`. The star marks a port of the routing mesh. */
+/** Returns ports as `*:8080->80/tcp`. The star marks a port of the routing mesh that is open at all addresses. */
 export function portsText(ports: readonly ServicePort[]): string {
   return ports
     .map(
-      ({ Published, Target, Protocol, Mode }) =>
-        `${Mode === "ingress" ? "*:" : ""}${Published}->${Target}/${Protocol}`,
+      ({ HostAddress, Published, Target, Protocol, Mode }) =>
+        `${selectorPrefix(HostAddress ?? (Mode === "ingress" ? "*" : undefined))}${Published}->${Target}/${Protocol}`,
     )
     .join(", ");
 }

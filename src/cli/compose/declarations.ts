@@ -115,11 +115,17 @@ function identityOf(stack: string, key: string, value?: ComposeValue) {
   return { isExternal, name: name ?? (isExternal ? key : `${stack}_${key}`) };
 }
 
+function createFirst(option: string): string {
+  return `run weft network create ${option} first, and declare the network as external`;
+}
+
 function networkOf(stack: string, key: string, network?: ComposeValue): DeclaredNetwork {
   const { isExternal, name } = identityOf(stack, key, network);
   const driver = network?.get("driver");
   if (isExternal) return { name };
-  const isBridge = driver?.oneOf("overlay", "bridge") === "bridge";
+  const isBridge = driver?.text() === "bridge";
+  if (!isBridge && (driver?.text() ?? "overlay") !== "overlay")
+    driver?.refuse(`a stack creates only overlay networks: ${createFirst("--scope swarm")}`);
   const given = network?.get("driver_opts");
   // Docker encrypts whatever the value is.
   const Options = /^(yes|on)$/i.test(given?.record().encrypted ?? "")
@@ -133,6 +139,8 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
   if (attachable?.flag() === false)
     attachable.warn("weft ignores this key: containers can join every overlay network");
   const ipam = network?.get("ipam");
+  if ((ipam?.get("driver")?.text() ?? "default") !== "default")
+    ipam?.get("driver")?.refuse(`a stack cannot wait for a plugin: ${createFirst("--ipam-driver")}`);
   const pools = ipam?.get("config")?.items();
   const request = {
     Name: name,
@@ -141,7 +149,6 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
     Options: isBridge ? undefined : Options,
     Labels: network?.get("labels")?.record(),
     IPAM: ipam && {
-      Driver: ipam.get("driver")?.oneOf("default"),
       Config: pools?.map((pool) => ({
         Subnet: pool.get("subnet")?.text(),
         IPRange: pool.get("ip_range")?.text(),

@@ -40,6 +40,12 @@ export function withoutReset(base: ComposeNode, later: ComposeNode | undefined):
 }
 
 function mergeItems(key: string, base: ComposeNode, later: ComposeNode): ComposeNode {
+  if (key === "ports") {
+    // One file may publish a number at several addresses, so only the items of the other file are replaced.
+    const replaced = new Set(itemsOf(later).map((item) => identityOf(key, item)));
+    const kept = itemsOf(base).filter((item) => !replaced.has(identityOf(key, item)));
+    return { form: "list", place: later.place, items: [...kept, ...itemsOf(later)] };
+  }
   const items = new Map([...itemsOf(base), ...itemsOf(later)].map((item) => [identityOf(key, item), item]));
   return { form: "list", place: later.place, items: [...items.values()] };
 }
@@ -101,7 +107,7 @@ function identityOf(key: string, item: ComposeNode): string {
   const text = textOf(item);
   const field = (name: string) => textOf(memberOf(item, name));
   if (key === "ports") {
-    const [ports = "", protocol = field("protocol") ?? "tcp"] = text?.split("/") ?? [];
+    const [ports = "", protocol = field("protocol") ?? "tcp"] = text?.split(/\/(?=[a-z]+$)/i) ?? []; // a subnet has a slash too
     const [target, published] =
       text === undefined ? [field("target"), field("published")] : ports.split(":").reverse();
     return `${published && published !== "0" ? published : `:${target}`}/${protocol}`;

@@ -1,6 +1,7 @@
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
+import { compact } from "../../core/index.ts";
 import { parseImageName } from "../../images/registry/index.ts";
-import { publishedPorts } from "../options/service-options.ts";
+import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 import { deploymentOf } from "./service-deploy.ts";
@@ -21,6 +22,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
     ...deploymentOf(service),
     Secrets: secretsOf(service, "secrets", declarations),
     Configs: secretsOf(service, "configs", declarations),
+    FixedVIPs: service.get("x-weft-vip")?.texts(),
     Health: healthOf(service.get("healthcheck")),
     Ports: isOnHost ? [] : Ports,
     Sandbox: {
@@ -108,7 +110,13 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
   };
   const named =
     given?.form === "mapping"
-      ? given.entries().map(([key, value]) => endpoint(key, value, value.get("aliases")?.texts()))
+      ? given.entries().map(([key, value]) => ({
+          ...endpoint(key, value, value.get("aliases")?.texts()),
+          ...compact({
+            IPv4Address: value.get("ipv4_address")?.text(),
+            IPv6Address: value.get("ipv6_address")?.text(),
+          }),
+        }))
       : (given?.items() ?? []).map((item) => endpoint(item.text(), item));
   const [first = endpoint("default", service), ...others] = named.sort((a, b) =>
     a.Network < b.Network ? -1 : 1,
@@ -119,15 +127,7 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
 }
 
 function portsOf(port: ComposeValue): readonly ServicePort[] {
-  const ports = port.form === "mapping" ? longPortOf(port) : undefined; // first, or its keys would count as unsupported
-  const address = port.form === "mapping" ? port.get("host_ip")?.text() : /^(.*):.*:/.exec(port.text())?.[1];
-  if (address !== undefined && address !== "0.0.0.0" && address !== "")
-    return (
-      port.refuse(
-        `a service's port is open on all addresses, so weft does not publish it for ${address}: leave the address out, or the port`,
-      ) ?? []
-    );
-  return ports ?? port.parse((text) => publishedPorts(text.replace(/^(0\.0\.0\.0)?::?/, ""))) ?? [];
+  return port.form === "mapping" ? longPortOf(port) : (port.parse(publishedPorts) ?? []);
 }
 
 function longPortOf(port: ComposeValue): readonly ServicePort[] {
@@ -135,5 +135,6 @@ function longPortOf(port: ComposeValue): readonly ServicePort[] {
   const Target = (port.get("target") ?? port.refuse("a port needs a target"))?.count();
   const Protocol = port.get("protocol")?.oneOf("tcp", "udp", "sctp") ?? "tcp";
   const Mode = port.get("mode")?.oneOf("ingress", "host") ?? "ingress";
-  return Target === undefined ? [] : [{ Published, Target, Protocol, Mode }];
+  const where = port.get("host_ip")?.parse(hostAddressOf);
+  return Target === undefined ? [] : [{ ...where, Published, Target, Protocol, Mode }];
 }

@@ -41,8 +41,6 @@ const advice = new Map(
     volumes_from: "give both services the same named volume",
     group_add: "a task has one group: write user: USER:GROUP",
     template_driver: "weft fills in no templates: let the task's program read its variables and secrets",
-    ipv4_address: "tasks get their addresses from the cluster: use the service's name",
-    ipv6_address: "tasks get their addresses from the cluster: use the service's name",
   }),
 );
 

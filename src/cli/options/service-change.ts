@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
+import { selectorPrefix } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
 import { givenFields, splitAtEquals } from "../weft-command.ts";
 import { healthFields } from "./health-options.ts";
@@ -102,14 +103,16 @@ function withoutSpaces(constraint: string): string {
   return constraint.trim().replace(/\s*([=!]=)\s*/, "$1");
 }
 
-function portKey({ Published, Protocol }: ServicePort): string {
-  return `${Published}/${Protocol}`;
+function portKey({ HostAddress, Published, Protocol }: ServicePort): string {
+  return `${selectorPrefix(HostAddress)}${Published}/${Protocol}`;
 }
 
 /** Finds the ports that a value of `--publish-rm` means. With Docker a single number is the target, but many users mean the published port. */
 function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly ServicePort[] {
-  return publishedPorts(text).flatMap(({ Published, Target, Protocol }) => {
-    const candidates = ports.filter((port) => port.Protocol === Protocol);
+  return publishedPorts(text).flatMap(({ HostAddress, Published, Target, Protocol }) => {
+    const candidates = ports.filter(
+      (port) => port.Protocol === Protocol && [undefined, port.HostAddress].includes(HostAddress),
+    );
     const byTarget = candidates.filter(
       (port) => port.Target === Target && [0, port.Published].includes(Published),
     );
@@ -117,7 +120,9 @@ function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly Ser
     const found = [...new Set([...byTarget, ...byPublished])];
     if (found.length === 0) throw new UsageError(`the service has no published port ${text}`);
     if (found.length === 1 || byPublished.length === 0) return found;
-    const choices = found.map((port) => `${port.Published}:${port.Target}/${Protocol}`).join(" or ");
+    const choices = found
+      .map((port) => `${selectorPrefix(port.HostAddress)}${port.Published}:${port.Target}/${Protocol}`)
+      .join(" or ");
     throw new UsageError(`--publish-rm ${text} is ambiguous: write ${choices}`);
   });
 }

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
+import { compact, messageOf, parseSelector } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import {
   addFieldOptions,
@@ -51,10 +52,15 @@ export const serviceOptions = {
   Configs: listOf("--config <config>", "Give the tasks a config, in the same forms", secretReference),
   Ports: {
     flags: "-p, --publish <port>",
-    help: "Publish a port on every node: [PUBLISHED:]TARGET[/udp]",
+    help: "Publish a port on every node: [[IP:]PUBLISHED:]TARGET[/udp]",
     parse: (value: string, former: ServicePort[] = []) => [...former, ...publishedPorts(value)],
   },
   EndpointMode: choice("--endpoint-mode <mode>", "What the name leads to", ["vip", "dnsrr"]),
+  FixedVIPs: {
+    flags: "--vip <ip>",
+    help: "Choose a virtual IP in one of the networks ('' for none)",
+    parse: (value: string, former: string[] = []) => (value === "" ? [] : [...former, value]),
+  },
   Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
@@ -281,18 +287,32 @@ export function choice<const Word extends string>(
 }
 
 const portForm =
-  "It should be [PUBLISHED:]TARGET[/tcp|udp|sctp], or published=PORT,target=PORT,protocol=tcp|udp|sctp,mode=ingress|host. A service's port is open on all addresses.";
+  "It should be [[IP:]PUBLISHED:]TARGET[/tcp|udp|sctp], or published=PORT,target=PORT,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=IP. IP can also be a subnet or an interface.";
+
+const shortPort =
+  /^(?:(?:(?<address>[^=,]*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;
+
+/** Reads the address, subnet or interface of a port. An empty text means all addresses, as in Docker. Throws InvalidArgumentError. */
+export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
+  try {
+    return text === "" ? {} : compact({ HostAddress: parseSelector(text.replace(/^\[(.*)\]$/, "$1")) });
+  } catch (error) {
+    throw new InvalidArgumentError(`It has an ${messageOf(error)}.`);
+  }
+}
 
 /** Reads the value of `--publish`. The short form can have ranges of the same length. Throws InvalidArgumentError. */
 export function publishedPorts(value: string): ServicePort[] {
-  const short = /^(?:(?<published>[\d-]+):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/.exec(value)?.groups;
+  const short = shortPort.exec(value)?.groups;
+  const { address = "", ...fields } = short ?? {};
   const {
     published = "0",
     target,
     protocol = "tcp",
     mode = "ingress",
+    "host-ip": hostIp = address,
     ...unknown
-  } = short ?? Object.fromEntries(csvFields(value).map(splitAtEquals));
+  } = short ? fields : Object.fromEntries(csvFields(value).map(splitAtEquals));
   const Protocol = (["tcp", "udp", "sctp"] as const).find((one) => one === protocol);
   if (
     target === undefined ||
@@ -302,10 +322,18 @@ export function publishedPorts(value: string): ServicePort[] {
   )
     throw new InvalidArgumentError(portForm);
   const targets = portRange(target);
-  const numbers = published === "0" ? targets.map(() => 0) : portRange(published);
+  const numbers =
+    published === "0" || (short && published === "") ? targets.map(() => 0) : portRange(published);
   if (numbers.length !== targets.length)
     throw new InvalidArgumentError("Both ranges should have the same length.");
-  return targets.map((Target, at) => ({ Published: numbers[at] ?? 0, Target, Protocol, Mode: mode }));
+  const where = hostAddressOf(hostIp);
+  return targets.map((Target, at) => ({
+    ...where,
+    Published: numbers[at] ?? 0,
+    Target,
+    Protocol,
+    Mode: mode,
+  }));
 }
 
 function portRange(value: string): readonly number[] {

@@ -50,7 +50,7 @@ export class AddressReports {
     this.#awaited.clear();
     if (missing > 0)
       await this.#store.transact((transaction) => {
-        for (const overlay of networkTable.list(transaction)) skipAhead(transaction, overlay);
+        for (const network of networkTable.list(transaction)) skipAhead(transaction, network);
       });
   }
 }

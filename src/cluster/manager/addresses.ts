@@ -6,7 +6,6 @@ import {
   deepEqual,
   type Id,
   type IpAddress,
-  lengthOf,
   type Prefix,
   rangeOf,
   WeftError,
@@ -14,6 +13,16 @@ import {
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
+import { leasedIn } from "../plugins/records.ts";
+import {
+  fixedForOther,
+  inUse,
+  isAssignable,
+  lacking,
+  type NameOf,
+  overQuota,
+  refuseUnassignable,
+} from "./address-refusals.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
 /** What a node says about its addresses in one subnet, and what it needs. */
@@ -29,6 +38,12 @@ export interface AddressRequest {
   readonly revision: number;
   /** The most addresses that the node may have afterwards. It keeps more if it has more already. Default: no limit. */
   readonly quota?: number;
+  /** Returns how messages call an owner or a holder that is no node. Default: by its id. */
+  readonly nameOf?: NameOf;
+  /** Addresses that the node must not get by chance, because the same transaction will choose them. */
+  readonly avoided?: readonly IpAddress[];
+  /** Whether the node may have the fixed addresses of an owner; see fixAddresses(). Default: no. */
+  readonly mayUse?: (owner: Id) => boolean;
 }
 
 /** All addresses that a holder has in a subnet. A holder is a node, or something that a feature gives addresses to. */
@@ -56,37 +71,72 @@ export const subscriptionTable = new ClusterTable({
   topicOf: (network) => network,
 });
 /** The holder of each address, by `NETWORK/ADDRESS`. This record makes an address unique. */
-const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
+export const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
 /** The address that was chosen last, by `NETWORK/SUBNET`. */
 const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
+/**
+ * The owner of each fixed address, by `NETWORK/ADDRESS`. Nodes get them, so that none keeps such an address as a spare one. If the
+ * owner lets go while a node has the address, the network is the owner until the node lets go too.
+ */
+export const fixedTable = new ClusterTable({
+  name: "fixed-addresses",
+  schema: IdText,
+  audience: "all nodes",
+});
 /** The tables of this file. */
-export const addressTables: readonly AnyTable[] = [assignedTable, subscriptionTable, takenTable, lastTable];
+export const addressTables: readonly AnyTable[] = [
+  assignedTable,
+  subscriptionTable,
+  takenTable,
+  lastTable,
+  fixedTable,
+];
 
 /**
- * Gives a node addresses of an overlay network. Returns all addresses that the node has in the subnet afterwards.
+ * Gives a node addresses of a network. Returns all addresses that the node has in the subnet afterwards.
  *
  * The node names the addresses that it has. The others become free, but only if the node knows the last answer. Otherwise
  * that answer was lost, or the request was under way for so long that the node has got new addresses since then.
  *
  * After a backup has replaced the manager's store, the node may know a later answer. An address that the node names is missing in the
- * answer if another holder has it.
+ * answer if another holder has it, or if the network's IPAM plugin has not given it.
  *
  * Throws ADDRESS_IN_USE and ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if the node would like further
  * addresses and gets none. The transaction then writes nothing.
  */
 export function assignAddresses(
   transaction: Transaction,
-  overlay: ClusterNetwork,
+  network: ClusterNetwork,
   node: Id,
-  { subnet: prefix, kept, chosen, count, revision, quota = Number.POSITIVE_INFINITY }: AddressRequest,
+  {
+    subnet: prefix,
+    kept,
+    chosen,
+    count,
+    revision,
+    quota = Number.POSITIVE_INFINITY,
+    mayUse,
+    nameOf,
+    avoided = [],
+  }: AddressRequest,
 ): AssignedAddresses {
-  const subnet = overlay.subnets.find((one) => one.subnet === prefix);
+  const subnet = network.subnets.find((one) => one.subnet === prefix);
   if (subnet === undefined)
-    throw new WeftError("INVALID_POOL", `network ${overlay.name} has no subnet ${prefix}`);
-  const former = assignedTo(transaction, overlay.id, node, prefix);
+    throw new WeftError("INVALID_POOL", `network ${network.name} has no subnet ${prefix}`);
+  const former = assignedTo(transaction, network.id, node, prefix);
   const own = former.addresses;
-  const isFree = (address: IpAddress) =>
-    (takenTable.get(transaction, `${overlay.id}/${address}`) ?? node) === node;
+  const ownerOf = (address: IpAddress) => fixedTable.get(transaction, `${network.id}/${address}`);
+  const holderOf = (address: IpAddress) => takenTable.get(transaction, `${network.id}/${address}`);
+  /** Whether the node can have an address. It takes a fixed one from its former holder, which may be lost. */
+  const claim = (address: IpAddress) => {
+    const [owner, holder] = [ownerOf(address), holderOf(address)];
+    if (owner === undefined || holder === node) return (holder ?? node) === node;
+    if (!mayUse?.(owner)) return false;
+    if (holder !== undefined) takeAway(transaction, network.id, holder, prefix, address);
+    return true;
+  };
+  const leased = network.ipam && new Set(leasedIn(transaction, network.id));
+  const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
 
   // `held` has all addresses that the node will have. `assigned` lacks those that it has without knowing it.
   const named = new Set(kept);
@@ -95,45 +145,82 @@ export function assignAddresses(
     if (held.size < quota) held.add(address);
     return held.has(address);
   };
-  const overQuota = () =>
-    new WeftError(
-      "QUOTA_EXCEEDED",
-      `this node has ${held.size} addresses of subnet ${prefix} in network ${overlay.name}, and the others are kept for the other nodes: use another node, or a network with a larger subnet`,
-    );
   const assigned = new Set(
-    kept.filter((address) => isAssignable(subnet, address) && isFree(address) && hold(address)),
+    kept.filter(
+      (address) => isAssignable(subnet, address) && isLeased(address) && claim(address) && hold(address),
+    ),
   );
   for (const address of chosen) {
-    if (!isAssignable(subnet, address))
-      throw new WeftError(
-        "ADDRESS_OUT_OF_RANGE",
-        `address ${address} is not an address for containers of network ${overlay.name}`,
-      );
-    if (!isFree(address))
-      throw new WeftError("ADDRESS_IN_USE", `address ${address} is in use on another node`, {
-        details: { network: overlay.id },
-      });
-    if (!hold(address)) throw overQuota();
+    refuseUnassignable(network, subnet, address);
+    const owner = ownerOf(address);
+    if (owner !== undefined && !mayUse?.(owner)) throw fixedForOther(network, address, owner, nameOf);
+    if (!claim(address)) throw inUse(transaction, network, address, holderOf(address) ?? node, nameOf);
+    if (!hold(address)) throw overQuota(network, prefix, held.size);
     assigned.add(address);
   }
+  refuseUnleased(
+    transaction,
+    network,
+    prefix,
+    chosen.filter((address) => !own.includes(address)),
+  );
   const needed = assigned.size;
   const wanted = needed + count;
-  for (const address of own) if (assigned.size < wanted && hold(address)) assigned.add(address);
+  for (const address of own)
+    if (assigned.size < wanted && ownerOf(address) === undefined && hold(address)) assigned.add(address);
   const more = Math.min(wanted - assigned.size, quota - held.size);
-  for (const address of chooseFree(transaction, overlay.id, subnet, more, assigned)) assigned.add(address);
+  for (const address of chooseFree(transaction, network, subnet, more, new Set([...assigned, ...avoided])))
+    assigned.add(address);
   if (count > 0 && assigned.size === needed)
     throw more <= 0
-      ? overQuota()
-      : new WeftError(
-          "NO_AVAILABLE_ADDRESSES",
-          `subnet ${prefix} of network ${overlay.name} has no free address`,
-          { details: { network: overlay.id } },
-        );
+      ? overQuota(network, prefix, held.size)
+      : lacking(network, { subnet: prefix, chosen: [], count: more });
 
   for (const address of held) assigned.add(address);
   const addresses = [...assigned];
   if (revision === former.revision && deepEqual(addresses, kept) && deepEqual(addresses, own)) return former;
   return putAssigned(transaction, prefix, former, addresses);
+}
+
+/** Whether somebody has an address, or it is fixed. */
+export function isNeeded(reader: StoreReader, network: Id, address: IpAddress): boolean {
+  return takenTable.has(reader, `${network}/${address}`) || fixedTable.has(reader, `${network}/${address}`);
+}
+
+/** Takes one address from its holder. */
+export function takeAway(
+  transaction: Transaction,
+  network: Id,
+  holder: Id,
+  subnet: Prefix,
+  address: IpAddress,
+): void {
+  const former = assignedTo(transaction, network, holder, subnet);
+  putAssigned(
+    transaction,
+    subnet,
+    former,
+    former.addresses.filter((one) => one !== address),
+  );
+}
+
+function free(transaction: Transaction, network: Id, address: IpAddress): void {
+  const key = `${network}/${address}`;
+  takenTable.delete(transaction, key);
+  if (fixedTable.get(transaction, key) === network) fixedTable.delete(transaction, key);
+}
+
+/** An IPAM plugin has to agree to a chosen address. */
+export function refuseUnleased(
+  reader: StoreReader,
+  network: ClusterNetwork,
+  subnet: Prefix,
+  addresses: readonly IpAddress[],
+): void {
+  if (network.ipam === undefined || addresses.length === 0) return;
+  const leased = new Set(leasedIn(reader, network.id));
+  const chosen = addresses.filter((address) => !leased.has(address));
+  if (chosen.length > 0) throw lacking(network, { subnet, chosen, count: 0 });
 }
 
 /** Replaces a holder's addresses in a subnet, and returns the new record. */
@@ -145,8 +232,7 @@ function putAssigned(
 ): AssignedAddresses {
   const { network, holder, revision } = former;
   const [before, after] = [new Set(former.addresses), new Set(addresses)];
-  for (const address of before)
-    if (!after.has(address)) takenTable.delete(transaction, `${network}/${address}`);
+  for (const address of before) if (!after.has(address)) free(transaction, network, address);
   for (const address of after)
     if (!before.has(address)) takenTable.put(transaction, `${network}/${address}`, holder);
   const record = { network, holder, revision: revision + 1, addresses };
@@ -171,10 +257,11 @@ export function holdsAddresses(reader: StoreReader, network: Id, node: Id): bool
 export function freeAll(transaction: Transaction, network: Id, holder?: Id): void {
   const prefix = holder === undefined ? `${network}/` : `${network}/${holder}/`;
   for (const { addresses } of assignedTable.list(transaction, prefix))
-    for (const address of addresses) takenTable.delete(transaction, `${network}/${address}`);
+    for (const address of addresses) free(transaction, network, address);
   assignedTable.deleteAll(transaction, prefix);
   if (holder !== undefined) return;
   lastTable.deleteAll(transaction, prefix);
+  fixedTable.deleteAll(transaction, prefix);
   for (const { id } of nodeTable.list(transaction)) subscriptionTable.delete(transaction, `${id}/${network}`);
 }
 
@@ -205,26 +292,25 @@ export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: P
   return known ?? { network, holder: node, revision: 0, addresses: [] };
 }
 
-/** Whether an endpoint may have the address: it is neither the subnet's own nor its broadcast address, nor reserved. */
-function isAssignable({ subnet, reserved }: ClusterSubnet, address: IpAddress): boolean {
-  if (!contains(subnet, address) || Object.values(reserved).includes(address)) return false;
-  const { family, first, last } = rangeOf(subnet);
-  if (lengthOf(subnet) >= (family === 4 ? 31 : 127)) return true; // RFC 3021, RFC 6164
-  const value = addressToBigInt(address);
-  return value !== first && (family === 6 || value !== last);
-}
-
 /**
  * Returns free addresses of a subnet's range that are not in `assigned`: `count`, or fewer if there are no more. It begins
- * after the address that was chosen last, so that an address is not used again at once.
+ * after the address that was chosen last, so that an address is not used again at once. With an IPAM plugin, only what that has given is free.
  */
 function chooseFree(
   transaction: Transaction,
-  network: Id,
+  { id: network, ipam }: ClusterNetwork,
   subnet: ClusterSubnet,
   count: number,
   assigned: ReadonlySet<IpAddress>,
 ): IpAddress[] {
+  const isFree = (address: IpAddress) =>
+    !assigned.has(address) && !isNeeded(transaction, network, address) && isAssignable(subnet, address);
+  if (ipam !== undefined)
+    return count > 0
+      ? leasedIn(transaction, network)
+          .filter((address) => contains(subnet.range, address) && isFree(address))
+          .slice(0, count)
+      : [];
   const { family, first, last } = rangeOf(subnet.range);
   const size = last - first + 1n;
   const key = `${network}/${subnet.subnet}`;
@@ -233,8 +319,7 @@ function chooseFree(
   const chosen: IpAddress[] = [];
   for (let step = 0n; step < size && chosen.length < count; step++) {
     const address = addressFromBigInt(family, first + ((start + step) % size));
-    const isFree = !assigned.has(address) && !takenTable.has(transaction, `${network}/${address}`);
-    if (isFree && isAssignable(subnet, address)) chosen.push(address);
+    if (isFree(address)) chosen.push(address);
   }
   const end = chosen.at(-1);
   if (end !== undefined) lastTable.put(transaction, key, end);

@@ -133,9 +133,9 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     }
     removedManagerTable.delete(transaction, manager);
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
-    for (const overlay of networkTable.list(transaction)) {
-      networkTable.put(transaction, overlay.id, { ...overlay, recalls: now });
-      skipAhead(transaction, overlay);
+    for (const network of networkTable.list(transaction)) {
+      networkTable.put(transaction, network.id, { ...network, recalls: now });
+      skipAhead(transaction, network);
     }
     // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.
     const fabric = fabricIn(transaction);

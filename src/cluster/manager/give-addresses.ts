@@ -9,6 +9,8 @@ import {
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
+import { orderAddresses } from "../plugins/orders.ts";
+import { AddressLack } from "../plugins/records.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
 import { assignAddresses, assignedTo, holdersOf, subscribe } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
@@ -33,6 +35,8 @@ export interface AddressOrder {
 /** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
 const recallAttempts = 5;
 const recallIntervalMs = 200;
+/** The most orders at IPAM plugins for one transaction. A feature may need an address for each of many records. */
+const mostOrders = 256;
 /** A worker may have so many addresses even if they are more than half of a subnet. */
 const smallShare = 16;
 
@@ -46,7 +50,7 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
   if (request.Count > 0 || request.Chosen.length > 0) {
     // The node cannot report while this request waits, so the request has to count as its report for this subnet.
     if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
-    return withFreeAddresses(manager, () => attempt(request), mayRecall);
+    return withFreeAddresses(manager, () => attempt(request), { node: order.node, mayRecall });
   }
   const answer = await attempt(request);
   // The other holder of an address may keep it only as a spare one.
@@ -58,50 +62,81 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
 
 /**
  * Runs a transaction that takes free addresses, for a node or for a feature. It begins when the nodes have reported theirs. If it lacks
- * addresses, the nodes have to give back their spare ones, and it runs again. Throws the transaction's errors.
+ * addresses, the network's IPAM plugin has to give more, or the nodes have to give back their spare ones, and it runs again. Throws the
+ * errors of the transaction and of the plugin.
  */
 export async function withFreeAddresses<T>(
-  { store, clock, addressReports }: Omit<ManagerParts, "random">,
+  manager: ManagerParts,
   attempt: () => Promise<T>,
-  mayRecall = () => true,
+  { node, mayRecall = () => true }: Partial<Pick<AddressOrder, "node" | "mayRecall">> = {},
 ): Promise<T> {
+  const { store, clock, addressReports } = manager;
   await addressReports.untilComplete();
   const attempts = new Map<Id, number>();
-  for (;;) {
+  for (let orders = 0; ; ) {
     try {
       return await attempt();
     } catch (error) {
       const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
-      const overlay = networkTable.get(store, String(error.details.network));
-      if (overlay === undefined) throw error; // the same transaction wanted to create the network
-      const failed = attempts.get(overlay.id) ?? 0;
+      const network = networkTable.get(store, String(error.details.network));
+      if (network === undefined) throw error; // the same transaction wanted to create the network
+      const refusal =
+        isFull && orders++ < mostOrders ? await askPlugin(manager, node, network, error) : error;
+      if (refusal === undefined) continue;
+      const failed = attempts.get(network.id) ?? 0;
       const triesAgain = failed === 0 ? mayRecall() : failed < recallAttempts;
-      if (!triesAgain) throw isFull ? withHolders(store, overlay, error) : error;
-      if (failed === 0) await store.transact((transaction) => recallAddresses(transaction, overlay.id));
-      attempts.set(overlay.id, failed + 1);
+      if (!triesAgain) throw isFull ? withHolders(store, network, refusal) : refusal;
+      if (failed === 0) await store.transact((transaction) => recallAddresses(transaction, network.id));
+      attempts.set(network.id, failed + 1);
     }
     await clock.sleep(recallIntervalMs);
   }
 }
 
+/** Orders the addresses that `error` lacks. Returns why there are no more, or undefined if the network's plugin has given some. */
+async function askPlugin(
+  manager: ManagerParts,
+  node: Id | undefined,
+  { ipam }: ClusterNetwork,
+  error: WeftError,
+): Promise<WeftError | undefined> {
+  if (ipam === undefined) return error;
+  const lack = AddressLack.parse(error.details);
+  try {
+    await manager.pluginOrders.run(`${node} ${ipam.driver}`, () =>
+      orderAddresses(manager, ipam.driver, lack),
+    );
+    return undefined;
+  } catch (cause) {
+    // The protocol has no code for a full pool. Spare addresses do not help with a chosen one.
+    if (!isWeftError(cause, "DRIVER_ANSWER") || lack.chosen.length > 0) throw cause;
+    return new WeftError(
+      error.code,
+      `plugin ${ipam.driver} gives no further address of ${lack.subnet}: ${cause.message}`,
+      { cause },
+    );
+  }
+}
+
 function give(
   transaction: Transaction,
-  { node, network, request, features, beforeCommit }: AddressOrder,
+  { node, network: id, request, features, beforeCommit }: AddressOrder,
 ): Addresses {
   const asker = nodeOf(transaction, node);
-  const overlay = networkIn(transaction, network);
+  const network = networkIn(transaction, id);
   const subnet = parsePrefix(request.Subnet);
-  const former = new Set(assignedTo(transaction, overlay.id, node, subnet).addresses);
-  const { addresses, revision } = assignAddresses(transaction, overlay, node, {
+  const former = new Set(assignedTo(transaction, network.id, node, subnet).addresses);
+  const { addresses, revision } = assignAddresses(transaction, network, node, {
     subnet,
     kept: request.Kept.map(parseAddress),
     chosen: request.Chosen.map(parseAddress),
     count: request.Count,
     revision: request.Revision,
-    quota: quotaOf(transaction, features, asker, overlay, subnet),
+    quota: quotaOf(transaction, features, asker, network, subnet),
+    mayUse: (owner) => features.some((feature) => feature.mayUseFixed?.(transaction, node, owner)),
   });
-  if (addresses.length > 0) subscribe(transaction, node, overlay.id);
+  if (addresses.length > 0) subscribe(transaction, node, network.id);
   const staying = addresses.filter((address) => former.has(address)).length;
   beforeCommit(former.size + addresses.length - 2 * staying);
   return { Addresses: [...addresses], Revision: revision };
@@ -112,14 +147,14 @@ function quotaOf(
   reader: StoreReader,
   features: readonly ClusterFeature[],
   { id, role }: NodeRecord,
-  overlay: ClusterNetwork,
+  network: ClusterNetwork,
   prefix: Prefix,
 ): number {
   if (role === "manager") return mostAddresses;
-  const { first, last } = rangeOf(overlay.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
+  const { first, last } = rangeOf(network.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
   const share = Math.max(smallShare, Number((last - first + 1n) / 2n));
   const needed = features.reduce(
-    (sum, feature) => sum + (feature.addressesNeeded?.(reader, id, overlay) ?? 0),
+    (sum, feature) => sum + (feature.addressesNeeded?.(reader, id, network) ?? 0),
     0,
   );
   return Math.min(mostAddresses, share + needed);

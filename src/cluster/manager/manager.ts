@@ -1,9 +1,10 @@
-import { type Clock, compact, type Id, newId, type Random, WeftError } from "../../core/index.ts";
+import { type Clock, compact, type Id, KeyedLock, newId, type Random, WeftError } from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
+import { untilAllocated } from "../plugins/orders.ts";
 import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
 import type { Inbox } from "../questions/inbox.ts";
 import { AddressReports } from "./address-reports.ts";
@@ -60,7 +61,7 @@ export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
   Pick<FabricRecord, "dataPort" | "restored">;
 
 /**
- * A manager of the cluster. It keeps the records of nodes and overlay networks, and gives nodes their addresses. Everything is in its
+ * A manager of the cluster. It keeps the records of nodes and networks, and gives nodes their addresses. Everything is in its
  * store, so that a manager can die at any time.
  */
 export class Manager implements ManagerParts {
@@ -73,6 +74,7 @@ export class Manager implements ManagerParts {
   readonly watch: NodeWatch;
   readonly rotation: Rotation;
   readonly addressReports: AddressReports;
+  readonly pluginOrders = new KeyedLock();
   readonly streams: RecordStreams;
   /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
   readonly sources = new Map<Id, string>();
@@ -208,18 +210,19 @@ export class Manager implements ManagerParts {
     });
   }
 
-  /** Returns all overlay networks. */
+  /** Returns all networks of the cluster. */
   networks(): readonly ClusterNetwork[] {
     return networkTable.list(this.store);
   }
 
-  /** Creates an overlay network; see addNetwork() for what it throws. */
+  /** Creates a network; see addNetwork() and {@link untilAllocated} for what it throws. */
   async createNetwork(request: ClusterNetworkRequest): Promise<ClusterNetwork> {
     await this.addressReports.untilComplete(); // a node may use a subnet that the records lack
-    return this.store.transact((transaction) => addNetwork(transaction, this, request));
+    const network = await this.store.transact((transaction) => addNetwork(transaction, this, request));
+    return request.ipam !== undefined || request.asksDriver ? untilAllocated(this, network.id) : network;
   }
 
-  /** Removes an overlay network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
+  /** Removes a network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
   removeNetwork(id: Id, { force = false } = {}): Promise<void> {
     return removeNetwork(this, this.features, id, force);
   }

@@ -190,7 +190,7 @@ export function removeNode(transaction: Transaction, tables: readonly AnyTable[]
     retiredTable.list(transaction).map((network) => network.id),
   );
   if (role === "manager") removedManagerTable.put(transaction, id, true);
-  for (const overlay of networkTable.list(transaction)) freeAll(transaction, overlay.id, id);
+  for (const network of networkTable.list(transaction)) freeAll(transaction, network.id, id);
 }
 
 /** Returns the record of a node. Throws NODE_REMOVED. */

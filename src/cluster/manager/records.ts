@@ -1,5 +1,7 @@
 import { z } from "zod";
-import { isId, WeftError } from "../../core/index.ts";
+import { contains, type IpAddress, interfaceAddress, isId, lengthOf, WeftError } from "../../core/index.ts";
+import type { DriverPool } from "../../drivers/index.ts";
+import { globalAddressSpace } from "../../ipam/index.ts";
 import {
   AddressText,
   arrayOf,
@@ -101,7 +103,7 @@ export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
   return Math.min(65_535, ...nodes.flatMap(({ mtu }) => mtu ?? []));
 }
 
-/** A subnet of an overlay network. */
+/** A subnet of a cluster's network. */
 const ClusterSubnet = recordOf({
   family: FamilyNumber,
   subnet: PrefixText,
@@ -109,15 +111,24 @@ const ClusterSubnet = recordOf({
   range: PrefixText,
   /** Addresses that other machines use, by name. No endpoint gets them. */
   reserved: mapOf(AddressText),
+  /** An overlay network has none: each host is the gateway of its own containers. */
+  gateway: AddressText.optional(),
+  /** The IPAM plugin's name for the space that the subnet belongs to. */
+  addressSpace: z.string().optional(),
 });
 export type ClusterSubnet = z.infer<typeof ClusterSubnet>;
 
-/** An overlay network, as the whole cluster knows it. */
-const ClusterNetwork = recordOf({
+/** A network of the whole cluster. */
+export const ClusterNetwork = recordOf({
   id: IdText,
   name: z.string(),
-  /** The VXLAN network identifier, 24 bits. */
-  vni: z.number(),
+  driver: z.string().default("overlay"),
+  /** The VXLAN network identifier of an overlay network, 24 bits. */
+  vni: z.number().optional(),
+  /** The configuration network that each node has with its own options, such as the parent. */
+  configFrom: z.string().optional(),
+  /** The plugin that gives the subnets and addresses. Default: the managers choose them. */
+  ipam: recordOf({ driver: z.string(), options: mapOf(z.string()) }).optional(),
   internal: z.boolean(),
   subnets: arrayOf(ClusterSubnet),
   options: mapOf(z.string()),
@@ -129,7 +140,10 @@ const ClusterNetwork = recordOf({
 });
 export type ClusterNetwork = z.infer<typeof ClusterNetwork>;
 
-/** The overlay networks by their ids. */
+/** weft's own drivers of the cluster's networks. All others are plugins or modules, which may take long to answer. */
+export const ownDrivers: readonly string[] = ["overlay", "macvlan", "ipvlan"];
+
+/** The cluster's networks by their ids. */
 export const networkTable = new ClusterTable({
   name: "overlays",
   schema: ClusterNetwork,
@@ -143,9 +157,28 @@ export const retiredTable = new ClusterTable({
   audience: "all nodes",
 });
 
-/** Returns an overlay network. Throws NETWORK_NOT_FOUND. */
+/** Returns a network of the cluster. Throws NETWORK_NOT_FOUND. */
 export function networkIn(reader: StoreReader, id: string): ClusterNetwork {
-  const overlay = isId(id) ? networkTable.get(reader, id) : undefined;
-  if (overlay === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
-  return overlay;
+  const network = isId(id) ? networkTable.get(reader, id) : undefined;
+  if (network === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
+  return network;
+}
+
+/** Returns a network's subnets as drivers see them. */
+export function poolsOf({ subnets }: Pick<ClusterNetwork, "subnets">) {
+  return subnets.map(({ family, subnet, gateway, reserved, addressSpace = globalAddressSpace }) => {
+    // A router's link-local address is outside the subnet.
+    const withLength = (address: IpAddress) =>
+      interfaceAddress(address, contains(subnet, address) ? lengthOf(subnet) : 64);
+    const auxAddresses = Object.fromEntries(
+      Object.entries(reserved).map(([name, address]) => [name, withLength(address)]),
+    );
+    return {
+      family,
+      addressSpace,
+      pool: subnet,
+      gateway: gateway && withLength(gateway),
+      auxAddresses,
+    } satisfies DriverPool;
+  });
 }

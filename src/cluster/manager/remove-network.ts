@@ -11,7 +11,7 @@ const recallEveryMs = 500;
 const checkAddressesEveryMs = 20;
 
 /**
- * Removes an overlay network. No container can start without an address from the manager, and a node gives its addresses back only
+ * Removes a network. No container can start without an address from the manager, and a node gives its addresses back only
  * while it has no endpoint. So a network is unused exactly when no node has an address of it, whatever gossip says and whatever
  * starts meanwhile. With `force`, the addresses of nodes that do not answer are no obstacle. Throws NETWORK_NOT_FOUND and
  * NETWORK_HAS_ENDPOINTS.
@@ -27,8 +27,8 @@ export async function removeNetwork(
     usersOf(reader, id).filter((node) => !force || answers(statusOf(reader, node.id)));
   for (;;) {
     const isRemoved = await store.transact((transaction) => {
-      const overlay = networkIn(transaction, id);
-      for (const feature of features) feature.refuseNetworkRemoval?.(transaction, overlay);
+      const network = networkIn(transaction, id);
+      for (const feature of features) feature.refuseNetworkRemoval?.(transaction, network);
       if (obstacles(transaction).length === 0) return remove(transaction, id);
       if (clock.monotonic() - start >= returnOfAddressesMs)
         throw inUse(transaction, id, obstacles(transaction));
@@ -47,8 +47,8 @@ export async function removeNetwork(
 
 /** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
 export function recallAddresses(transaction: Transaction, id: string): void {
-  const overlay = networkIn(transaction, id);
-  networkTable.put(transaction, id, { ...overlay, recalls: overlay.recalls + 1 });
+  const network = networkIn(transaction, id);
+  networkTable.put(transaction, id, { ...network, recalls: network.recalls + 1 });
 }
 
 /** Records that a node has nothing left of networks that were removed by force. After the last such node, their subnets are free. */

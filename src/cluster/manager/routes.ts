@@ -115,7 +115,7 @@ export const managerRoutes = {
   }),
   /** Removes the node from the cluster. */
   leave: route({ method: "DELETE", path: "/v1/node", run: (session) => session.leave() }),
-  /** Gives the node addresses of an overlay network. */
+  /** Gives the node addresses of a network. */
   assignAddresses: route({
     method: "POST",
     path: "/v1/networks/{reference}/addresses",
@@ -124,7 +124,7 @@ export const managerRoutes = {
     answer: Addresses,
     run: (session, request, network) => session.assignAddresses(network, request),
   }),
-  /** Lets the node get the records of an overlay network, although it has no address there. */
+  /** Lets the node get the records of a network, although it has no address there. */
   subscribe: route({
     method: "POST",
     path: "/v1/networks/{reference}/subscription",

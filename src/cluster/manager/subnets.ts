@@ -1,11 +1,14 @@
 import { checkName } from "../../cnm/index.ts";
 import {
+  addressFromBigInt,
   type Clock,
+  compact,
   type Family,
   type Id,
   type IpAddress,
   newId,
   overlaps,
+  type Prefix,
   parseAddress,
   rangeOf,
   WeftError,
@@ -33,6 +36,8 @@ import {
 } from "../../ipam/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ManagerParts } from "../feature.ts";
+import { putDraft } from "../plugins/orders.ts";
+import { draftTable } from "../plugins/records.ts";
 import { besideNodes } from "./beside-nodes.ts";
 import { clusterIn } from "./cluster-records.ts";
 import {
@@ -45,9 +50,15 @@ import {
   retiredTable,
 } from "./records.ts";
 
-/** A user's request for an overlay network. */
-export interface ClusterNetworkRequest {
+/** A user's request for a network of the whole cluster. */
+export interface ClusterNetworkRequest extends Pick<ClusterNetwork, "configFrom" | "ipam"> {
   readonly name: string;
+  /** Default: overlay. */
+  readonly driver?: string;
+  /** The families in which the driver needs a gateway even if the user names none. */
+  readonly gateways?: readonly Family[];
+  /** Whether the leader has to let the driver allocate the network. */
+  readonly asksDriver?: boolean;
   readonly ipv6: boolean;
   readonly internal: boolean;
   readonly subnets: readonly SubnetConfig[];
@@ -71,7 +82,7 @@ export interface SubnetSource {
  */
 const startVnis = { first: 0x80_0000, count: 0x70_0000 } as const;
 
-/** Records a new overlay network with the cluster's address pools; see {@link createNetwork}. */
+/** Records a new network with the cluster's address pools; see {@link createNetwork}. */
 export function addNetwork(
   transaction: Transaction,
   { clock, random }: Pick<ManagerParts, "clock" | "random">,
@@ -82,9 +93,9 @@ export function addNetwork(
 }
 
 /**
- * Records a new overlay network with a VNI and subnets that no other network of the cluster has. Throws INVALID_NAME,
- * NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP and POOLS_EXHAUSTED; the transaction
- * then writes nothing.
+ * Records a new network with a VNI and subnets that no other network of the cluster has. A network that needs plugins is only a
+ * draft then. Throws INVALID_NAME, NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP and
+ * POOLS_EXHAUSTED; the transaction then writes nothing.
  */
 export function createNetwork(
   transaction: Transaction,
@@ -93,28 +104,73 @@ export function createNetwork(
   source: SubnetSource,
   clock: Clock,
 ): ClusterNetwork {
-  const overlays = networkTable.list(transaction);
-  const retired = retiredTable.list(transaction);
-  const others = [...overlays, ...retired];
+  const [networks, retired] = [networksAndDrafts(transaction), retiredTable.list(transaction)];
+  const others = [...networks, ...retired];
   const nodes = nodeTable.list(transaction);
-  const { name, internal, labels } = request;
+  const { name, driver = "overlay", internal, options, labels, configFrom, ipam } = request;
   checkName("network", name);
-  if (overlays.some((other) => other.name === name))
+  if (networks.some((other) => other.name === name))
     throw new WeftError("NETWORK_EXISTS", `network with name ${name} already exists`);
-  refuseRetired(request, retired);
-  const overlay: ClusterNetwork = {
+  const configs = parseNetworkConfig({
+    enableIpv4: true,
+    enableIpv6: request.ipv6,
+    subnets: request.subnets,
+  });
+  refuseRetired(configs, retired);
+  const vni = driver === "overlay" ? chooseVni(id, request, others, nodes) : undefined;
+  refuseMultipleSubnets(driver, { pools: configs });
+  if (driver === "overlay")
+    for (const config of configs) {
+      refuseGateway(config);
+      refuseSubnetOfNode(config, nodes);
+    }
+  if (ipam !== undefined || driver !== "overlay") refuseUsedSubnets(transaction, { driver, ipam }, configs);
+  const subnets = ipam === undefined ? chooseSubnets(request, configs, others, nodes, source) : [];
+  const network = {
     id,
     name,
-    vni: chooseVni(id, request, others, nodes),
+    driver,
     internal,
-    subnets: chooseSubnets(request, others, nodes, source),
-    options: request.options,
+    subnets,
+    options,
     labels,
+    ...compact({ vni, configFrom, ipam }),
     created: clock.now(),
     recalls: 0,
   };
-  networkTable.put(transaction, id, overlay);
-  return overlay;
+  const { ipv6, gateways = [], asksDriver = false } = request;
+  putDraft(transaction, {
+    network,
+    asksDriver,
+    ...(ipam && { wanted: { ipv6, subnets: request.subnets, gateways } }),
+  });
+  return network;
+}
+
+function networksAndDrafts(reader: StoreReader): readonly ClusterNetwork[] {
+  const drafts = draftTable
+    .list(reader)
+    .flatMap(({ network, failure }) => (failure === undefined ? network : []));
+  return [...networkTable.list(reader), ...drafts];
+}
+
+/** Throws POOL_OVERLAP if a new network would have a subnet that the cluster uses. An IPAM plugin knows only its own pools. */
+export function refuseUsedSubnets(
+  reader: StoreReader,
+  { driver, ipam }: Pick<ClusterNetwork, "driver" | "ipam">,
+  subnets: readonly Pick<PoolConfig, "family" | "subnet">[],
+): void {
+  const others = [...networksAndDrafts(reader), ...retiredTable.list(reader)];
+  for (const { family, subnet } of subnets) {
+    if (subnet === undefined || isAnyOfSize(subnet)) continue;
+    const other = others.find((one) => one.subnets.some((own) => overlaps(own.subnet, subnet)));
+    if (other !== undefined)
+      throw new WeftError(
+        "POOL_OVERLAP",
+        `subnet ${subnet}${ipam ? ` of plugin ${ipam.driver}` : ""} overlaps network ${other.name}: choose another one with --subnet`,
+      );
+    if (driver === "overlay") refuseSubnetOfNode({ family, subnet }, nodeTable.list(reader));
+  }
 }
 
 /**
@@ -123,8 +179,9 @@ export function createNetwork(
  */
 export function mtuProblemIn(
   reader: StoreReader,
-  network: Pick<ClusterNetworkRequest, "options" | "ipv6">,
+  network: Pick<ClusterNetworkRequest, "driver" | "options" | "ipv6">,
 ): string | undefined {
+  if ((network.driver ?? "overlay") !== "overlay") return undefined;
   const nodes = nodeTable.list(reader);
   return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: mtuBetween(nodes) });
 }
@@ -152,7 +209,8 @@ function chooseVni(
 
 /** The subnets are chosen from the records alone, so that no allocation is forgotten when another manager takes over. */
 function chooseSubnets(
-  { ipv6, subnets, machines = [] }: ClusterNetworkRequest,
+  { gateways = [], machines = [] }: ClusterNetworkRequest,
+  configs: readonly PoolConfig[],
   others: readonly ClusterNetwork[],
   nodes: readonly NodeRecord[],
   { cluster, pools }: SubnetSource,
@@ -166,12 +224,7 @@ function chooseSubnets(
   const allocator = new BuiltinAllocator({ hostId: cluster, globalPools });
   for (const { subnet } of others.flatMap((other) => other.subnets))
     allocator.restorePool(`${globalAddressSpace}/${subnet}`);
-  const configs = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
-  refuseMultipleSubnets("overlay", { pools: configs });
-  return configs.map((config) => {
-    refuseGateway(config);
-    refuseSubnetOfNode(config, nodes);
-    const { family, subnet, ipRange, auxAddresses } = config;
+  return configs.map(({ family, subnet, ipRange, gateway, auxAddresses }) => {
     const request = {
       addressSpace: globalAddressSpace,
       family,
@@ -185,8 +238,20 @@ function chooseSubnets(
         avoid: routed,
       }),
     );
-    return { family, subnet: pool, range: ipRange ?? pool, reserved: auxAddresses };
+    const range = ipRange ?? pool;
+    const router =
+      gateway ??
+      (gateways.includes(family) ? firstAddress(pool, range, Object.values(auxAddresses)) : undefined);
+    return { family, subnet: pool, range, reserved: auxAddresses, ...compact({ gateway: router }) };
   });
+}
+
+/** Returns the first address of a range that a machine can have, as a network on one host has for its gateway. */
+function firstAddress(subnet: Prefix, range: Prefix, reserved: readonly IpAddress[]): IpAddress {
+  const { family, first } = rangeOf(range);
+  let value = first === rangeOf(subnet).first ? first + 1n : first;
+  while (reserved.includes(addressFromBigInt(family, value))) value++;
+  return addressFromBigInt(family, value);
 }
 
 function refuseGateway({ gateway }: PoolConfig): void {
@@ -197,7 +262,10 @@ function refuseGateway({ gateway }: PoolConfig): void {
     );
 }
 
-function refuseSubnetOfNode({ subnet, family }: PoolConfig, nodes: readonly NodeRecord[]): void {
+function refuseSubnetOfNode(
+  { subnet, family }: Pick<PoolConfig, "subnet" | "family">,
+  nodes: readonly NodeRecord[],
+): void {
   if (subnet === undefined || isAnyOfSize(subnet)) return;
   const believed = nodes.filter(
     (node) => node.role === "manager" || claimOf(node, family) <= largestClaim[family],
@@ -222,10 +290,8 @@ function claimOf({ subnets }: NodeRecord, family: Family): number {
 /** The largest claims of a worker that count against a subnet that a user chooses: a /11, and a /44. */
 const largestClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
-function refuseRetired({ ipv6, subnets }: ClusterNetworkRequest, retired: readonly ClusterNetwork[]): void {
-  const chosen = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets }).flatMap(
-    ({ subnet }) => subnet ?? [],
-  );
+function refuseRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {
+  const chosen = configs.flatMap(({ subnet }) => subnet ?? []);
   const former = retired.find((one) =>
     one.subnets.some(({ subnet }) => chosen.some((wanted) => overlaps(wanted, subnet))),
   );

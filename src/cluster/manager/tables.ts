@@ -1,5 +1,6 @@
 import { WeftError } from "../../core/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
+import { pluginTables } from "../plugins/records.ts";
 import { broadcastTable, questionTable } from "../questions/question.ts";
 import { addressTables } from "./addresses.ts";
 import { speakerTable } from "./clones.ts";
@@ -11,7 +12,7 @@ import { networkTable, nodeTable, removedManagerTable, retiredTable } from "./re
 const ownTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable, leaderTable],
   ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, ...statusTables],
-  ...[networkTable, retiredTable, ...addressTables],
+  ...[networkTable, retiredTable, ...addressTables, ...pluginTables],
   ...[broadcastTable, questionTable],
 ];
 

@@ -2,7 +2,7 @@ import type { Id, IpAddress } from "../../core/index.ts";
 import type { AssignedAddresses } from "../manager/addresses.ts";
 
 /**
- * Which holder has which address of the overlay networks, as the managers' records say. A node keeps this only in memory:
+ * Which holder has which address of the cluster's networks, as the managers' records say. A node keeps this only in memory:
  * it changes with every few containers anywhere, and the node can do without it.
  */
 export class AddressHolders {

@@ -69,7 +69,7 @@ export class AddressKeeper {
     if (!isFollowing()) return;
     const owesReport = this.#owesReport;
     const duplicates: string[] = [];
-    for (const overlay of records.networks) duplicates.push(...(await this.#claim(overlay)));
+    for (const network of records.networks) duplicates.push(...(await this.#claim(network)));
     this.#hasCompared = true;
     if (owesReport) {
       this.#owesReport = false;

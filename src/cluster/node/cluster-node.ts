@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import type { Controller, ControllerEvent, RemoteRecord } from "../../cnm/index.ts";
+import type { Controller, ControllerEvent } from "../../cnm/index.ts";
 import {
   type Clock,
   type Id,
@@ -18,14 +18,14 @@ import { parseJoinToken, type Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import { type ClusterNetworkRequest, mtuProblemIn } from "../manager/subnets.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
 import { Questions } from "../questions/questions.ts";
+import { ClusterNetworks } from "./cluster-networks.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
-import { deleteClusterNetworks, refuseToLeave } from "./leaving.ts";
+import { deleteClusterNetworks, refuseToLeave, tellPluginsOfEnd } from "./leaving.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
 import { nodeFacts, withChoice } from "./node-facts.ts";
@@ -67,9 +67,6 @@ export interface ClusterNodeInit {
 /** What the user chose for a new cluster. */
 export type InitOptions = ClusterOptions & HostAddresses;
 
-/** An endpoint of an overlay network, with the host name of its node, and whether gossip hears the node. */
-export type NodeEndpoint = RemoteRecord & { readonly hostname: string; readonly isAlive: boolean };
-
 /**
  * This host as a node of a cluster, or as a host that can become one. It connects the controller with the cluster.
  * Everything it needs is in the host's store, so the host goes on without a manager, and after a restart.
@@ -81,6 +78,7 @@ export class ClusterNode {
   readonly #etcd: EtcdProcess;
   /** What the controller needs for overlay networks. */
   readonly overlay: NodeOverlay;
+  readonly networks: ClusterNetworks;
   /** How this host asks other nodes, and answers the managers. */
   readonly questions: Questions;
   #controller: Controller | undefined;
@@ -114,8 +112,14 @@ export class ClusterNode {
       controller: () => this.#controller,
       etcdPeers: () => this.#session?.role.etcdPeers(),
       removal: () => this.#session?.removal,
+      failureOf: (network) => this.#session?.networks.failureOf(network),
       onJoin: (network) => this.#session?.remotes.check(network),
       onEncryptionChange: () => void this.#session?.update(),
+    });
+    this.networks = new ClusterNetworks({
+      node: this,
+      session: () => this.#session,
+      controller: () => this.#controller,
     });
   }
 
@@ -198,7 +202,7 @@ export class ClusterNode {
         this.start(this.#controller); // it erases the spare records
     }
     await this.#joined.update();
-    for (const overlay of this.#records.networks) await this.overlay.recall(overlay);
+    for (const network of this.#records.networks) await this.overlay.recall(network);
     return member;
   }
 
@@ -227,7 +231,7 @@ export class ClusterNode {
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) refuseToLeave(this.#controller, this.#isLastManager);
+    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records);
     if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
     try {
       if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
@@ -252,32 +256,6 @@ export class ClusterNode {
       gossip: () => undefined,
     });
     await managers.call(managerRoutes.leave);
-  }
-
-  /**
-   * Creates an overlay network in the whole cluster. Resolves when it exists on this host. Throws NOT_A_MANAGER, and the
-   * errors of Manager.createNetwork() and Controller.createNetwork(); then the network exists nowhere.
-   */
-  async createNetwork(
-    request: ClusterNetworkRequest,
-  ): Promise<{ readonly id: Id; readonly warning: string | undefined }> {
-    const manager = this.manager;
-    const overlay = await manager.createNetwork(request);
-    await this.#records.takeNetwork(overlay.id, overlay);
-    await this.#joined.update();
-    const problem = this.#joined.networks.failureOf(overlay.id);
-    if (problem === undefined) return { id: overlay.id, warning: mtuProblemIn(manager.store, request) };
-    await manager.removeNetwork(overlay.id);
-    await this.#records.takeNetwork(overlay.id, undefined);
-    throw problem;
-  }
-
-  /** Removes an overlay network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeNetwork(). */
-  async removeNetwork(id: Id, { force = false } = {}): Promise<void> {
-    const session = this.#joined;
-    await this.manager.removeNetwork(id, { force });
-    await this.#records.takeNetwork(id, undefined);
-    await session.update();
   }
 
   /** Whether this host has a {@link manager} now. */
@@ -335,23 +313,6 @@ export class ClusterNode {
     return this.#session?.gossip?.isAlive(node) ?? node === this.member?.node;
   }
 
-  /** Returns the endpoints of an overlay network on all nodes that answer, with the nodes' host names. Throws MANAGER_UNREACHABLE. */
-  async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
-    const all = await this.overlay.whileHearing(network, () => this.#session?.remotes.all(network) ?? []);
-    if (!this.#records.follows(network) && !this.isFollowing)
-      throw new WeftError(
-        "MANAGER_UNREACHABLE",
-        "only a manager can tell this node who is on the network, and none answers: ask on a node with a container there",
-      );
-    return all
-      .filter(({ names }) => names.length > 0)
-      .map((endpoint) => ({
-        ...endpoint,
-        hostname: this.#records.node(endpoint.node)?.hostname ?? endpoint.node,
-        isAlive: this.isAlive(endpoint.node),
-      }));
-  }
-
   /** Whether other managers count on this host's vote. */
   get isOneOfManagers(): boolean {
     return this.#records.own?.membership?.state === "voter" && this.#hasOtherManagers;
@@ -370,16 +331,6 @@ export class ClusterNode {
   /** The way to the managers. Throws NOT_IN_CLUSTER. */
   get managers(): Managers {
     return this.#joined.managers;
-  }
-
-  /** Resolves when this host matches its records. Throws the reason if it lacks one of `networks`. */
-  async catchUp(networks: readonly string[]): Promise<void> {
-    const session = this.#joined;
-    await session.update();
-    for (const { id } of this.#records.networks.filter(({ name }) => networks.includes(name))) {
-      const failure = session.networks.failureOf(id);
-      if (failure !== undefined) throw failure;
-    }
   }
 
   /** Takes the controller's events, also those from before {@link start}. */
@@ -441,6 +392,7 @@ export class ClusterNode {
     for (const feature of this.#init.features)
       if (this.#controller !== undefined) await feature.leave?.(this.#controller);
     await deleteClusterNetworks(this.#controller);
+    tellPluginsOfEnd(this.#controller, this.#records, this.#isLastManager, this.#init.log);
     this.overlay.peers.end();
     await this.#forgetCluster();
     for (const part of hostParts) await this.#controller?.planHost(part);

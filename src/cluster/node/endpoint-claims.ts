@@ -17,7 +17,7 @@ const mostNames = 16_384;
 /** What the managers' records say about one node on one network. */
 export interface Claimant {
   readonly node: NodeRecord;
-  readonly overlay: ClusterNetwork;
+  readonly network: ClusterNetwork;
   /** Returns the holder of an address of the network. Undefined if the records know of none. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
 }
@@ -35,7 +35,7 @@ export function believed(
   const used = new Set<string>();
   let names = 0;
   for (const endpoint of endpoints) {
-    const keys = [...endpoint.addresses, endpoint.macAddress];
+    const keys = [...endpoint.addresses, endpoint.macAddress ?? endpoint.id];
     const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? falseClaim(endpoint, claimant);
     if (why !== undefined) refuse(endpoint, why);
     // An honest node has two such entries too, while the news of a new endpoint overtakes that of the former one's end.
@@ -54,16 +54,22 @@ function overLimit(endpoints: number, names: number): string | undefined {
 }
 
 function falseClaim(
-  { vtep, addresses, macAddress }: RemoteRecord,
-  { node, overlay, holderOf }: Claimant,
+  { vtep, addresses, macAddress, entry, names, backend, labels }: RemoteRecord,
+  { node, network, holderOf }: Claimant,
 ): string | undefined {
   const isOthers = (address: IpAddress) => (holderOf(address) ?? node.id) !== node.id;
   if (vtep !== node.vtep) return "its tunnel address is not that of its node";
+  if (network.driver === "overlay" && macAddress === undefined) return "it has no MAC address";
+  if (entry !== undefined) {
+    const isBare = addresses.length + names.length === 0 && (macAddress ?? backend ?? labels) === undefined;
+    return isBare ? undefined : "it is both an endpoint and an entry of a driver's table";
+  }
   if (addresses.length === 0 || new Set(addresses.map(isIpv4)).size < addresses.length)
     return "it has no address, or two of one family";
-  if (!addresses.every((address) => overlay.subnets.some(({ subnet }) => contains(subnet, address))))
+  if (!addresses.every((address) => network.subnets.some(({ subnet }) => contains(subnet, address))))
     return "its address is outside the network";
   if (addresses.some(isOthers)) return "the managers have given its address to another";
+  if (macAddress === undefined) return undefined;
   // weft makes MAC addresses from a node's number, or from an endpoint's IPv4 address: see nodeMac() and macFromIpv4().
   const isBridge = isNodeMac(macAddress);
   const origin = ipv4FromMac(macAddress);

@@ -13,7 +13,7 @@ import {
   unprintable,
   WeftError,
 } from "../../core/index.ts";
-import type { Announcement } from "../../drivers/index.ts";
+import { type Announcement, TableEntry } from "../../drivers/index.ts";
 import { LabelDigests } from "../../policy/index.ts";
 import { listOf, longestEntry } from "../protocol.ts";
 
@@ -47,9 +47,10 @@ const Entry = z.object({
       .refine((name) => !unprintable.test(name)),
     mostNames,
   ),
-  /** An overlay network has one subnet of each family at most. */
+  /** A cluster's network has one subnet of each family at most. */
   addresses: listOf(parsed(parseAddress), 2),
-  macAddress: parsed(parseMac),
+  macAddress: parsed(parseMac).optional(),
+  entry: TableEntry.optional(),
   vtep: parsed(parseAddress),
   /** See IpsecPeers. */
   epoch: z.string().regex(/^[0-9a-f]{28}$/),
@@ -103,6 +104,8 @@ export function checkAnnouncement(announcement: Announcement): void {
   if (typeof read === "string")
     throw new WeftError(
       "INVALID_OPTION",
-      `the other nodes cannot be told of this endpoint, because ${read}: use fewer or shorter aliases`,
+      announcement.entry === undefined
+        ? `the other nodes cannot be told of this endpoint, because ${read}: use fewer or shorter aliases`
+        : "an entry of the driver's table is too long: its table and key can have 255 characters, and its value 2048",
     );
 }

@@ -61,7 +61,7 @@ export const databaseOptions = {
 /** The most entries of a node on a network. Deleted ones do not count. */
 const mostOfNode = 2048;
 
-/** Tells the nodes on an overlay network about this node's endpoints, and hears of theirs. */
+/** Tells the nodes on a network about this node's endpoints, and hears of theirs. */
 export class EndpointGossip {
   readonly #init: EndpointGossipInit;
   readonly #keyring: Keyring;

@@ -1,15 +1,20 @@
+import type { Controller } from "../../cnm/index.ts";
 import type { Id, Jobs } from "../../core/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import { keepMembers } from "../etcd/members.ts";
 import type { LeaderJob } from "../feature.ts";
 import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
+import { pluginJob } from "../plugins/plugin-jobs.ts";
 import { etcdOf } from "./member-record.ts";
+import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 /** The parts of a node that the cluster's own jobs of a leader use. */
 export interface LeaderParts {
   readonly records: NodeRecords;
+  readonly controller: Pick<Controller, "drivers">;
+  readonly log: NodeLog;
   readonly etcd: Pick<EtcdProcess, "client">;
   /** Whether gossip hears a node. */
   readonly isAlive: (node: Id) => boolean;
@@ -28,7 +33,8 @@ export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
     void jobs
       .add("the leader's jobs")
       .retry({ pauseMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
-  run(manager, ownJobs(manager, parts), jobs);
+  const plugins = pluginJob({ manager, drivers: parts.controller.drivers, log: parts.log }, jobs);
+  run(manager, [...ownJobs(manager, parts), plugins], jobs);
 }
 
 function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): void {

@@ -1,25 +1,62 @@
 import type { Controller, Network } from "../../cnm/index.ts";
 import { WeftError } from "../../core/index.ts";
+import { ownDrivers } from "../manager/records.ts";
+import type { NodeLog } from "./node-log.ts";
+import type { NodeRecords } from "./node-records.ts";
 
 /** Throws CLUSTER_IN_USE if containers of this host are on the cluster's networks, or if the cluster would end. */
-export function refuseToLeave(controller: Controller | undefined, isLastManager: boolean): void {
+export function refuseToLeave(
+  controller: Controller | undefined,
+  isLastManager: boolean,
+  records: NodeRecords,
+): void {
   const refusal = (reason: string) =>
     new WeftError("CLUSTER_IN_USE", `cannot leave the cluster: ${reason}: use --force to leave it anyway`);
-  const used = overlaysOf(controller)
+  const used = clusterNetworksOf(controller)
     .filter(({ joined }) => joined)
     .map(({ name }) => name);
   if (used.length > 0) throw refusal(`sandboxes on this host use its networks: ${used.join(", ")}`);
-  if (isLastManager) throw refusal("this is its last manager, and the cluster ends with it");
+  if (!isLastManager) return;
+  const held = networksOfPlugins(records);
+  const advice =
+    held.length === 0
+      ? ""
+      : `; remove the networks ${held.join(", ")} first, or their plugins keep what they have given`;
+  throw refusal(`this is its last manager, and the cluster ends with it${advice}`);
+}
+
+/** Tells this host's plugins that the other hosts are gone. It waits for no plugin, and logs what they keep. */
+export function tellPluginsOfEnd(
+  controller: Controller | undefined,
+  records: NodeRecords,
+  isLastManager: boolean,
+  log: NodeLog,
+): void {
+  const networks = networksOfPlugins(records);
+  if (isLastManager && networks.length > 0)
+    log.warn({ networks }, "the cluster has ended, and plugins keep what they have given to its networks");
+  controller?.drivers
+    .discover(records.hosts.filter(({ isSelf }) => isSelf))
+    .catch((error: unknown) =>
+      log.warn({ err: error }, "a plugin has not heard that this host has left its cluster"),
+    );
+}
+
+function networksOfPlugins({ networks }: NodeRecords): readonly string[] {
+  return networks
+    .filter(({ driver, ipam }) => ipam !== undefined || !ownDrivers.includes(driver))
+    .map(({ name }) => name);
 }
 
 /** Deletes the cluster's networks from this host, with their endpoints. */
 export async function deleteClusterNetworks(controller: Controller | undefined): Promise<void> {
-  for (const network of overlaysOf(controller)) {
+  for (const network of clusterNetworksOf(controller)) {
     for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
     await network.delete();
   }
 }
 
-function overlaysOf(controller: Controller | undefined): readonly Network[] {
-  return controller?.networks().filter(({ driver }) => driver === "overlay") ?? [];
+/** Returns the cluster's networks that this host has. */
+export function clusterNetworksOf(controller: Controller | undefined): readonly Network[] {
+  return controller?.networks().filter((network) => network.info().scope === "global") ?? [];
 }

@@ -12,7 +12,6 @@ import { managerRoutes } from "../manager/routes.ts";
 import { type LeaderParts, lead } from "./leader-jobs.ts";
 import type { Managers } from "./managers.ts";
 import { etcdOf } from "./member-record.ts";
-import type { NodeLog } from "./node-log.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { ownStores } from "./own-stores.ts";
 
@@ -28,7 +27,6 @@ export interface ManagerTermInit extends LeaderParts {
   readonly probes: HostProbes;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: NodeLog;
   /** Called when the records have been opened in etcd. */
   readonly wake: () => void;
 }

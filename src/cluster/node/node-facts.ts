@@ -78,7 +78,7 @@ function usedOf({ facts, nameservers = [], controller, records }: FactSources): 
   const { taken, routed } = usedPrefixes(facts, nameservers);
   const isForgotten = (network: string) => records?.networks.every(({ id }) => id !== network);
   const pools = (controller?.networks() ?? [])
-    .filter(({ id, driver, joined }) => driver !== "overlay" || (joined && isForgotten(id)))
+    .filter((network) => network.info().scope === "local" || (network.joined && isForgotten(network.id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0); // a network without IPAM has all addresses
   const named = controller === undefined ? [] : machinesOutside(controller);

@@ -3,6 +3,7 @@ import type { UsedPrefixes } from "../../facts/index.ts";
 import { usedBy } from "../manager/beside-nodes.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import type { AwaitedNode } from "../manager/rotation.ts";
+import type { AbsentNetwork, ClusterNetworks } from "./cluster-networks.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
 import { type Quorum, type QuorumParts, quorumOf } from "./quorum.ts";
@@ -19,6 +20,8 @@ export interface NodeHealth {
   readonly awaitedByCa: readonly AwaitedNode[] | undefined;
   /** How many entries of gossip did not count since the daemon's start. */
   readonly droppedEntries: number;
+  /** The networks for which this host is not equipped. A job fails for each other network that it lacks. */
+  readonly unequipped: readonly AbsentNetwork[];
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
@@ -29,20 +32,21 @@ export interface NodeHealth {
 /** Checks the tunnels' ports, the managers and the ways to the other nodes anew, which can take some seconds. */
 export async function healthOf(
   parts: QuorumParts,
-  gossip: { isAlive(node: Id): boolean; readonly droppedEntries: number },
+  host: { isAlive(node: Id): boolean; readonly droppedEntries: number; readonly networks: ClusterNetworks },
 ): Promise<NodeHealth> {
   const { session, records } = parts;
   await session.tunnels.keepPorts({ again: true });
   const [quorum] = await Promise.all([quorumOf(parts), session.checkPaths({ again: true })]);
   return {
     quorum,
+    unequipped: host.networks.absent().filter(({ isUnequipped }) => isUnequipped),
     usedByOthers: usedByOthers(records),
     nodes: records.nodes.length,
-    silent: records.nodes.filter(({ id }) => !gossip.isAlive(id)).map(({ hostname }) => hostname),
+    silent: records.nodes.filter(({ id }) => !host.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),
     awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
-    droppedEntries: gossip.droppedEntries,
-    paths: session.paths.all().filter(({ node }) => gossip.isAlive(node.id)),
+    droppedEntries: host.droppedEntries,
+    paths: session.paths.all().filter(({ node }) => host.isAlive(node.id)),
   };
 }
 

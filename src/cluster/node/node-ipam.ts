@@ -11,18 +11,11 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
-import type {
-  AddressLease,
-  AddressRequest,
-  IpamDriver,
-  PoolId,
-  PoolLease,
-  PoolRequest,
-} from "../../ipam/index.ts";
+import type { AddressLease, AddressRequest, IpamDriver, PoolId } from "../../ipam/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import type { Addresses, AddressesRequest } from "../protocol.ts";
 
-/** This node's addresses in one subnet of an overlay network, as the node's store keeps them. */
+/** This node's addresses in one subnet of a cluster's network, as the node's store keeps them. */
 export const HeldAddresses = recordOf({
   /** The host's own address, which is the gateway of its sandboxes. */
   host: AddressText.optional(),
@@ -37,6 +30,8 @@ export type HeldAddresses = z.infer<typeof HeldAddresses>;
 export interface NodeIpamParts {
   /** Asks a manager for addresses. Throws MANAGER_UNREACHABLE and the manager's errors. */
   readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
+  /** Whether the managers keep an address for an owner whose endpoint may be on any node. */
+  readonly isFixed?: (network: Id, address: IpAddress) => boolean;
   /** Resolves when the addresses in the node's store may be used. */
   readonly untilUsable?: () => Promise<void> | undefined;
   /** Writes the record of a pool to the node's store. Undefined deletes it. */
@@ -45,10 +40,8 @@ export interface NodeIpamParts {
   readonly onError: (error: unknown) => void;
 }
 
-/** The name of the IPAM driver of overlay networks. */
+/** The name of the IPAM driver of the cluster's networks. */
 export const clusterIpam = "cluster";
-/** The IPAM option with the id of the overlay network. */
-export const networkOption = "weft.network";
 /** A node asks for more addresses when fewer than this number are spare. */
 const fewSpare = 2;
 /** How many addresses are spare after a node has asked for more. */
@@ -57,7 +50,7 @@ const enoughSpare = 4;
 const manySpare = 16;
 
 /**
- * The IPAM driver of overlay networks on one node. The manager gives the node a few addresses ahead, so that a sandbox
+ * The IPAM driver of the cluster's networks on one node. The manager gives the node a few addresses ahead, so that a sandbox
  * starts without asking anyone, also while no manager can be reached.
  */
 export class NodeIpam implements IpamDriver {
@@ -99,9 +92,12 @@ export class NodeIpam implements IpamDriver {
     }
   }
 
-  async requestPool({ pool = "", options }: PoolRequest): Promise<PoolLease> {
-    const subnet = parsePrefix(pool);
-    return { poolId: poolIdOf(String(options[networkOption]), subnet), pool: subnet, data: {} };
+  /** The cluster's networks come with their pools. */
+  async requestPool(): Promise<never> {
+    throw new WeftError(
+      "INVALID_OPTION",
+      `only networks of the whole cluster can have the IPAM driver ${clusterIpam}: omit it`,
+    );
   }
 
   /** The manager frees the addresses with the network. */
@@ -124,7 +120,8 @@ export class NodeIpam implements IpamDriver {
 
   async releaseAddress(pool: PoolId, address: IpAddress): Promise<void> {
     this.#usedIn(pool).delete(address);
-    if (this.#spare(pool).length > manySpare)
+    if (this.#isFixed(pool, address)) await this.#giveBack(pool, [address]);
+    else if (this.#spare(pool).length > manySpare)
       await this.#giveBack(pool, this.#spare(pool).slice(enoughSpare));
   }
 
@@ -142,7 +139,7 @@ export class NodeIpam implements IpamDriver {
     for (const pool of new Set([...this.#pools.keys(), ...held])) {
       if (partsOf(pool).network !== network) continue;
       const isIdle = !keepsHost && this.#usedIn(pool).size === 0;
-      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#spare(pool)); // without endpoints, the host needs no address either
+      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // without endpoints, the host needs no address either
     }
   }
 
@@ -176,6 +173,8 @@ export class NodeIpam implements IpamDriver {
 
   async #takeSpare(pool: PoolId): Promise<IpAddress> {
     await this.#parts.untilUsable?.();
+    // A request that is under way may bring the last free address. A second one would make the manager call it back.
+    if (this.#spare(pool).length === 0) await this.#requests.run(pool, async () => {});
     try {
       if (this.#spare(pool).length === 0) await this.#ask(pool, [], enoughSpare, true);
     } catch (error) {
@@ -190,7 +189,9 @@ export class NodeIpam implements IpamDriver {
   async #takeChosen(pool: PoolId, address: IpAddress): Promise<IpAddress> {
     await this.#parts.untilUsable?.();
     const isTaken = () => this.#usedIn(pool).has(address) || this.#recordOf(pool).host === address;
-    if (!isTaken() && !this.#recordOf(pool).all.includes(address)) await this.#ask(pool, [address], 0, true);
+    // A fixed address may have moved to another node since this one had it.
+    const isOwn = this.#recordOf(pool).all.includes(address) && !this.#isFixed(pool, address);
+    if (!isTaken() && !isOwn) await this.#ask(pool, [address], 0, true);
     if (isTaken())
       throw new WeftError("ADDRESS_IN_USE", "Address already in use", { details: { address, poolId: pool } });
     this.#usedIn(pool).add(address);
@@ -224,8 +225,16 @@ export class NodeIpam implements IpamDriver {
   }
 
   #spare(pool: PoolId): readonly IpAddress[] {
+    return this.#unused(pool).filter((address) => !this.#isFixed(pool, address));
+  }
+
+  #unused(pool: PoolId): readonly IpAddress[] {
     const { all, host } = this.#recordOf(pool);
     return all.filter((address) => address !== host && !this.#usedIn(pool).has(address));
+  }
+
+  #isFixed(pool: PoolId, address: IpAddress): boolean {
+    return this.#parts.isFixed?.(partsOf(pool).network, address) ?? false;
   }
 
   #usedIn(pool: PoolId): Set<IpAddress> {
@@ -252,7 +261,7 @@ export class NodeIpam implements IpamDriver {
   }
 }
 
-/** Returns the id of a subnet of an overlay network as a pool. */
+/** Returns the id of a subnet of a cluster's network as a pool. */
 export function poolIdOf(network: string, subnet: Prefix): PoolId {
   return `${network}/${subnet}`;
 }

@@ -1,8 +1,10 @@
+import { createHash } from "node:crypto";
 import type { Controller } from "../../cnm/index.ts";
 import {
   type Clock,
   type Id,
   type InterfaceAddress,
+  messageOf,
   newId,
   type Random,
   WeftError,
@@ -21,6 +23,7 @@ import {
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import { FolderStore, type Store, Table } from "../../store/index.ts";
+import { fixedTable } from "../manager/addresses.ts";
 import { type ClusterNetwork, mtuBetween } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
@@ -55,6 +58,8 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   readonly etcdPeers: () => EtcdPeers | undefined;
   /** Returns the error by which a manager refused this host because it was removed from the cluster. */
   readonly removal: () => unknown;
+  /** Returns why this host lacks a network of the cluster. */
+  readonly failureOf: (network: Id) => unknown;
   /** Called when this host has begun to hear of a network. */
   readonly onJoin: (network: Id) => void;
   /** Called when this host may have left its last encrypted network, or has a new epoch. */
@@ -62,7 +67,7 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
 }
 
 /**
- * What this host's controller needs for overlay networks: facts for the driver, addresses, and somebody who tells the other
+ * What this host's controller needs for the cluster's networks: facts for the overlay driver, addresses, and somebody who tells the other
  * nodes about endpoints.
  */
 export class NodeOverlay implements OverlayFacts {
@@ -83,6 +88,7 @@ export class NodeOverlay implements OverlayFacts {
       {
         ask,
         untilUsable,
+        isFixed: (network, address) => init.records.all(fixedTable).has(`${network}/${address}`),
         save: (pool, record) =>
           store.transact((transaction) => {
             if (record === undefined) heldTable.delete(transaction, pool);
@@ -106,7 +112,7 @@ export class NodeOverlay implements OverlayFacts {
   /** Tells the other nodes about the endpoints of this host. */
   get announcer(): HeldHandler {
     const tell = async ({ spec }: HeldObject) => {
-      const announcement = spec as Announcement; // only announced() makes this type
+      const announcement = this.#withOwnKey(spec as Announcement); // only announced() makes this type
       checkAnnouncement(announcement);
       this.#told.set(announcement.id, announcement);
       this.#init.gossip()?.tell(announcement);
@@ -117,7 +123,7 @@ export class NodeOverlay implements OverlayFacts {
       acquire: tell,
       change: tell,
       release: async ({ spec }) => {
-        const { id, network } = spec as Announcement; // as above
+        const { id, network } = this.#withOwnKey(spec as Announcement); // as above
         this.#told.delete(id);
         this.#init.gossip()?.retract({ id, network });
       },
@@ -160,24 +166,37 @@ export class NodeOverlay implements OverlayFacts {
     return encrypted.size > 0 && this.#networksInUse().some((id) => encrypted.has(id));
   }
 
-  /**
-   * Gets this host's own addresses in a network, and hears of the network's other endpoints. Throws NODE_REMOVED if the other
-   * nodes would not answer, and NETWORK_NOT_FOUND if the cluster no longer has the network.
-   */
+  /** Gets this host's own addresses in a network, and does what {@link hearOf} does. */
   async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
-    const removal = this.#init.removal();
-    if (removal !== undefined) throw removal;
-    if (!this.#init.records.networks.some((overlay) => overlay.id === id))
-      throw new WeftError(
-        "NETWORK_NOT_FOUND",
-        "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
-      );
-    this.#heard.set(endpoint, id);
+    this.#refuseRemoved(id);
     const [addresses] = await Promise.all([
       Promise.all(pools.map(({ pool }) => this.ipam.hostAddress(poolIdOf(id, pool)))),
-      this.#hear(id),
+      this.hearOf(id, endpoint),
     ]);
     return addresses;
+  }
+
+  /**
+   * Hears of a network's other endpoints. Throws NODE_REMOVED if the other nodes would not answer, and NETWORK_NOT_FOUND if the
+   * cluster no longer has the network.
+   */
+  async hearOf(network: Id, endpoint: Id): Promise<void> {
+    this.#refuseRemoved(network);
+    this.#heard.set(endpoint, network);
+    await this.#hear(network);
+  }
+
+  whyAbsent(reference: string): unknown {
+    const network = this.#init.records.networks.find(
+      ({ id, name }) => reference === name || reference === id,
+    );
+    const cause = network && this.#init.failureOf(network.id);
+    if (network === undefined || cause === undefined) return undefined;
+    return new WeftError(
+      "NETWORK_NOT_FOUND",
+      `network ${network.name} is not on this node: ${messageOf(cause)}`,
+      { cause },
+    );
   }
 
   /** Hears no more of a network that nobody on this host needs any more. */
@@ -230,6 +249,23 @@ export class NodeOverlay implements OverlayFacts {
       // The host has to go on without a manager, also with addresses that a restored manager does not know.
       if (!isManagerAway(error)) throw error;
     }
+  }
+
+  #refuseRemoved(network: Id): void {
+    const removal = this.#init.removal();
+    if (removal !== undefined) throw removal;
+    if (!this.#init.records.networks.some(({ id }) => id === network))
+      throw new WeftError(
+        "NETWORK_NOT_FOUND",
+        "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
+      );
+  }
+
+  /** Gossip has one value for each key, and the entries of a driver's table have the same ids on all nodes. */
+  #withOwnKey(announcement: Announcement): Announcement {
+    if (announcement.entry === undefined) return announcement;
+    const name = `${this.#init.records.member?.node} ${announcement.id}`;
+    return { ...announcement, id: createHash("sha256").update(name).digest("hex") as Id }; // 64 hexadecimal digits
   }
 
   async #hear(network: Id): Promise<void> {

@@ -1,5 +1,5 @@
 import { Events, type Id, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
-import { isEncrypted } from "../../drivers/index.ts";
+import { type ClusterHost, isEncrypted } from "../../drivers/index.ts";
 import {
   FolderStore,
   readRecord,
@@ -126,6 +126,11 @@ export class NodeRecords {
     return [...this.all(nodeTable).values()];
   }
 
+  /** The nodes, as network drivers hear of them. */
+  get hosts(): readonly ClusterHost[] {
+    return this.nodes.map(({ id, vtep }) => ({ address: vtep, isSelf: id === this.member?.node }));
+  }
+
   get networks(): readonly ClusterNetwork[] {
     return [...this.all(networkTable).values()];
   }
@@ -147,7 +152,9 @@ export class NodeRecords {
 
   /** The networks whose packets the hosts encrypt. */
   get encrypted(): ReadonlySet<Id> {
-    this.#encrypted ??= new Set(this.networks.filter(isEncrypted).map(({ id }) => id));
+    this.#encrypted ??= new Set(
+      this.networks.filter((one) => one.driver === "overlay" && isEncrypted(one)).map(({ id }) => id),
+    );
     return this.#encrypted;
   }
 
@@ -199,8 +206,8 @@ export class NodeRecords {
   }
 
   /** Takes a change that this host's own manager has just made, before the stream of records brings it. */
-  async takeNetwork(id: Id, overlay: ClusterNetwork | undefined): Promise<void> {
-    await this.take({ Complete: false, Records: { [networkTable.folder + id]: overlay ?? null } });
+  async takeNetwork(id: Id, network: ClusterNetwork | undefined): Promise<void> {
+    await this.take({ Complete: false, Records: { [networkTable.folder + id]: network ?? null } });
   }
 
   /** Writes the copies if the store lacks changes. Throws the store's errors. */

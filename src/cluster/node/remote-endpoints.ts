@@ -125,7 +125,7 @@ export class RemoteEndpoints {
   async anticipate(): Promise<void> {
     const { records, controller, gossip } = this.#init;
     const news = records.networks
-      .filter(({ id }) => gossip()?.isOn(id))
+      .filter(({ id, driver }) => driver === "overlay" && gossip()?.isOn(id))
       .flatMap(({ id: network }) => {
         const used = new Set(controller.remotes(network).flatMap(({ addresses }) => addresses));
         return records.addresses.of(network).flatMap(({ holder, address }): RemoteNews[] => {
@@ -156,13 +156,13 @@ export class RemoteEndpoints {
   /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
   all(network: Id): readonly RemoteRecord[] {
     const { records, gossip } = this.#init;
-    const overlay = records.networks.find(({ id }) => id === network);
+    const record = records.networks.find(({ id }) => id === network);
     const heard = byNode(gossip()?.endpoints(network) ?? []);
-    if (overlay === undefined) return [];
+    if (record === undefined) return [];
     return records.nodes.flatMap((node) => {
       const entries =
         heard.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#leftBehind(network, node.id));
-      return this.#believed(overlay, { node, endpoints: entries, previous: [], refuse: () => {} });
+      return this.#believed(record, { node, endpoints: entries, previous: [], refuse: () => {} });
     });
   }
 
@@ -232,11 +232,11 @@ export class RemoteEndpoints {
     const { records, controller, clock } = this.#init;
     const end = clock.monotonic() + mostMs;
     const gossip = this.#init.gossip();
-    const overlays = new Map(records.networks.map((overlay) => [overlay.id, overlay]));
+    const byId = new Map(records.networks.map((record) => [record.id, record]));
     for (const network of networks) {
-      const [overlay, due] = [overlays.get(network), this.#due.get(network)];
+      const [record, due] = [byId.get(network), this.#due.get(network)];
       this.#due.delete(network);
-      if (gossip === undefined || overlay === undefined || due === undefined) continue;
+      if (gossip === undefined || record === undefined || due === undefined) continue;
       const known = byNode(controller.remotes(network));
       const heard = byNode(gossip.endpoints(network));
       const { nodes } = due;
@@ -250,9 +250,7 @@ export class RemoteEndpoints {
           const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
           const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(network);
           const remembered = former.filter((one) => !due.ended.has(one.id));
-          const desired = isHeard
-            ? this.#desired(gossip, overlay, node, heard.get(id) ?? [], remembered)
-            : [];
+          const desired = isHeard ? this.#desired(gossip, record, node, heard.get(id) ?? [], remembered) : [];
           yield this.#newsOf(former, desired);
         }
       } finally {
@@ -277,24 +275,24 @@ export class RemoteEndpoints {
   /** Returns the endpoints of one node that the controller should have. */
   #desired(
     gossip: EndpointGossip,
-    overlay: ClusterNetwork,
+    network: ClusterNetwork,
     node: NodeRecord,
     heard: readonly RemoteRecord[],
     remembered: readonly RemoteRecord[],
   ): readonly RemoteRecord[] {
-    const entries = heard.length > 0 ? heard : this.#leftBehind(overlay.id, node.id);
+    const entries = heard.length > 0 ? heard : this.#leftBehind(network.id, node.id);
     const told = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
     for (const id of told.keys()) this.#missing.delete(id);
     // After a restart, gossip first has to hear of all endpoints again.
-    const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(overlay.id);
+    const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(network.id);
     const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
     const refuse = (endpoint: RemoteRecord, why: string) => {
       if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
       this.#init.dropped.addContradicted(node.id, why, endpoint);
-      this.#doubted.set(overlay.id, (this.#doubted.get(overlay.id) ?? new Set<Id>()).add(node.id));
+      this.#doubted.set(network.id, (this.#doubted.get(network.id) ?? new Set<Id>()).add(node.id));
     };
     const endpoints = [...told.values(), ...kept];
-    const counted = this.#believed(overlay, { node, endpoints, previous: remembered, refuse });
+    const counted = this.#believed(network, { node, endpoints, previous: remembered, refuse });
     if (heard.length === 0 && this.#hosts.isDead(node.id)) {
       // A host that has shut down may come up without its guard. Without endpoints, it is no peer of the tunnels.
       const hasShutDown = this.#init.records.goodbyes.get(node.id)?.Reason === "shutdown";
@@ -326,12 +324,12 @@ export class RemoteEndpoints {
   }
 
   /** Returns what counts of a node's endpoints: first by the cluster's records, then by those of each feature. */
-  #believed(overlay: ClusterNetwork, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
+  #believed(network: ClusterNetwork, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
     const { records, features } = this.#init;
-    const holderOf = (address: IpAddress) => records.addresses.holderOf(overlay.id, address);
-    let endpoints = believed(claims.endpoints, { node: claims.node, overlay, holderOf }, claims.refuse);
+    const holderOf = (address: IpAddress) => records.addresses.holderOf(network.id, address);
+    let endpoints = believed(claims.endpoints, { node: claims.node, network, holderOf }, claims.refuse);
     for (const feature of features)
-      endpoints = feature.checkClaims?.({ ...claims, records, network: overlay.id, endpoints }) ?? endpoints;
+      endpoints = feature.checkClaims?.({ ...claims, records, network: network.id, endpoints }) ?? endpoints;
     return endpoints;
   }
 

@@ -142,6 +142,7 @@ export class Session {
     const repeat = (name: string, pauseMs: number, work: () => unknown) =>
       void this.#group.add(name).repeat({ pauseMs }, work);
     this.role.begin();
+    void this.#tellPlugins(); // after a reboot, containers start before the first update has ended
     repeat("host", checkHostEveryMs, () => this.update());
     repeat("choice of a manager", checkManagerEveryMs, () => managers.check());
     repeat(
@@ -268,9 +269,7 @@ export class Session {
     if (this.#isTellingPlugins) return;
     this.#isTellingPlugins = true;
     const { records, controller } = this.#init;
-    const own = records.own?.id;
-    const hosts = records.nodes.map(({ id, vtep }) => ({ address: vtep, isSelf: id === own }));
-    await this.#jobs.plugins.attempt(() => controller.discover(hosts));
+    await this.#jobs.plugins.attempt(() => controller.drivers.discover(records.hosts));
     this.#isTellingPlugins = false;
   }
 

@@ -60,7 +60,8 @@ export class SilentHosts {
     if (answered === accepted || records.goodbyes.get(id)?.Reason === "restart") return answered;
     // The daemon has ended without a word, or the host has restarted without weft. Only a container can tell, through the tunnel.
     const containers = records.networks
-      .flatMap((overlay) => controller.remotes(overlay.id))
+      .toSorted((a, b) => Number(b.driver === "overlay") - Number(a.driver === "overlay")) // the host may have no way into the others
+      .flatMap((network) => controller.remotes(network.id))
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))
       .slice(0, mostProbed);

@@ -1,4 +1,4 @@
-import type { VirtualService } from "../../balancer/index.ts";
+import { meshPortsOf, type VirtualService } from "../../balancer/index.ts";
 import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../core/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { awaitsNetns, type CnmContext, takeDown } from "../context.ts";
@@ -156,8 +156,8 @@ function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress):
   ];
 }
 
-function meshFlowsTo({ ports }: VirtualService, task: IpAddress): Effect[] {
-  return ports.map(({ protocol, hostPort }) => ({
+function meshFlowsTo(service: VirtualService, task: IpAddress): Effect[] {
+  return meshPortsOf(service).map(({ protocol, hostPort }) => ({
     effect: "delete-flows",
     netns: hostNetns,
     family: familyOf(task),

@@ -1,13 +1,23 @@
-import { type MeshPort, planMeshPort, type Target } from "../../balancer/index.ts";
+import {
+  addressForProxy,
+  type OpenMeshPort,
+  planMeshPort,
+  type Target,
+  type VirtualService,
+} from "../../balancer/index.ts";
 import {
   deepEqual,
   type Family,
+  familyOf,
   type Id,
+  type IpAddress,
   parseAddress,
   protocolNumbers,
+  selectorPrefix,
   WeftError,
 } from "../../core/index.ts";
 import { reservedPort } from "../../drivers/index.ts";
+import { selectedAddresses } from "../../facts/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
 import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
@@ -20,19 +30,38 @@ import type { HostServiceRecord } from "../records/records.ts";
 /**
  * Returns the sockets that reserve a port of the mesh. NAT cannot lead a client with IPv6 to a task without IPv6, so the proxy
  * connects such a client to the same port at 127.0.0.1. Clients with IPv4 reach the proxy only while the rules are missing. Port 0
- * refuses them, because the proxy would otherwise connect to itself.
+ * refuses them, because the proxy would otherwise connect to itself. A port at one address has its own IPv4 address for that.
  */
-function forwardsOf({ protocol, hostPort }: MeshPort): readonly PublishedPort[] {
-  const forward = { protocol, hostPort, target: parseAddress("127.0.0.1") };
-  return [
-    { ...forward, hostAddress: parseAddress("0.0.0.0"), port: 0 },
-    { ...forward, hostAddress: parseAddress("::"), port: hostPort },
-  ];
+function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly PublishedPort[] {
+  const target = hostAddress === undefined ? parseAddress("127.0.0.1") : addressForProxy(hostAddress);
+  const addresses = hostAddress === undefined ? allAddresses : [...new Set([target, hostAddress])];
+  return addresses.map((address) => ({
+    protocol,
+    hostPort,
+    target,
+    hostAddress: address,
+    port: familyOf(address) === 4 ? 0 : hostPort,
+  }));
+}
+
+const allAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
+
+/** Returns the ports that a service should have on this host: a bound port once for each address that it chooses here. */
+export function portsOnHost({ facts }: CnmContext, service: VirtualService): readonly OpenMeshPort[] {
+  const { boundPorts = [] } = service;
+  // A range has many ports with one selector, and the kernel is asked once for it.
+  const selectors = [...new Set(boundPorts.map(({ on }) => on))];
+  const addresses = new Map(selectors.map((on) => [on, selectedAddresses(facts, on)]));
+  const bound = boundPorts.flatMap(({ on, ...port }) =>
+    (addresses.get(on) ?? []).map((hostAddress) => ({ ...port, hostAddress })),
+  );
+  // Two interfaces may have the same address.
+  return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
 }
 
 /** Returns the holder of a port's sockets. It is not the service, so the sockets stay open when the port moves to another network. */
-function holderOf({ protocol, hostPort }: Pick<MeshPort, "protocol" | "hostPort">): Id {
-  return `mesh ${hostPort}/${protocol}` as Id; // holders are only compared
+function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
+  return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
 }
 
 /** Whether this host is on a network for the routing mesh. */
@@ -41,8 +70,12 @@ export function isEntry({ tables }: CnmContext, network: Id): boolean {
 }
 
 /** Whether two ports of the mesh are the same port of the host. */
-export function isSameHostPort(one: MeshPort, other: MeshPort): boolean {
-  return one.protocol === other.protocol && one.hostPort === other.hostPort;
+export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean {
+  return (
+    one.protocol === other.protocol &&
+    one.hostPort === other.hostPort &&
+    one.hostAddress === other.hostAddress
+  );
 }
 
 /** Changes a service's record. A crash may lose the change, which the cluster then tells again. */
@@ -66,14 +99,19 @@ export interface MeshReservation {
 export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord): MeshReservation {
   const { lostPorts, events } = context;
   const { id, network } = service;
-  const ports = isEntry(context, network) ? service.ports : [];
+  const ports = isEntry(context, network) ? portsOnHost(context, service) : [];
   const reservedBefore = reservedForwards(context, ports);
   const lostBefore = lostPorts.get(id);
-  const open: MeshPort[] = [];
+  const open: OpenMeshPort[] = [];
   const lost = new Map<string, TakenPort>();
   const errors: WeftError[] = [];
   for (const port of ports) {
     const wasOpen = service.open.some((one) => isSameHostPort(one, port));
+    const rival = wasOpen ? undefined : rivalFor(context, service, port);
+    if (rival !== undefined) {
+      errors.push(rival);
+      continue;
+    }
     const taken = reserve(context, id, port, wasOpen);
     if (wasOpen || taken.length === 0) open.push(port);
     if (wasOpen) for (const one of taken) lost.set(formatHostPort(one.binding), one);
@@ -91,16 +129,37 @@ export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord
   return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
 }
 
+/** The managers cannot know that the interfaces of two services have the same address on a host. The first service keeps the port. */
+function rivalFor(
+  { tables }: CnmContext,
+  { name }: VirtualService,
+  port: OpenMeshPort,
+): WeftError | undefined {
+  const { hostAddress } = port;
+  if (hostAddress === undefined) return undefined;
+  const rival = [...tables.services.all()].find(
+    (other) => other.name !== name && other.open.some((one) => isSameHostPort(one, port)),
+  );
+  if (rival === undefined) return undefined;
+  const where = formatHostPort({ ...port, hostAddress });
+  return new WeftError("PORT_IN_USE", `service ${rival.name} has the port ${where}: choose another port`);
+}
+
 /** Returns those sockets of the ports that the mesh has reserved. */
-function reservedForwards({ hostPorts }: CnmContext, ports: readonly MeshPort[]): readonly PublishedPort[] {
-  return ports.flatMap(forwardsOf).filter((forward) => hostPorts.has(holderOf(forward), forward));
+function reservedForwards(
+  { hostPorts }: CnmContext,
+  ports: readonly OpenMeshPort[],
+): readonly PublishedPort[] {
+  return ports.flatMap((port) =>
+    forwardsOf(port).filter((forward) => hostPorts.has(holderOf(port), forward)),
+  );
 }
 
 /** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
 function reserve(
   { hostPorts, lostPorts }: CnmContext,
   id: Id,
-  port: MeshPort,
+  port: OpenMeshPort,
   wasOpen: boolean,
 ): readonly TakenPort[] {
   const [holder, forwards] = [holderOf(port), forwardsOf(port)];
@@ -137,23 +196,42 @@ export function meshPlan(
   const forwards = open.flatMap(forwardsOf);
   const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
   const rules = open.flatMap((port): Wanted[] => {
+    const entries = entriesOf(port, families);
     // A UDP client that keeps sending would never notice that the port has opened or closed.
-    const effects = (port.protocol === "udp" ? families : []).map(
-      (family): Effect => ({
+    const effects = (port.protocol === "udp" ? entries : []).map(
+      ({ family, hostAddress }): Effect => ({
         effect: "delete-flows",
         netns: hostNetns,
         family,
         protocol: protocolNumbers.udp,
+        ...(hostAddress && { originalAddress: hostAddress }),
         originalPort: port.hostPort,
       }),
     );
+    const flows = { effects, effectsWhenGone: effects };
+    const sockets = heldPorts({ holder: holderOf(port), forwards: reservedForwards(context, [port]) });
+    // All addresses share the element of the reserved port, so only the sockets come and go with one address.
+    const isBound = port.hostAddress !== undefined;
     return [
-      { object: heldPorts({ holder: holderOf(port), forwards: reservedForwards(context, [port]) }) },
-      ...families
-        .flatMap((family) => planMeshPort(family, port, balance, targets))
+      { object: sockets, ...(isBound && flows) },
+      ...entries
+        .flatMap(({ family, hostAddress }) =>
+          planMeshPort(family, { ...port, hostAddress }, balance, targets),
+        )
         .map((object) => ({ object })),
-      { object: reservedPort(port), effects, effectsWhenGone: effects },
+      { object: reservedPort(port), ...(!isBound && flows) },
     ];
   });
   return [...rules, ...taken.flatMap(planTakenPort)];
+}
+
+/** Returns where NAT takes a port's clients: at all addresses of each family, or at the addresses of the port's sockets. */
+function entriesOf(
+  port: OpenMeshPort,
+  families: readonly Family[],
+): readonly { readonly family: Family; readonly hostAddress?: IpAddress }[] {
+  if (port.hostAddress === undefined) return families.map((family) => ({ family }));
+  return forwardsOf(port)
+    .map(({ hostAddress }) => ({ family: familyOf(hostAddress), hostAddress }))
+    .filter(({ family }) => families.includes(family));
 }

@@ -1,5 +1,6 @@
 import {
   type Backend,
+  hasMeshPorts,
   planMeshAnswers,
   planVip,
   type Target,
@@ -52,7 +53,7 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
  */
 export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
   const { services } = context.tables;
-  const published = [...services.all()].filter(({ ports }) => ports.length > 0);
+  const published = [...services.all()].filter(hasMeshPorts);
   const names = new Set(ids.map((id) => services.get(id)?.name));
   const namesakes = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
   const backends = new Map<Id, ReturnType<typeof backendsOn>>();
@@ -182,16 +183,17 @@ function namesPlan(
 function clientPlan(
   { tables, paths }: CnmContext,
   client: EndpointRecord,
-  { id, vips, balance, ports }: VirtualService,
+  service: VirtualService,
   targets: readonly Target[],
 ): readonly Wanted[] {
+  const { id, vips, balance } = service;
   const connected = connectedSandbox(client);
   const sandbox = connected && tables.sandboxes.get(connected);
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
   const { join } = client;
   const isMeshTask =
-    ports.length > 0 &&
+    hasMeshPorts(service) &&
     join?.backend?.service === id &&
     !join.backend.secondary &&
     !join.backend.isStarting && // it does not say yet whether it is secondary

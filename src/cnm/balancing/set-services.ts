@@ -1,4 +1,4 @@
-import type { MeshPort, VirtualService } from "../../balancer/index.ts";
+import { hasMeshPorts, type OpenMeshPort, type VirtualService } from "../../balancer/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
 import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
@@ -7,7 +7,7 @@ import { networkPlan } from "../plans.ts";
 import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { applyServices, forgetMeshFlows } from "./follow-backends.ts";
-import { isSameHostPort, putService, reserveMeshPorts } from "./mesh.ts";
+import { isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 
 /** Why a service's port of the routing mesh is closed on this host, or is open only by its rules. */
 export interface MeshProblem {
@@ -22,7 +22,7 @@ export function setServices(
 ): Promise<readonly MeshProblem[]> {
   const { tables, locks } = context;
   return locks.run("services", async () => {
-    const published = wanted.filter(({ ports }) => ports.length > 0);
+    const published = wanted.filter(hasMeshPorts);
     const left = leftByMesh(context, published);
     // This step comes first, because it frees ports that may have moved to another service.
     await applyServices(context, record(context, wanted));
@@ -81,11 +81,18 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
-  // A port also stays open if it moves to another service, so that no program gets it in between.
-  const open = [...services.all()].flatMap((service) => service.open);
-  const wasOpen = (port: MeshPort) => open.some((one) => isSameHostPort(one, port));
+  // A port also stays open if it moves to another service, so that no program gets it in between. A port at one address does not
+  // move, because two services may want it.
+  const open = [...services.all()].flatMap(({ name, open }) => open.map((port) => ({ name, port })));
+  const wasOpen = ({ name }: VirtualService, port: OpenMeshPort) =>
+    open.some(
+      (one) => isSameHostPort(one.port, port) && (port.hostAddress === undefined || one.name === name),
+    );
   const changed = wanted
-    .map((service) => ({ ...service, open: service.ports.filter(wasOpen) }))
+    .map((service) => ({
+      ...service,
+      open: portsOnHost(context, service).filter((port) => wasOpen(service, port)),
+    }))
     .filter((service) => !deepEqual(services.get(service.id), service));
   for (const { id } of gone) {
     services.remove(id);

@@ -44,7 +44,13 @@ import {
   withInterfaceName,
 } from "./endpoint-options.ts";
 import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
-import { applyFirstJoin, deleteReplacedRemotes, remotesAfterLeave } from "./remote-endpoints.ts";
+import {
+  applyFirstJoin,
+  beginHearing,
+  deleteReplacedRemotes,
+  endHearing,
+  remotesAfterLeave,
+} from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
 import { refuseTakenGateway } from "./take-address.ts";
 
@@ -185,6 +191,7 @@ async function attach(
   let isDriverCalled = false;
   let rebinding: Rebinding | undefined;
   try {
+    await beginHearing(context, network, endpoint.id);
     // The record keeps its state. After a crash the state shows whether the endpoint existed before this join.
     if (driver.capabilities.imperative)
       await store.transact((transaction) => write(transaction, { ...endpoint, join }, sandbox));
@@ -235,6 +242,7 @@ async function attach(
       await context.background.settled(owner);
     }
     rebinding?.undo();
+    endHearing(context, network, endpoint.id);
     await prepared.discard?.();
     throw explainRefusal(driver, network, endpoint, error);
   }

@@ -6,7 +6,7 @@ import type { Change } from "../balancing/service-plans.ts";
 import { type CnmContext, driverOf, endpointOwner, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
-import type { EndpointRecord, RemoteRecord } from "../records/records.ts";
+import type { EndpointRecord, NetworkRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
 
 /** News of an endpoint on another host. */
@@ -26,6 +26,23 @@ export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNe
   saveLater(context, changed);
   await applyRemotes(context, [...changed]);
   await followBackends(context, records);
+}
+
+/**
+ * Hears of the other hosts' endpoints before an endpoint joins a network of the cluster. The overlay driver does that itself, while it
+ * gets the host's own addresses. Throws NODE_REMOVED, NETWORK_NOT_FOUND and the errors of a manager.
+ */
+export async function beginHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): Promise<void> {
+  if (isOfOtherDriver(network)) await context.cluster?.hearOf(network.id, endpoint);
+}
+
+/** Undoes {@link beginHearing}, also after its error. */
+export function endHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): void {
+  if (isOfOtherDriver(network)) context.cluster?.leaveNetwork(driverNetwork(network), endpoint);
+}
+
+function isOfOtherDriver({ scope, driver }: NetworkRecord): boolean {
+  return scope === "global" && driver !== "overlay";
 }
 
 /** Each record has a write of its own, so that a record that the store refuses does not keep the others out. */
@@ -105,7 +122,7 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
   return [...tables.endpointsOf(network).values()].some((id) => {
     const local = tables.endpoints.get(id);
     return (
-      local?.macAddress === macAddress ||
+      (macAddress !== undefined && local?.macAddress === macAddress) ||
       local?.addresses.some(({ address }) => addresses.includes(addressPart(address))) === true
     );
   });
@@ -118,7 +135,6 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
 export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRecord): Change[] {
   const { network, addresses, macAddress } = endpoint;
   const { remotes } = context.tables;
-  if (macAddress === undefined) return [];
   const own = { addresses: addresses.map(({ address }) => addressPart(address)), macAddress };
   const replaced = remotes.sharing(network, own);
   const former = replaced.map(({ id }) => id);
@@ -141,8 +157,11 @@ export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]):
 export function remotePlan(context: CnmContext, remote: RemoteRecord | undefined): readonly Wanted[] {
   const network = remote && context.tables.networks.get(remote.network);
   if (remote === undefined || network === undefined || !isOnHost(context, network.id)) return [];
+  const { cluster, tables } = driverOf(context, network.driver);
+  const { entry, macAddress, vtep } = remote;
+  if (entry !== undefined) return tables?.planEntry(driverNetwork(network), entry, vtep) ?? [];
   const path =
-    driverOf(context, network.driver).cluster?.planRemoteEndpoint(driverNetwork(network), remote) ?? [];
+    (macAddress && cluster?.planRemoteEndpoint(driverNetwork(network), { ...remote, macAddress })) ?? [];
   if (remote.silent === true || remote.names.length === 0) return path;
   const { id, names, addresses } = remote;
   return [

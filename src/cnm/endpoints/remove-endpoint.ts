@@ -30,7 +30,7 @@ import {
   putGatewayPending,
   revokeGateway,
 } from "./gateway.ts";
-import { remotesAfterLeave } from "./remote-endpoints.ts";
+import { endHearing, remotesAfterLeave } from "./remote-endpoints.ts";
 
 /**
  * Disconnects an endpoint from its sandbox. When this resolves, its names are withdrawn; its interface is removed in
@@ -137,6 +137,7 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   const record = context.tables.endpoints.get(id);
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
+  endHearing(context, network, id);
   // A crash or an error prevented the first call, so the driver still treats the endpoint as the gateway.
   // If this call fails too, the leave has to wait: nothing would repeat the call afterwards.
   if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });

@@ -58,7 +58,8 @@ export async function takeAddress(
           : await requestAddress(ipam, one, { address: named, options }, signal);
       return address === undefined ? undefined : { poolId, address };
     } catch (error) {
-      if (named !== undefined && isWeftError(error, "ADDRESS_IN_USE")) throw inUse(context, network, named);
+      if (named !== undefined && isWeftError(error, "ADDRESS_IN_USE"))
+        throw inUse(context, network, named, error);
       if (named !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
       // The built-in driver's addresses are all on this host. Another driver may know who has them.
       if (network.ipamDriver !== "default") reasons.push(`: ${error.message}`);
@@ -126,6 +127,7 @@ export function takeGateway(
   network: NetworkRecord,
   named: IpAddress | undefined,
 ): AddressRecord | undefined {
+  if (network.scope === "global") return undefined; // this host cannot know whether another one has given the address
   const pool = network.pools.find((one) => named !== undefined && contains(one.pool, named));
   const gateways = [pool?.gateway, pool?.auxAddresses[defaultGatewayName[pool.family]]];
   const address = gateways.find((one) => one !== undefined && addressPart(one) === named);
@@ -169,6 +171,7 @@ export function inUse(
   context: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
+  refusal?: WeftError,
 ): WeftError {
   const endpoint = holderOf(context, network, address);
   const sandbox = endpoint?.join && context.tables.sandboxes.get(endpoint.join.sandbox);
@@ -180,6 +183,11 @@ export function inUse(
     (sandbox && `belongs to sandbox ${sandbox.containerId}`) ??
     (endpoint && `belongs to endpoint ${endpoint.name}`) ??
     reserved.find(([, one]) => one !== undefined && addressPart(one) === address)?.[0];
-  const words = use === undefined ? "" : `: ${address} ${use}`;
+  // A cluster's manager knows the holders on other hosts.
+  const told =
+    refusal === undefined || refusal.message.startsWith("Address already in use")
+      ? ""
+      : `: ${refusal.message}`;
+  const words = use === undefined ? told : `: ${address} ${use}`;
   return new WeftError("ADDRESS_IN_USE", `Address already in use${words}`, { details: { address } });
 }

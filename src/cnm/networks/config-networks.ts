@@ -1,5 +1,5 @@
-import { newId, WeftError } from "../../core/index.ts";
-import { parseNetworkConfig } from "../../ipam/index.ts";
+import { addressPart, newId, WeftError } from "../../core/index.ts";
+import { type AllocatedPool, parseNetworkConfig } from "../../ipam/index.ts";
 import { type CnmContext, networkOwner } from "../context.ts";
 import { findIpamDriver } from "../find-driver.ts";
 import type { NetworkRecord } from "../records/records.ts";
@@ -75,10 +75,18 @@ export function withConfig<T>(
   options: NetworkOptions,
   make: (complete: NetworkOptions) => Promise<T>,
 ): Promise<T> {
-  refuseOwnSettings(options);
+  if (options.pools === undefined) refuseOwnSettings(options);
   const { id } = configNetwork(context, options.configFrom ?? "");
   return context.locks.run(networkOwner(id), () => {
     const config = configNetwork(context, options.configFrom ?? ""); // read again, now that the lock is held
+    if (options.pools !== undefined) {
+      refuseOtherSubnets(config, options.pools);
+      return make({
+        ...options,
+        configFrom: config.name,
+        options: { ...options.options, ...config.options },
+      });
+    }
     return make({
       ...options,
       configFrom: config.name,
@@ -93,6 +101,25 @@ export function withConfig<T>(
       },
     });
   });
+}
+
+/** A cluster's network has the same addresses on all nodes. A configuration with others is most likely for another segment. */
+function refuseOtherSubnets(
+  { name, ipv4, ipv6, subnets = [] }: NetworkRecord,
+  pools: readonly AllocatedPool[],
+): void {
+  for (const { subnet, gateway } of parseNetworkConfig({ enableIpv4: ipv4, enableIpv6: ipv6, subnets })) {
+    const same = pools.find(({ pool }) => pool === subnet);
+    if (
+      subnet === undefined ||
+      (same && (gateway === undefined || gateway === (same.gateway && addressPart(same.gateway))))
+    )
+      continue;
+    throw new WeftError(
+      "NETWORK_CONFIG",
+      `configuration network ${name} has ${same ? `gateway ${gateway}` : `subnet ${subnet}`}, and the cluster's network has not: create it again with only its options`,
+    );
+  }
 }
 
 function configNetwork({ tables }: CnmContext, name: string): NetworkRecord {

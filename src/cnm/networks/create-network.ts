@@ -65,10 +65,16 @@ export async function makeNetwork(
   own: OwnNetwork = {},
 ): Promise<NetworkRecord> {
   const driver = await findDriver(context, driverName);
-  const scope = scopeOf(driver, options.scope);
+  const scope = options.pools === undefined ? scopeOf(driver, options.scope) : "global";
   const draft = { ...draftNetwork(context, driver, name, options), scope, ...own };
   checkProbeOption(driver, draft.options);
-  const { skipGateway, internal = draft.internal } = await driver.checkNetwork(driverNetwork(draft));
+  const { skipGateway, internal: isCutOff = false } = await driver.checkNetwork(driverNetwork(draft));
+  if (isCutOff && options.pools !== undefined)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `network ${name} would not reach the other nodes: give it, or its configuration network, the option parent=INTERFACE`,
+    );
+  const internal = isCutOff || draft.internal;
   context.tables.claimNetworkName(name, draft.id);
   try {
     return await context.locks.run(networkOwner(draft.id), () =>
@@ -130,7 +136,8 @@ async function build(
   draft: NetworkRecord,
   options: BuildOptions,
 ): Promise<NetworkRecord> {
-  const pools = driver.capabilities.needsAddresses ? await allocate(context, draft, options) : [];
+  const pools =
+    options.pools ?? (driver.capabilities.needsAddresses ? await allocate(context, draft, options) : []);
   let network: NetworkRecord = { ...draft, pools };
   let recorded = false;
   try {
@@ -229,8 +236,8 @@ async function allocate(
 function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefixes {
   const named = [...tables.sandboxes.all()].flatMap(namedMachines);
   const { taken, routed } = usedPrefixes(facts, [...otherMachines(), ...named]);
-  const overlays = [...tables.networks.all()].filter(({ driver }) => driver === "overlay");
-  return { taken: [...taken, ...overlays.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
+  const ofCluster = [...tables.networks.all()].filter(({ scope }) => scope === "global");
+  return { taken: [...taken, ...ofCluster.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
 }
 
 /** What {@link freeSubnet} looks for. */

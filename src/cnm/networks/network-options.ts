@@ -1,12 +1,14 @@
 import { type Id, WeftError } from "../../core/index.ts";
 import type { Driver } from "../../drivers/index.ts";
-import type { SubnetConfig } from "../../ipam/index.ts";
+import type { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /** The options of a new network. */
 export interface NetworkOptions {
   /** The id of a network that other hosts have too. Default: a new id. */
   readonly id?: Id;
+  /** The pools that a cluster's managers have allocated. The network then has the scope `global`, whatever its driver is. */
+  readonly pools?: readonly AllocatedPool[];
   /** Driver options by their full names, such as `com.docker.network.bridge.name`. */
   readonly options?: Readonly<Record<string, string>>;
   readonly labels?: Readonly<Record<string, string>>;

@@ -80,7 +80,8 @@ export class Judge {
     for (const { address } of context.facts.hostAddresses()) add({ address, kind: "host" });
     for (const network of context.tables.networks.all()) {
       for (const { addresses, node, macAddress } of context.tables.remotes.of(network.id))
-        for (const address of isNodeMac(macAddress) ? addresses : []) add({ address, kind: "host", node });
+        for (const address of macAddress !== undefined && isNodeMac(macAddress) ? addresses : [])
+          add({ address, kind: "host", node });
       for (const member of [...remoteMembers(context, network.id), ...localMembers(context, network.id)]) {
         const ends = member.addresses.map(
           (address) => ({ address, kind: "container", network, member, isPeer: true }) as const,

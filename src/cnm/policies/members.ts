@@ -1,5 +1,6 @@
 // The records of networks and containers, as policies see them.
 
+import { meshPortsOf } from "../../balancer/index.ts";
 import { addressPart, contains, type Id, type IpAddress, isNodeMac, type Prefix } from "../../core/index.ts";
 import {
   type Container,
@@ -103,7 +104,7 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
   const { backend } = endpoint.join ?? {};
   const service = backend && tables.services.get(backend.service);
   return service?.network === endpoint.network
-    ? service.ports.map(({ protocol, port }) => ({ protocol, number: port }))
+    ? meshPortsOf(service).map(({ protocol, port }) => ({ protocol, number: port }))
     : [];
 }
 
@@ -111,6 +112,9 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
 export function remoteMembers({ tables }: CnmContext, network: Id): readonly Member[] {
   return tables.remotes
     .of(network)
-    .filter(({ labels, backend, macAddress }) => (labels ?? backend) !== undefined && !isNodeMac(macAddress))
+    .filter(
+      ({ labels, backend, macAddress }) =>
+        (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress)),
+    )
     .map(remoteMember);
 }

@@ -124,7 +124,7 @@ function planAll(context: CnmContext, changes: Changes): Planned {
     for (const member of locals) stays.set(member.id, { network, member });
     const nodes = tables.remotes
       .of(id)
-      .flatMap(({ macAddress, addresses }) => (isNodeMac(macAddress) ? addresses : []));
+      .flatMap(({ macAddress, addresses }) => (macAddress && isNodeMac(macAddress) ? addresses : []));
     if (linked.length > 0)
       want(id, "tracking", planTracking(bridging.bridgeOf(driverNetwork(network)), nodes));
     if (policyState.watchers.has(id)) want(id, "counting", [counting]);

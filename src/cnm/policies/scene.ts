@@ -123,7 +123,9 @@ function meshPorts(
       ...remotes.filter((remote) => tables.remotes.get(remote.id)?.backend?.service === service),
     ];
     return open.flatMap((port) =>
-      anyAddresses.map((hostAddress) => proxiedPort({ ...port, hostAddress }, tasks)),
+      (port.hostAddress === undefined ? anyAddresses : [port.hostAddress]).map((hostAddress) =>
+        proxiedPort({ ...port, hostAddress }, tasks),
+      ),
     );
   });
 }

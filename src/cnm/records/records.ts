@@ -1,6 +1,6 @@
 import { z } from "zod";
-import { Backend, MeshPort, VirtualService } from "../../balancer/index.ts";
-import { JoinAnswer, NetworkAnswer, RemoteEndpoint } from "../../drivers/index.ts";
+import { Backend, OpenMeshPort, VirtualService } from "../../balancer/index.ts";
+import { JoinAnswer, NetworkAnswer, RemoteEndpoint, TableEntry } from "../../drivers/index.ts";
 import { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
 import { LabelDigests, Policy } from "../../policy/index.ts";
 import { PortBinding, PortSpec } from "../../ports/index.ts";
@@ -144,6 +144,10 @@ export type EndpointRecord = z.infer<typeof EndpointRecord>;
  */
 export const RemoteRecord = recordOf({
   ...RemoteEndpoint.unwrap().shape,
+  /** Absent unless weft itself plans the way to the endpoint. */
+  macAddress: MacText.optional(),
+  /** Set for an entry of a driver's table. It comes and goes as an endpoint does, but has no names and no addresses. */
+  entry: withoutLimits(TableEntry).optional(),
   id: IdText,
   network: IdText,
   /** The id of the endpoint's host in the cluster. */
@@ -165,7 +169,7 @@ export type RemoteRecord = z.infer<typeof RemoteRecord>;
 export const HostServiceRecord = recordOf({
   ...VirtualService.unwrap().shape,
   /** Those of the ports that this host has opened. They stay the service's, even if another program takes them during a restart. */
-  open: arrayOf(MeshPort),
+  open: arrayOf(OpenMeshPort),
 });
 export type HostServiceRecord = z.infer<typeof HostServiceRecord>;
 

@@ -49,7 +49,7 @@ class EndpointTable extends LifecycleTable<EndpointRecord> {
 
 /** The endpoints on other hosts, with an index by network, address and MAC address. */
 class RemoteTable extends CachedTable<RemoteRecord> {
-  readonly #ofNetwork = new Map<Id, Map<IpAddress | MacAddress, Id>>();
+  readonly #ofNetwork = new Map<Id, Map<IpAddress | MacAddress | Id, Id>>();
 
   override set(record: RemoteRecord): void {
     this.remove(record.id);
@@ -61,7 +61,7 @@ class RemoteTable extends CachedTable<RemoteRecord> {
     const record = this.get(id);
     const index = record === undefined ? undefined : this.#ofNetwork.get(record.network);
     if (record === undefined || index === undefined) return;
-    for (const key of keysOf(record)) if (index.get(key) === id) index.delete(key);
+    for (const key of [record.id, ...keysOf(record)]) if (index.get(key) === id) index.delete(key);
     if (index.size === 0) this.#ofNetwork.delete(record.network);
     super.remove(id);
   }
@@ -81,14 +81,14 @@ class RemoteTable extends CachedTable<RemoteRecord> {
   }
 
   #index(record: RemoteRecord): void {
-    const index = this.#ofNetwork.get(record.network) ?? new Map<IpAddress | MacAddress, Id>();
+    const index = this.#ofNetwork.get(record.network) ?? new Map<IpAddress | MacAddress | Id, Id>();
     this.#ofNetwork.set(record.network, index);
-    for (const key of keysOf(record)) index.set(key, record.id);
+    for (const key of [record.id, ...keysOf(record)]) index.set(key, record.id);
   }
 }
 
 function keysOf({ addresses, macAddress }: Pick<RemoteRecord, "addresses" | "macAddress">) {
-  return [...addresses, macAddress];
+  return macAddress === undefined ? addresses : [...addresses, macAddress];
 }
 
 /** All records, with indexes by name and by sandbox. */

@@ -13,6 +13,8 @@ const nothing = async () => {};
 export function dryRunDriver(driver: Driver): Driver {
   const unknown = unplannable(`driver ${driver.name}`);
   const changes: Required<DriverChanges> = {
+    allocateNetwork: unknown,
+    freeNetwork: nothing,
     createNetwork: unknown,
     createEndpoint: unknown,
     join: unknown,
@@ -51,7 +53,8 @@ export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
 
 /** Returns the facts of the overlay driver for dry runs. This host cannot join further networks of the cluster. */
 export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
-  return withOverrides(overlay, { joinNetwork: unplannable("the cluster"), leaveNetwork: nothing });
+  const unknown = unplannable("the cluster");
+  return withOverrides(overlay, { joinNetwork: unknown, hearOf: unknown, leaveNetwork: nothing });
 }
 
 function unplannable(who: string): () => Promise<never> {

@@ -4,7 +4,7 @@ import type { CommandRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
-import { type ClusterNetworks, HostNetworks } from "../../networks/index.ts";
+import { HostNetworks, type HostNetworksInit } from "../../networks/index.ts";
 import {
   type Container,
   type ContainerInit,
@@ -88,11 +88,15 @@ function refuse(): never {
   );
 }
 
-/** A request for an overlay network has a planned route, but reaches the cluster. */
-const unplannedNetworks: ClusterNetworks = {
-  createNetwork: refuse,
-  removeNetwork: refuse,
+/** A request for a network of the cluster has a planned route, but reaches the cluster. */
+const unplannedNetworks: HostNetworksInit["cluster"] = {
+  isJoined: false,
+  create: refuse,
+  remove: refuse,
+  catchUp: refuse,
   endpoints: refuse,
+  record: () => undefined,
+  absent: () => [],
 };
 
 /** Returns a clock on which no wait ever ends. */

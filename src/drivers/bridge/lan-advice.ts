@@ -69,6 +69,7 @@ export function lanAdvice(
     `For containers on that LAN, run \`${macvlan}\`, on Wi-Fi with -d ipvlan`,
     `If this host has to reach them too, move its addresses to a bridge until the next boot with \`${move.join(" && ")}\`, and run \`${onBridge(newBridge)}\``,
     `These commands do not move other routes of ${name}, nor a DHCP client or network manager: set those up for ${newBridge} yourself`,
+    `Containers on networks with NAT have no way out through ${newBridge}`,
     range,
   ].join(". ");
 }

@@ -130,8 +130,9 @@ const input: nftables.ChainDefinition = {
   rules: rules("inet", [
     [fromOthers, accept],
     [isEstablished, accept],
-    [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
+    // The tunnels' own packets have the mark of the next rule too. They arrive here if the host has its address on such a bridge.
     [...fromUnderlay, accept],
+    [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
     // A DHCP client has no address yet, nor has a sandbox that checks whether its address is free (RFC 4862 §5.4.2).
     [match(payload("ip saddr"), "!=", "0.0.0.0"), isSpoofed, drop],
     [match(payload("ip6 saddr"), "!=", "::"), isSpoofed, drop],

@@ -20,7 +20,7 @@ const OverlayNode = recordOf({
 });
 export type OverlayNode = z.infer<typeof OverlayNode>;
 
-/** The facts about the cluster that the overlay driver needs. */
+/** The facts about the cluster that the overlay driver needs, and the controller for the cluster's other networks. */
 export interface OverlayFacts {
   /** Returns what this host is now. Throws a WeftError if it is in no cluster; then it has no overlay network either. */
   node(): OverlayNode;
@@ -33,6 +33,10 @@ export interface OverlayFacts {
    * host has them. When it resolves, this host has heard of the network's endpoints on other hosts.
    */
   joinNetwork(network: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]>;
+  /** Like {@link joinNetwork}, for a network of another driver. The host needs no address there. */
+  hearOf(network: Id, endpoint: Id): Promise<void>;
+  /** Returns why this host lacks the cluster's network with this name or id. Undefined if the cluster has no such network. */
+  whyAbsent(network: string): unknown;
   /** Called after an endpoint has left, or could not join. */
   leaveNetwork(network: DriverNetwork, endpoint: Id): void;
 }

@@ -1,8 +1,10 @@
 import {
   type Family,
   familyOf,
+  type Id,
   type InterfaceAddress,
   type IpAddress,
+  isWeftError,
   type MacAddress,
   protocolNumbers,
   WeftError,
@@ -16,6 +18,7 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
+  DriverOptions,
   DriverPool,
   EndpointAnswer,
 } from "../contract.ts";
@@ -28,8 +31,8 @@ import { ImperativeDriver } from "../imperative-driver.ts";
 export class RemoteDriver extends ImperativeDriver {
   readonly name: string;
   readonly #plugin: Plugin;
-  /** The addresses of the hosts that the plugin knows. */
-  readonly #hosts = new Set<IpAddress>();
+  /** The addresses of the hosts that the plugin was told of, and whether it has run without a break since. */
+  readonly #hosts = new Map<IpAddress, boolean>();
   #spansHosts: boolean | undefined;
 
   constructor(plugin: Plugin) {
@@ -40,6 +43,22 @@ export class RemoteDriver extends ImperativeDriver {
 
   activate(): Promise<void> {
     return this.#plugin.activate("NetworkDriver");
+  }
+
+  async askScope(): Promise<"local" | "global"> {
+    const { Scope } = await this.#call("GetCapabilities", {});
+    return Scope === "global" ? "global" : "local";
+  }
+
+  /** Unlike CreateNetwork, this message has the user's options without a wrapping. */
+  async allocateNetwork(network: Omit<DriverNetwork, "answer">): Promise<DriverOptions> {
+    const message = { NetworkID: network.id, Options: network.options, ...poolsOf(network) };
+    const { Options } = await this.#call("AllocateNetwork", message);
+    return memberOf(Options) as DriverOptions; // the leader reads them
+  }
+
+  freeNetwork(network: Id): Promise<void> {
+    return this.#plugin.undo("NetworkDriver.FreeNetwork", { NetworkID: network });
   }
 
   /** Asks a plugin that decides about gateways for which families it needs none. */
@@ -65,13 +84,7 @@ export class RemoteDriver extends ImperativeDriver {
     _others: readonly DriverNetwork[],
     signal?: AbortSignal,
   ): Promise<NetworkAnswer> {
-    const data = (family: Family) => network.pools.filter((pool) => pool.family === family).map(ipamData);
-    const message = {
-      NetworkID: network.id,
-      Options: networkOptions(network),
-      IPv4Data: data(4),
-      IPv6Data: data(6),
-    };
+    const message = { NetworkID: network.id, Options: networkOptions(network), ...poolsOf(network) };
     await this.#call("CreateNetwork", message, signal);
     return {};
   }
@@ -155,15 +168,15 @@ export class RemoteDriver extends ImperativeDriver {
     }
     if (!this.#spansHosts) return;
     const now = new Map(hosts.map((host) => [host.address, host]));
-    for (const address of [...this.#hosts])
+    for (const address of [...this.#hosts.keys()])
       if (!now.has(address)) {
         await this.#plugin.undo("NetworkDriver.DiscoverDelete", hostMessage({ address, isSelf: false }));
         this.#hosts.delete(address);
       }
     for (const host of hosts)
-      if (!this.#hosts.has(host.address)) {
+      if (this.#hosts.get(host.address) !== true) {
         await this.#call("DiscoverNew", hostMessage(host));
-        this.#hosts.add(host.address);
+        this.#hosts.set(host.address, true);
       }
   }
 
@@ -176,8 +189,15 @@ export class RemoteDriver extends ImperativeDriver {
     );
   }
 
-  #call(method: string, message: object, signal?: AbortSignal): Promise<PluginAnswer> {
-    return this.#plugin.call(`NetworkDriver.${method}`, message, { signal });
+  async #call(method: string, message: object, signal?: AbortSignal): Promise<PluginAnswer> {
+    try {
+      return await this.#plugin.call(`NetworkDriver.${method}`, message, { signal });
+    } catch (error) {
+      // A plugin that starts again may have forgotten the hosts.
+      if (isWeftError(error, "PLUGIN_UNREACHABLE"))
+        for (const address of this.#hosts.keys()) this.#hosts.set(address, false);
+      throw error;
+    }
   }
 }
 
@@ -203,6 +223,11 @@ function networkOptions({
     "com.docker.network.generic": options,
     ...(internal ? { "com.docker.network.internal": true } : {}),
   };
+}
+
+function poolsOf({ pools }: Pick<DriverNetwork, "pools">) {
+  const data = (family: Family) => pools.filter((pool) => pool.family === family).map(ipamData);
+  return { IPv4Data: data(4), IPv6Data: data(6) };
 }
 
 function ipamData({ addressSpace, pool, gateway, auxAddresses }: DriverPool) {

@@ -11,6 +11,7 @@ export function clusterFindings({
   paths,
   quorum,
   unready,
+  unequipped,
   awaitedByCa,
   droppedEntries,
 }: NodeHealth): readonly Finding[] {
@@ -23,6 +24,14 @@ export function clusterFindings({
         Level: state === "away" ? "warning" : "problem",
         Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
         Advice: nodeAdvice[state],
+      }),
+    ),
+    ...unequipped.map(
+      ({ network, reason }): Finding => ({
+        Check: `${Check}: network ${network.name}`,
+        Level: "warning",
+        Found: `it is not on this node: ${reason}`,
+        Advice: "if this node should stay without it, keep the network's services away by a constraint",
       }),
     ),
     ...caFindings(awaitedByCa),

@@ -51,6 +51,13 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
   });
 }
 
+function portAdvice(problem: string): string {
+  if (problem.includes(" listens ")) return listenAdvice;
+  if (problem.includes(" open nowhere"))
+    return "give a node such an address, or publish the port at another one";
+  return "free the port on that node";
+}
+
 /** Reports the services that lack tasks, whose update has paused, or whose published ports do not work. */
 function serviceFindings(services: readonly ServiceStatus[]): readonly Finding[] {
   return services.flatMap(({ spec: { Name }, problems, closedPorts, update }) => {
@@ -67,10 +74,7 @@ function serviceFindings(services: readonly ServiceStatus[]): readonly Finding[]
         `mend the cause and update it again, or run weft service rollback ${Name}`,
       ),
       ...problem(problems, `see weft service ps ${Name} and weft service logs ${Name}`),
-      ...problem(
-        closedPorts,
-        closedPorts[0]?.includes(" listens ") ? listenAdvice : "free the port on that node",
-      ),
+      ...problem(closedPorts, portAdvice(closedPorts[0] ?? "")),
     ];
   });
 }

@@ -1,3 +1,4 @@
+import type { VirtualService } from "../../balancer/index.ts";
 import { longestMessage, type NodeJob, type NodeParts } from "../../cluster/index.ts";
 import { deepEqual, messageOf } from "../../core/index.ts";
 import { type ClosedPort, mostReports } from "../protocol.ts";
@@ -10,13 +11,25 @@ export function balancingJob({ records, controller, managers, failureOfNetwork }
   const run = async () => {
     const services = [...records.all(virtualTable).values()];
     const closed = await controller.setServices(services);
-    const ClosedPorts = closed.slice(0, mostReports).map(({ service, error }) => ({
+    const problems = closed.map(({ service, error }) => ({
       Service: service.id,
       Message: messageOf(failureOfNetwork(service.network) ?? error).slice(0, longestMessage),
     }));
+    const ClosedPorts = [...problems, ...lackingAddresses(controller, services)].slice(0, mostReports);
     if (services.length === 0 || deepEqual(ClosedPorts, reported)) return;
     await managers.call(reportTasks, { Tasks: [], ClosedPorts });
     reported = ClosedPorts;
   };
   return { name: "services", run };
+}
+
+function lackingAddresses(
+  controller: NodeParts["controller"],
+  services: readonly VirtualService[],
+): readonly ClosedPort[] {
+  return services.flatMap(({ id, boundPorts = [] }) =>
+    [...new Set(boundPorts.map(({ on }) => on))]
+      .filter((on) => controller.selectedAddresses(on).length === 0)
+      .map((on) => ({ Service: id, Message: `it has no address that matches ${on}`, Lacks: on })),
+  );
 }

@@ -2,7 +2,7 @@ import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
 import type { HealthCheck, Login, Mount } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
-import { deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
+import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
@@ -67,17 +67,23 @@ export class EngineExecutor implements Executor {
     // The task's end does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
-    const EndpointConfig =
-      docker === undefined ? {} : { DriverOpts: { [publishOption]: "true", [nameOption]: task.name } };
-    const EndpointsConfig = Object.fromEntries(networks.slice(0, 1).map((name) => [name, EndpointConfig]));
+    const DriverOpts = docker && { [publishOption]: "true", [nameOption]: task.name };
+    const endpoints = task.sandbox.Networks.map(({ Network, IPv4Address, IPv6Address }) => {
+      const IPAMConfig =
+        (IPv4Address ?? IPv6Address) === undefined ? undefined : { IPv4Address, IPv6Address };
+      return [Network, compact({ DriverOpts, IPAMConfig })] as const;
+    });
+    const first = endpoints.slice(0, 1).filter(([, config]) => Object.keys(config).length > 0);
     const config = {
       ...containerConfig(task),
-      ...(docker && { NetworkingConfig: { EndpointsConfig } }),
+      ...((docker !== undefined || first.length > 0) && {
+        NetworkingConfig: { EndpointsConfig: Object.fromEntries(first) },
+      }),
     };
     const created = await api.post(`/containers/create?name=${task.name}`, config, patience);
     const { Id } = Created.parse(JSON.parse(created));
     try {
-      for (const network of networks.slice(1))
+      for (const [network, EndpointConfig] of endpoints.slice(1))
         await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, patience);
       await api.post(`/containers/${Id}/start`, undefined, patience);
     } catch (error) {

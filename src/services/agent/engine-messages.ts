@@ -33,10 +33,10 @@ export function containerConfig({ sandbox, ports }: FilledTask) {
     Rootfs: _,
     ...limits
   } = Command;
-  const PortBindings: Record<string, { HostPort: string }[]> = {};
-  for (const { Published, Target, Protocol } of ports) {
+  const PortBindings: Record<string, { HostIp: string | undefined; HostPort: string }[]> = {};
+  for (const { HostAddress, Published, Target, Protocol } of ports) {
     const key = `${Target}/${Protocol}`;
-    PortBindings[key] = [...(PortBindings[key] ?? []), { HostPort: String(Published) }];
+    PortBindings[key] = [...(PortBindings[key] ?? []), { HostIp: HostAddress, HostPort: String(Published) }];
   }
   const isAnonymous = ({ Type, Source }: Mount) => Type === "volume" && Source === "";
   return {

@@ -1,8 +1,9 @@
 import { type HostOperations, type Login, logLinesOf, SandboxCreate } from "../../api/index.ts";
+import { hasMeshPorts } from "../../balancer/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
-import { compact, taskLabel, WeftError } from "../../core/index.ts";
+import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
 import { execQuietly, type Launcher } from "../../runtime/index.ts";
 import type { FilledTask } from "../placeholders.ts";
@@ -58,7 +59,7 @@ export class RuntimeExecutor implements Executor {
     const request = sandboxRequest(task);
     const virtuals = [...records.all(virtualTable).values()];
     const needsMesh = virtuals.some(
-      ({ id, network, ports }) => id === virtualIdOf(task.service, network) && ports.length > 0,
+      (one) => one.id === virtualIdOf(task.service, one.network) && hasMeshPorts(one),
     );
     if (needsMesh && namespacesOf(request).userNamespace === true)
       throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
@@ -105,7 +106,10 @@ export function sandboxRequest({
   sandbox,
   ports,
 }: Pick<FilledTask, "name" | "sandbox" | "ports">): SandboxCreate {
-  const Ports = ports.map(({ Published, Target, Protocol }) => `${Published}:${Target}/${Protocol}`);
+  const Ports = ports.map(
+    ({ HostAddress, Published, Target, Protocol }) =>
+      `${selectorPrefix(HostAddress)}${Published}:${Target}/${Protocol}`,
+  );
   const NetworkMode = sandbox.NetworkMode === "bridge" ? "" : sandbox.NetworkMode; // a sandbox is on `bridge` by default
   const Health = { Args: [] }; // the task's life runs the check, and acts on it
   return SandboxCreate.parse({ ...sandbox, Name: name, NetworkMode, Ports, Health });

@@ -20,9 +20,10 @@ import { taskLogs } from "./task-logs.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
-  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp" | "questions">;
+  readonly node: TaskContext["node"] & Pick<ClusterNode, "questions">;
   readonly executors: Executors;
   readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
+  readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
   readonly clock: Clock;

@@ -20,6 +20,7 @@ import { digestOf, hasEnded, mayReturn, publishedPorts, virtualIdOf, virtualTabl
 import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { ownTask } from "./own-tasks.ts";
+import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
 
 /** How a task is. */
@@ -27,9 +28,12 @@ type Status = Omit<TaskReport, "Task">;
 
 /** What the life of one task needs. */
 export interface TaskContext {
-  readonly node: Pick<ClusterNode, "records" | "managers" | "catchUp">;
+  readonly node: Pick<ClusterNode, "records" | "managers"> & {
+    readonly networks: Pick<ClusterNode["networks"], "catchUp">;
+  };
   readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
   readonly executor: Executor;
+  readonly addressesOf: AddressesOf;
   readonly clock: Clock;
   /** Limits how many tasks of the host start at a time. */
   readonly starts: ConcurrencyLimit;
@@ -101,8 +105,9 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
       await starts.run(async () => {
         signal.throwIfAborted();
         if ((await executor.find(task.id)) !== undefined) return;
-        await node.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
-        await executor.start(await withSecrets(task, node.managers, context.secretFiles));
+        await node.networks.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
+        const placed = withHostAddresses(task, context.addressesOf);
+        await executor.start(await withSecrets(placed, node.managers, context.secretFiles));
       });
     } catch (error) {
       // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.

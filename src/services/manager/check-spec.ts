@@ -1,13 +1,15 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { checkHostname, checkName } from "../../cnm/index.ts";
-import { deepEqual, WeftError } from "../../core/index.ts";
+import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
 import { parseImageName } from "../../images/index.ts";
+import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
+import { portsMayMeet, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
 import { parseConstraint } from "./constraints.ts";
 
 /** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
 
-/** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME and INVALID_REQUEST. */
+/** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME, INVALID_PORT and INVALID_REQUEST. */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Mode, Constraints, Sandbox } = spec;
   if (!serviceName.test(Name))
@@ -28,6 +30,7 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
     );
   checkCommand(spec);
   checkNetworks(spec);
+  checkAddresses(spec);
   checkVolumes(spec, previous);
 }
 
@@ -60,8 +63,22 @@ function checkCommand({ Health, Sandbox: { Command, Networks } }: ServiceSpec): 
     refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
 }
 
+function checkPorts(all: ServiceSpec["Ports"]): void {
+  const byNumber = new Map<number, ServiceSpec["Ports"]>();
+  for (const port of all.map(withCanonicalAddress).filter(({ Published }) => Published !== 0)) {
+    const earlier = byNumber.get(port.Published) ?? [];
+    const twin = earlier.find((one) => portsMayMeet(one, port));
+    if (twin !== undefined) {
+      const texts = new Set([twin, port].map(publishedText));
+      const advice = texts.size > 1 ? " may be at the same address: remove one of them" : "";
+      refuse(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // begins with Docker's words
+    }
+    byNumber.set(port.Published, [...earlier, port]);
+  }
+}
+
 function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {
-  const { NetworkMode, Networks } = Sandbox;
+  const { NetworkMode } = Sandbox;
   const has = (mode: string) => Ports.some((port) => port.Mode === mode);
   if (!["", "host", "none", "bridge"].includes(NetworkMode))
     refuse(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
@@ -71,14 +88,10 @@ function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: 
     );
   if (["host", "none"].includes(NetworkMode) && Ports.length > 0)
     refuse(`conflicting options: published ports have no effect with --network ${NetworkMode}`);
-  const numbers = Ports.filter(({ Published }) => Published !== 0).map(
-    ({ Published, Protocol }) => `${Published}/${Protocol}`,
-  );
-  const twice = numbers.find((number, at) => numbers.indexOf(number) !== at);
-  if (twice !== undefined) refuse(`duplicate published ports provided: ${twice}`); // Docker's words, also in the next message
+  checkPorts(Ports);
   if (EndpointMode === "dnsrr" && has("ingress"))
     refuse(
-      "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host",
+      "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host", // Docker's words
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
     refuse("conflicting options: --balance client has no effect on a service without a virtual IP");
@@ -86,12 +99,28 @@ function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: 
     refuse(
       "a node cannot start a new task while the old task has its port of mode host: use --update-order stop-first",
     );
-  if (
-    Networks.some(
-      (one) => (one.IPv4Address ?? one.IPv6Address ?? one.MacAddress ?? one.LinkLocalIPs) !== undefined,
-    )
-  )
+}
+
+function checkAddresses(spec: ServiceSpec): void {
+  const { Sandbox, Mode, Replicas, Update, EndpointMode } = spec;
+  if (Sandbox.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
+    refuse("a service cannot choose a MAC address or a link-local address: leave it out");
+  for (const { IPv4Address, IPv6Address } of Sandbox.Networks)
+    for (const [family, address] of [
+      [4, IPv4Address],
+      [6, IPv6Address],
+    ] as const)
+      if (address !== undefined && familyOf(parseAddress(address)) !== family)
+        refuse(`${address} is no IPv${family} address`);
+  const [address] = taskAddresses(Sandbox);
+  if (address !== undefined && (Mode === "global" || Replicas > 1))
     refuse(
-      "the tasks of a service cannot share a chosen address: leave the address out, and use the service's name",
+      `the tasks of a service cannot share the address ${address}: use one replica, or a fixed virtual IP (--vip, x-weft-vip)`,
     );
+  if (address !== undefined && Update.Order === "start-first")
+    refuse(
+      `a new task cannot start while the old task has the address ${address}: use --update-order stop-first`,
+    );
+  if (fixedVips(spec).length > 0 && EndpointMode === "dnsrr")
+    refuse("conflicting options: a service with --endpoint-mode dnsrr has no virtual IP");
 }

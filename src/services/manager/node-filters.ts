@@ -1,6 +1,6 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { byteSizeText } from "../../core/index.ts";
-import type { ServiceRecord, TaskTemplate } from "../records.ts";
+import { hostPortsOf, type ServiceRecord, type TaskTemplate } from "../records.ts";
 import type { NodeLoad } from "./node-load.ts";
 import type { ServiceSpread } from "./service-spread.ts";
 
@@ -16,7 +16,7 @@ export interface Demand {
 type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
 
 const hasFreePorts: Filter = ({ id }, { template, load }) =>
-  template.ports.some((port) => load.hasPort(id, port)) ? "has its published ports free" : undefined;
+  hostPortsOf(template).some((port) => load.hasPort(id, port)) ? "has its published ports free" : undefined;
 
 const isBelowLimit: Filter = ({ id }, { service, spread }) => {
   const most = service.spec.MaxReplicasPerNode;

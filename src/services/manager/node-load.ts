@@ -1,27 +1,41 @@
 import type { ServicePort } from "../../api/index.ts";
-import type { Id } from "../../core/index.ts";
-import { hasEnded, mayReturn, type TaskCounts, type TaskRecord, type TaskTemplate } from "../records.ts";
+import { type Id, selectorsMayMeet } from "../../core/index.ts";
+import {
+  hasEnded,
+  hostPortsOf,
+  mayReturn,
+  type TaskCounts,
+  type TaskRecord,
+  type TaskTemplate,
+} from "../records.ts";
+import { publishedText } from "./allocate-ports.ts";
 
 /** Counts what the tasks take of each node. */
 export class NodeLoad {
   readonly #base: NodeLoad | undefined;
   /** The amounts by what they count, and by node. */
   readonly #amounts = new Map<string, Map<Id, number>>();
+  /** Each `HostAddress` that a counted port has had. A cluster has few. */
+  readonly #selectors: Set<string | undefined>;
 
   /** With `base`, the counts start from those of `base`. Later counts do not change `base`. */
   constructor(base?: NodeLoad) {
     this.#base = base;
+    this.#selectors = base === undefined ? new Set() : base.#selectors; // one that is not in use does no harm
   }
 
   /** Counts a task. With the sign -1, takes it back. */
   count(task: TaskRecord, template: TaskTemplate, sign: 1 | -1): void {
     const { node, desiredState } = task;
-    const { ports, reserved } = template;
+    const { reserved } = template;
     if (node === undefined || (hasEnded(task) && !mayReturn(task))) return;
     for (const names of backendNamesOf(template).values()) this.#add(names[desiredState], node, sign);
     if (hasEnded(task)) return;
     if (desiredState === "running") this.#add("tasks", node, sign);
-    for (const { Published, Protocol } of ports) this.#add(`${Published}/${Protocol}`, node, sign);
+    for (const port of hostPortsOf(template)) {
+      this.#add(publishedText(port), node, sign);
+      this.#selectors.add(port.HostAddress);
+    }
     if (reserved === undefined) return;
     this.#add("memory", node, sign * reserved.Memory);
     this.#add("processors", node, sign * reserved.NanoCpus);
@@ -32,9 +46,13 @@ export class NodeLoad {
     return this.#amount("tasks", node);
   }
 
-  /** Whether a task has a port of mode `host` on a node. */
-  hasPort(node: Id, { Published, Protocol }: ServicePort): boolean {
-    return this.#amount(`${Published}/${Protocol}`, node) > 0;
+  /** Whether a task has a port of mode `host` on a node, at an address that `port` may have too. */
+  hasPort(node: Id, port: ServicePort): boolean {
+    return [...this.#selectors].some(
+      (HostAddress) =>
+        this.#amount(publishedText({ ...port, HostAddress }), node) > 0 &&
+        selectorsMayMeet(HostAddress, port.HostAddress),
+    );
   }
 
   /** Returns the bytes, and the billionths of a processor, that a node's tasks have reserved. */

@@ -1,3 +1,4 @@
+import { taskAddresses } from "../fixed-addresses.ts";
 import { hasEnded, type TaskRecord } from "../records.ts";
 import { fulfils, mayRunOn, takesTasks } from "./constraints.ts";
 import { place } from "./placement.ts";
@@ -55,9 +56,10 @@ function moveFromDrained(slot: ServiceSlot): void {
   if (oldest === undefined || newest === undefined) return;
   const isUnplaced = newest.state === "pending" && newest.refusedVersion === service.version;
   const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
+  const mayOverlap = () => taskAddresses(service.spec.Sandbox).length === 0; // two tasks cannot have one address
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
-    else if (task === newest) slot.replace(task, { startFirst: task === oldest });
+    else if (task === newest) slot.replace(task, { startFirst: task === oldest && mayOverlap() });
     else if (task !== oldest || isSuccessorStuck) slot.stop(task);
 }
 

@@ -1,7 +1,6 @@
-import type { ServicePort, ServiceSpec } from "../../api/index.ts";
+import type { ServiceSpec } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
 import {
-  assignAddresses,
   type ClusterNetwork,
   type ClusterNetworkRequest,
   freeAll,
@@ -9,13 +8,16 @@ import {
   networkTable,
   nodeTable,
 } from "../../cluster/index.ts";
-import { type Clock, compact, deepEqual, stackLabel, WeftError } from "../../core/index.ts";
+import { type Clock, compact, deepEqual, type IpAddress, stackLabel, WeftError } from "../../core/index.ts";
 import { overlayOption } from "../../drivers/index.ts";
 import { loginTable, type SecretParts } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
+import { gatewayNetworkOf, hasWayOut } from "../gateway-network.ts";
 import { checkTaskHostname } from "../placeholders.ts";
 import { type ServiceRecord, serviceTable, virtualIdOf, virtualTable } from "../records.ts";
+import { allocatePorts, meshPortFields } from "./allocate-ports.ts";
 import { checkSpec } from "./check-spec.ts";
+import { assignServiceAddresses, checkVips, releaseChosen } from "./service-addresses.ts";
 import { withSecretVersions } from "./service-secrets.ts";
 import type { TaskIndex } from "./task-index.ts";
 import { taskSettings } from "./task-template.ts";
@@ -26,6 +28,8 @@ export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
   /** It has to match the transaction. */
   readonly index: TaskIndex;
+  /** The addresses that the services of this change have chosen. No VIP gets one of them by chance. */
+  readonly chosenAddresses?: readonly IpAddress[];
   readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
 }
 
@@ -41,9 +45,6 @@ const ingress: ClusterNetworkRequest = {
   options: { [overlayOption.icc]: "false" },
   labels: {},
 };
-
-/** The ports that weft chooses from, as in Docker's swarm. */
-const chosenPorts = { first: 30_000, last: 32_767 } as const;
 
 /**
  * Creates a service, or gives the service `previous` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
@@ -62,6 +63,10 @@ export function putService(
   if (serviceTable.find(transaction, "name", desired.Name.toLowerCase()).some(isOther))
     throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);
   const networks = networksOf(transaction, parts, desired);
+  checkVips(
+    desired,
+    networks.map(({ network }) => network),
+  );
   const spec: ServiceSpec = {
     ...withSecretVersions(transaction, desired),
     Ports: allocatePorts(
@@ -80,7 +85,13 @@ export function putService(
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : changed(previous, spec, now);
-  putVirtuals(transaction, service, usedNetworks(networkTable.list(transaction), parts.index, service));
+  if (previous !== undefined) releaseChosen(transaction, previous, spec, parts.chosenAddresses);
+  putVirtuals(
+    transaction,
+    service,
+    usedNetworks(networkTable.list(transaction), parts.index, service),
+    parts.chosenAddresses,
+  );
   serviceTable.put(transaction, service.id, service);
   return service;
 }
@@ -110,12 +121,13 @@ export function rollBackService(
 
 /** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
 export function deleteService(transaction: Transaction, service: ServiceRecord): void {
+  releaseChosen(transaction, service, undefined);
   putVirtuals(transaction, service, []);
   serviceTable.delete(transaction, service.id);
   loginTable.delete(transaction, service.id);
 }
 
-/** Throws NETWORK_HAS_ENDPOINTS if services use an overlay network. */
+/** Throws NETWORK_HAS_ENDPOINTS if services use a network. */
 export function refuseUsedByServices(reader: StoreReader, { id, name }: ClusterNetwork): void {
   const users = virtualTable.list(reader).filter(({ network }) => network === id);
   if (users.length > 0)
@@ -154,7 +166,7 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
 
 interface ServiceNetwork {
   readonly endpoint: ServiceSpec["Sandbox"]["Networks"][number];
-  readonly overlay: ClusterNetwork;
+  readonly network: ClusterNetwork;
 }
 
 /** Finds a service's networks. Adds `ingress` if the service has no network, or none that can take its ports. */
@@ -164,74 +176,44 @@ function networksOf(
   { Sandbox, Ports }: ServiceSpec,
 ): readonly ServiceNetwork[] {
   if (Sandbox.NetworkMode !== "") return [];
-  const overlays = networkTable.list(transaction);
+  const all = networkTable.list(transaction);
   const attach = (endpoint: ServiceNetwork["endpoint"]): ServiceNetwork => {
     const { Network } = endpoint;
-    const found = overlays.find(({ id, name }) => name === Network || id === Network);
+    const found = all.find(({ id, name }) => name === Network || id === Network);
     if (found === undefined && Network !== ingress.name)
       throw new WeftError(
         "NETWORK_NOT_FOUND",
-        `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay`,
+        `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay or --scope swarm`,
       );
     // Nobody has asked for IPv6, and a VPN between the nodes may leave no room for it.
-    const overlay =
+    const network =
       found ??
       parts.createNetwork(transaction, {
         ...ingress,
         ipv6: mtuProblemIn(transaction, ingress) === undefined,
       });
-    return { overlay, endpoint: { ...endpoint, Network: overlay.name } };
+    return { network, endpoint: { ...endpoint, Network: network.name } };
   };
   const networks = Sandbox.Networks.map(attach);
-  const isClosed = () => Ports.length > 0 && networks.every(({ overlay }) => overlay.internal);
+  const isClosed = () => Ports.length > 0 && networks.every(({ network }) => !hasWayOut(network));
   if (networks.length === 0 || isClosed()) networks.push(attach({ Network: ingress.name }));
   if (isClosed())
     throw new WeftError(
       "INVALID_REQUEST",
       "network ingress is internal and cannot publish ports: add another network to the service",
     );
-  if (new Set(networks.map(({ overlay }) => overlay.id)).size < networks.length)
+  if (new Set(networks.map(({ network }) => network.id)).size < networks.length)
     throw new WeftError("INVALID_REQUEST", "the service names a network twice: name each network once");
-  return networks;
-}
-
-/** Returns the ports with a number for each. A port that weft chose before stays. */
-function allocatePorts(
-  desired: readonly ServicePort[],
-  previous: readonly ServicePort[],
-  others: readonly ServiceRecord[],
-): ServicePort[] {
-  const keyOf = ({ Published, Protocol }: ServicePort) => `${Published}/${Protocol}`;
-  const holders = new Map(
-    others.flatMap(({ spec }) => spec.Ports.map((port) => [keyOf(port), { ...port, name: spec.Name }])),
+  const gateway = gatewayNetworkOf(
+    { Networks: networks.map(({ endpoint }) => endpoint) },
+    networks.map(({ network }) => network),
   );
-  const own = new Set(desired.map(keyOf));
-  return desired.map((port) => {
-    const holder = holders.get(keyOf(port));
-    // Services can share a port of mode host, because their tasks get different nodes.
-    if (holder !== undefined && (holder.Mode !== "host" || port.Mode !== "host"))
-      throw new WeftError(
-        "PORT_IN_USE",
-        `port ${keyOf(port)} is already in use by service ${holder.name}: choose another port`,
-      );
-    if (port.Published !== 0) return port;
-    const { first, last } = chosenPorts;
-    const free = [
-      ...previous.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
-      ...Array.from({ length: last - first + 1 }, (_, i) => first + i).filter(
-        (number) => !previous.some(({ Published }) => Published === number),
-      ),
-    ]
-      .map((Published) => ({ ...port, Published }))
-      .find((one) => !holders.has(keyOf(one)) && !own.has(keyOf(one)));
-    if (free === undefined)
-      throw new WeftError(
-        "PORTS_EXHAUSTED",
-        `services use all ports from ${first} to ${last}: choose a port yourself`,
-      );
-    own.add(keyOf(free));
-    return free;
-  });
+  if (Ports.length > 0 && gateway !== undefined && gateway.driver !== "overlay")
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `the tasks answer by their default route, and ${gateway.driver} network ${gateway.name} publishes no ports: leave the ports out, because clients reach the tasks at their own addresses, or add an overlay network with gw-priority=1`,
+    );
+  return networks;
 }
 
 /** Records what the nodes need to know of a service on each of its networks. A VIP stays as long as its network does. */
@@ -239,42 +221,30 @@ function putVirtuals(
   transaction: Transaction,
   { id, spec }: ServiceRecord,
   networks: readonly UsedNetwork[],
+  avoided: readonly IpAddress[] = [],
 ): void {
-  const hasVips = spec.EndpointMode === "vip";
   const previous = virtualTable.list(transaction, id);
-  const aliasesIn = (overlay: ClusterNetwork) => {
-    const endpoint = spec.Sandbox.Networks.find(({ Network }) => Network === overlay.name);
+  const aliasesIn = (network: ClusterNetwork) => {
+    const endpoint = spec.Sandbox.Networks.find(({ Network }) => Network === network.name);
     // On a network that only old tasks have, the aliases stay as they are.
-    return (
-      (endpoint ? endpoint.Aliases : previous.find(({ network }) => network === overlay.id)?.aliases) ?? []
-    );
+    return (endpoint ? endpoint.Aliases : previous.find((one) => one.network === network.id)?.aliases) ?? [];
   };
-  const ports = spec.Ports.filter(({ Mode }) => Mode === "ingress").map(
-    ({ Protocol, Published, Target }) => ({ protocol: Protocol, hostPort: Published, port: Target }),
-  );
-  // The service gets addresses as a node does, so no address can be given twice.
-  const vipsIn = (overlay: ClusterNetwork) =>
-    overlay.subnets.flatMap(
-      ({ subnet }) =>
-        assignAddresses(transaction, overlay, id, { subnet, kept: [], chosen: [], count: 1, revision: 0 })
-          .addresses,
-    );
   const virtuals = networks.map(
-    ({ overlay, hasMesh }): VirtualService => ({
-      id: virtualIdOf(id, overlay.id),
-      network: overlay.id,
+    ({ network, hasMesh }): VirtualService => ({
+      id: virtualIdOf(id, network.id),
+      network: network.id,
       name: spec.Name,
-      aliases: aliasesIn(overlay),
+      aliases: aliasesIn(network),
       ...compact({ stack: spec.Labels[stackLabel] }),
-      vips: hasVips ? vipsIn(overlay) : [],
+      vips: assignServiceAddresses(transaction, network, { id, spec }, avoided),
       balance: spec.Balance,
-      ports: hasMesh ? ports : [],
+      ...meshPortFields(hasMesh ? spec.Ports : []),
     }),
   );
   for (const { network } of previous) {
-    const stays = virtuals.some((virtual) => virtual.network === network);
-    if (!stays) virtualTable.delete(transaction, `${id}/${network}`);
-    if (!stays || !hasVips) freeAll(transaction, network, id);
+    if (virtuals.some((virtual) => virtual.network === network)) continue;
+    virtualTable.delete(transaction, `${id}/${network}`);
+    freeAll(transaction, network, id);
   }
   for (const virtual of virtuals)
     if (!previous.some((one) => deepEqual(one, virtual)))

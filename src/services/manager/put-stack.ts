@@ -8,6 +8,7 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 import { dockerStackLabel } from "../placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
 import { deleteService, putService, type ServiceParts } from "./put-service.ts";
+import { releaseChosen } from "./service-addresses.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
@@ -64,7 +65,15 @@ export function putStack(
     ),
   );
 
-  // A port can move to a service that comes earlier in the list. So the port's holder is out of the records until its own turn.
+  // An address can move to a service that comes earlier in the list.
+  for (const service of deployed.filter(stays))
+    releaseChosen(
+      transaction,
+      service,
+      stack.services.find(({ Name }) => Name === service.spec.Name),
+      parts.chosenAddresses,
+    );
+  // A port can move in the same way. So the port's holder is out of the records until its own turn.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
   for (const { id } of holders) serviceTable.delete(transaction, id);
   const services = stack.services.map((spec) =>
@@ -136,16 +145,16 @@ function putNetwork(
 }
 
 function fulfils(
-  overlay: ClusterNetwork,
+  existing: ClusterNetwork,
   { ipv6, subnets, internal, options, labels }: ClusterNetworkRequest,
 ): boolean {
   const pools = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
   const desired = pools.map(({ family, subnet: chosen, ipRange, auxAddresses }, at) => {
-    const own = overlay.subnets[at]?.subnet;
+    const own = existing.subnets[at]?.subnet;
     const isOfSize =
       chosen !== undefined && own !== undefined && isAnyOfSize(chosen) && lengthOf(chosen) === lengthOf(own);
     const subnet = isOfSize ? own : (chosen ?? own);
     return { family, subnet, range: ipRange ?? subnet, reserved: auxAddresses };
   });
-  return deepEqual(overlay, { ...overlay, internal, options, labels, subnets: desired });
+  return deepEqual(existing, { ...existing, internal, options, labels, subnets: desired });
 }

@@ -2,6 +2,7 @@ import type { VirtualService } from "../../balancer/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
+import type { ClosedPort } from "../protocol.ts";
 import {
   awaitsCheck,
   closedPortTable,
@@ -52,12 +53,7 @@ export function statusOfServices(
   const known = [...index.nodes.all.values()];
   const all = known.map(({ node }) => node);
   const notDown = known.filter(({ status }) => status.state !== "down").map(({ node }) => node);
-  const closedPorts = notDown.flatMap(({ id, hostname }) =>
-    (closedPortTable.get(reader, id) ?? []).map(({ Service, Message }) => ({
-      virtual: Service,
-      text: `a port is not fully open on node ${hostname}: ${Message}`,
-    })),
-  );
+  const closedPorts = closedPortsOn(reader, notDown);
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
   return services.map((service) =>
     statusOfService(service, virtualTable.list(reader, service.id), index, {
@@ -67,6 +63,30 @@ export function statusOfServices(
       closedPorts,
     }),
   );
+}
+
+/** Returns what the nodes say about their ports. A node without a port's address is no problem while another node has the address. */
+function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): NodesView["closedPorts"] {
+  const reports = nodes.map(({ id, hostname }) => ({
+    hostname,
+    ports: closedPortTable.get(reader, id) ?? [],
+  }));
+  const closed = reports.flatMap(({ hostname, ports }) =>
+    ports
+      .filter(({ Lacks }) => Lacks === undefined)
+      .map(({ Service, Message }) => ({
+        virtual: Service,
+        text: `a port is not fully open on node ${hostname}: ${Message}`,
+      })),
+  );
+  const isLackedByAll = ({ Service, Lacks }: ClosedPort) =>
+    Lacks !== undefined &&
+    reports.every(({ ports }) => ports.some((one) => one.Service === Service && one.Lacks === Lacks));
+  const nowhere = (reports[0]?.ports ?? []).filter(isLackedByAll).map(({ Service, Lacks }) => ({
+    virtual: Service,
+    text: `a port is open nowhere, because no node has an address that matches ${Lacks}`,
+  }));
+  return [...closed, ...nowhere];
 }
 
 function statusOfService(

@@ -71,13 +71,13 @@ function unusedLogDriver({ Name, Sandbox: { LogConfig } }: ServiceSpec): readonl
 
 /** A network may be older than the node whose way is too narrow for it. */
 function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
-  return virtualTable.list(reader, id).flatMap(({ network }) => {
-    const overlay = networkTable.get(reader, network);
-    if (overlay === undefined || !spec.Sandbox.Networks.some(({ Network }) => Network === overlay.name))
+  return virtualTable.list(reader, id).flatMap((virtual) => {
+    const network = networkTable.get(reader, virtual.network);
+    if (network === undefined || !spec.Sandbox.Networks.some(({ Network }) => Network === network.name))
       return [];
-    const ipv6 = overlay.subnets.some(({ family }) => family === 6);
-    const problem = mtuProblemIn(reader, { options: overlay.options, ipv6 });
-    return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;
+    const ipv6 = network.subnets.some(({ family }) => family === 6);
+    const problem = mtuProblemIn(reader, { ...network, ipv6 });
+    return problem === undefined ? [] : `network ${network.name} may lose large packets: ${problem}`;
   });
 }
 

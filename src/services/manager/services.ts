@@ -18,6 +18,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../store/index.ts";
+import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
 import { type FilledTask, fillTask } from "../placeholders.ts";
 import type { TaskReport, TaskReports } from "../protocol.ts";
 import {
@@ -203,6 +204,7 @@ export class Services {
     const machines = specs.flatMap(({ Sandbox }) => machinesIn(Sandbox));
     return {
       ...this.#parts,
+      chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Sandbox)]),
       createNetwork: (transaction, request) =>
         this.#parts.createNetwork(transaction, { ...request, machines }),
     };

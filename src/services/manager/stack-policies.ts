@@ -38,7 +38,7 @@ export function putStackPolicies(
   }: { readonly name: string; readonly services: readonly ServiceSpec[]; readonly prune: boolean },
   { put, survey }: StackPolicies,
 ): readonly StackChange[] {
-  const overlays = networkTable.list(transaction).map((overlay) => ({ ...overlay, driver: "overlay" }));
+  const networks = networkTable.list(transaction);
   refuseAll(
     put.flatMap(({ name: policy, network }) => {
       const former = policyTable.get(transaction, policy);
@@ -48,7 +48,7 @@ export function putStackPolicies(
           path: "name",
           text: `it exists, but is no part of stack ${stack}: remove it, or choose another name`,
         };
-      return overlays.some(({ name }) => name === network)
+      return networks.some(({ name }) => name === network)
         ? []
         : {
             policy,
@@ -57,7 +57,7 @@ export function putStackPolicies(
           };
     }),
   );
-  refuseByOptions(put, overlays);
+  refuseByOptions(put, networks);
   const others = otherPolicies(transaction, stack, put);
   const change = { put, remove: prune ? others : [] };
   const { Changes, Warnings } = checkChange(

@@ -19,9 +19,12 @@ export function taskSettings({
   const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
     SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
   );
+  const ports = Ports.filter(({ Mode }) => Mode === "host");
+  const boundPorts = ports.filter(({ HostAddress }) => HostAddress !== undefined);
   return {
     sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
-    ports: Ports.filter(({ Mode }) => Mode === "host"),
+    ports: ports.filter(({ HostAddress }) => HostAddress === undefined),
+    ...(boundPorts.length > 0 && { boundPorts }),
     constraints: Constraints,
     ...(secrets.length > 0 && { secrets }),
     ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),
@@ -29,15 +32,15 @@ export function taskSettings({
   };
 }
 
-/** Returns the template of a service's new tasks. `overlays` has to include the service's networks. */
-export function templateOf({ id, spec }: ServiceRecord, overlays: readonly ClusterNetwork[]): TaskTemplate {
+/** Returns the template of a service's new tasks. `networks` has to include the service's networks. */
+export function templateOf({ id, spec }: ServiceRecord, networks: readonly ClusterNetwork[]): TaskTemplate {
   const isUsed = ({ name }: ClusterNetwork) => spec.Sandbox.Networks.some(({ Network }) => Network === name);
   const content = {
     ...taskSettings(spec),
     service: id,
-    networks: overlays
+    networks: networks
       .filter(isUsed)
-      .map((overlay) => overlay.id)
+      .map((network) => network.id)
       .sort(),
     labels: namedLabels(spec),
   };

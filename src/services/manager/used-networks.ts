@@ -1,3 +1,4 @@
+import { hasMeshPorts } from "../../balancer/index.ts";
 import { type ClusterNetwork, freeAll, networkTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
@@ -7,14 +8,14 @@ import type { TaskIndex } from "./task-index.ts";
 
 /** A network on which a service has its names and VIPs. */
 export interface UsedNetwork {
-  readonly overlay: ClusterNetwork;
+  readonly network: ClusterNetwork;
   /** Whether the routing mesh leads into this network, because some tasks have their default route there. */
   readonly hasMesh: boolean;
 }
 
-/** Returns those of `overlays` that a service's configuration or its tasks have. They differ until an update has replaced all tasks. */
+/** Returns those of `networks` that a service's configuration or its tasks have. They differ until an update has replaced all tasks. */
 export function usedNetworks(
-  overlays: readonly ClusterNetwork[],
+  networks: readonly ClusterNetwork[],
   index: TaskIndex,
   { id, spec }: ServiceRecord,
 ): readonly UsedNetwork[] {
@@ -23,9 +24,12 @@ export function usedNetworks(
     ...index.templatesOf(id, { onlyLive: true }).map(({ sandbox }) => sandbox),
   ];
   const names = new Set(sandboxes.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));
-  const used = overlays.filter(({ name }) => names.has(name));
+  const used = networks.filter(({ name }) => names.has(name));
   const gateways = new Set(sandboxes.map((sandbox) => gatewayNetworkOf(sandbox, used)));
-  return used.map((overlay) => ({ overlay, hasMesh: gateways.has(overlay) }));
+  return used.map((network) => ({
+    network,
+    hasMesh: gateways.has(network) && network.driver === "overlay",
+  }));
 }
 
 /** Takes from a service what only its ended tasks have needed. */
@@ -33,15 +37,17 @@ export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, 
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
   const virtuals = virtualTable.list(transaction, id);
-  const overlays = virtuals.flatMap(({ network }) => networkTable.get(transaction, network) ?? []);
-  const networks = usedNetworks(overlays, index, service);
+  const all = virtuals.flatMap(({ network }) => networkTable.get(transaction, network) ?? []);
+  const networks = usedNetworks(all, index, service);
   for (const virtual of virtuals) {
     const key = `${id}/${virtual.network}`;
-    const used = networks.find(({ overlay }) => overlay.id === virtual.network);
+    const used = networks.find(({ network }) => network.id === virtual.network);
     if (used === undefined) {
       virtualTable.delete(transaction, key);
       freeAll(transaction, virtual.network, id);
-    } else if (!used.hasMesh && virtual.ports.length > 0)
-      virtualTable.put(transaction, key, { ...virtual, ports: [] });
+    } else if (!used.hasMesh && hasMeshPorts(virtual)) {
+      const { boundPorts: _, ...rest } = virtual;
+      virtualTable.put(transaction, key, { ...rest, ports: [] });
+    }
   }
 }

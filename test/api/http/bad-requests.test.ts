@@ -13,7 +13,7 @@ interface BadRequest {
 }
 
 const networkFields =
-  "known are Name, Driver, EnableIPv4, EnableIPv6, Internal, Attachable, ConfigOnly, ConfigFrom, IPAM, Options, Labels";
+  "known are Name, Driver, Scope, EnableIPv4, EnableIPv6, Internal, Attachable, ConfigOnly, ConfigFrom, IPAM, Options, Labels";
 
 /** A request that is refused with INVALID_REQUEST and status 400. */
 function invalid(request: BadRequest["request"], message: string): BadRequest {

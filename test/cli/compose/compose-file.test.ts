@@ -26,6 +26,9 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
   ["networks: { default: { aliases: [www] } }", "Sandbox.Networks.0.Aliases", ["web", "www"]],
   ["networks: [far]\nnetworks: { far: { external: true } }", "Sandbox.Networks.0.Network", "far"],
   ["networks: [own]\nnetworks: { own: { external: { name: host } } }", "Sandbox.NetworkMode", "host"],
+  ["networks: { default: { ipv4_address: 10.0.0.5 } }", "Sandbox.Networks.0.IPv4Address", "10.0.0.5"],
+  ['networks: { default: { ipv6_address: "fd00::5" } }', "Sandbox.Networks.0.IPv6Address", "fd00::5"],
+  ["x-weft-vip: 10.0.0.80", "FixedVIPs", ["10.0.0.80"]],
   ["network_mode: none", "Sandbox.NetworkMode", "none"],
   [
     `command: sh -c 'a "b"' "c\\"d" e\\ f ""`,
@@ -102,10 +105,10 @@ const remarks = {
     ["secrets: [key]", "4: services.web.secrets: undefined secret key"],
     ["x-a: &a { imgae: box }\n    <<: *a", "4: services.web.imgae: weft does not support"],
     [
-      "ports:\n    - target: 80\n      host_ip: 127.0.0.1",
-      "5: services.web.ports: a service's port is open on all addresses",
+      "ports:\n    - target: 80\n      host_ip: 127.0.0",
+      "6: services.web.ports.host_ip: It has an invalid host address",
     ],
-    ["ports: [127.0.0.1:80:80]", "4: services.web.ports: a service's port is open on all addresses"],
+    ["ports: [127.0.0:80:80]", "4: services.web.ports: It has an invalid host address"],
     ["ports: [80:http]", "4: services.web.ports: It should be"],
     ["deploy: { replicas: -1 }", '4: services.web.deploy.replicas: "-1" should be a whole number'],
     ["deploy: { replicas: 1000000 }", "2: services.web: Replicas: a service can have at most"],
@@ -121,7 +124,11 @@ const remarks = {
     ["\n  other: { build: ., command: a }", "5: services.other.build: weft builds no images"],
     [
       "\nnetworks: { default: { driver: macvlan } }",
-      '5: networks.default.driver: "macvlan" should be overlay',
+      "5: networks.default.driver: a stack creates only overlay networks: run weft network create --scope swarm first",
+    ],
+    [
+      "\nnetworks: { default: { ipam: { driver: company } } }",
+      "5: networks.default.ipam.driver: a stack cannot wait for a plugin: run weft network create --ipam-driver first",
     ],
     ["image: twice", "4: invalid YAML"],
     ["user: *none", "4: invalid YAML"],

@@ -130,6 +130,8 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     { MaxSize: 2 ** 20, Options: { tag: "a" } },
   ],
   ["ports: [{ target: 80, host_ip: 0.0.0.0 }, '::81']", "Services.0.Ports.1.Target", 81],
+  ["ports: ['[::1]:80:80']", "Services.0.Ports.0.HostAddress", "::1"],
+  ["ports: [{ target: 80, host_ip: eth0, mode: host }]", "Services.0.Ports.0.HostAddress", "eth0"],
   [
     "secrets: [a]\nsecrets: { a: { file: data } }",
     "Secrets.0",
@@ -183,8 +185,7 @@ const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: t
     "configs: [a]\nconfigs: { a: { content: a, template_driver: golang } }",
     /template_driver: .*fills in no templates/,
   ],
-  ["ports: ['127.0.0.1:80:80']", /^a.yml:4: .*does not publish it for 127.0.0.1/],
-  ["ports: ['[::1]:80:80']", /does not publish it for \[::1\]/],
+  ["ports: ['localhost:80:80']", /^a.yml:4: .*write 127.0.0.1 or ::1/],
   ["network_mode: service:db", /cannot share a network namespace/],
   ["x-weft-rootfs: /", /both an image and a rootfs/],
   ["extends: web", /^a.yml:4: services.web.extends: service web extends itself/],
@@ -224,6 +225,8 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   ["environment: { SHELL_VALUE: a }", "environment: [SHELL_VALUE]", `${command}.Env`, ["SHELL_VALUE=shell"]],
   ["environment: [A=1, B=1]", "environment: { A: !reset null }", `${command}.Env`, ["B=1"]],
   ["ports: [81:80]", "ports: [81:80, 82:80]", "Services.0.Ports.length", 2],
+  ["ports: [eth0:81:80, eth1:81:80]", "ports: [82:80]", "Services.0.Ports.length", 3],
+  ["ports: [81:80]", "ports: [10.0.0.0/8:81:80/tcp]", "Services.0.Ports.0.HostAddress", "10.0.0.0/8"],
   ["ports: [81:80]", "ports: [81:80/tcp, 81:80/udp]", "Services.0.Ports.length", 2],
   [
     "ports: [81:80]",

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
+import { portsText } from "../../../src/cli/commands/tasks.ts";
 import { changedSpec } from "../../../src/cli/options/service-change.ts";
 import { publishedPorts, type ServiceValues } from "../../../src/cli/options/service-options.ts";
 
@@ -10,6 +11,11 @@ test("--publish takes Docker's two forms", () => {
     ["8080:80/udp", "8080 80 udp ingress"],
     ["1-2:11-12", "1 11 tcp ingress,2 12 tcp ingress"],
     ["target=80,published=81,mode=host,protocol=sctp", "81 80 sctp host"],
+    ["127.0.0.1:81:80", "127.0.0.1 81 80 tcp ingress"],
+    ["[0::1]::80/udp", "::1 0 80 udp ingress"],
+    ["10.0.0.0/24:1-2:1-2", "10.0.0.0/24 1 1 tcp ingress,10.0.0.0/24 2 2 tcp ingress"],
+    ["[::]:81:80", "81 80 tcp ingress"],
+    ["target=80,host-ip=eth0", "eth0 0 80 tcp ingress"],
   ] as const)
     assert.equal(
       publishedPorts(text)
@@ -21,7 +27,8 @@ test("--publish takes Docker's two forms", () => {
     "",
     "0",
     "70000:80",
-    "127.0.0.1:80:80",
+    "127.0.0:80:80",
+    "target=80,address=eth0",
     "80/icmp",
     "1-3:1-2",
     "published=80",
@@ -55,4 +62,16 @@ test("an update keeps what it does not name", () => {
 test("options without an effect are refused", () => {
   assert.throws(() => changed({ RemovedEnv: ["D"] }), /has no variable D/);
   assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /either --image or --rootfs/);
+});
+
+test("a port's address is part of its name, and a removal without an address means each address", () => {
+  const bound = { ...former, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
+  const after = (given: ServiceValues) => portsText(ServiceSpec.parse(changedSpec(bound, [], given)).Ports);
+  assert.equal(after({ RemovedPorts: ["eth0:80:80"] }), "[::1]:80->80/tcp, *:81->81/tcp");
+  assert.equal(after({ RemovedPorts: ["80:80"] }), "*:81->81/tcp");
+  assert.equal(
+    after({ Ports: publishedPorts("eth0:80:82") }),
+    "[::1]:80->80/tcp, *:81->81/tcp, eth0:80->82/tcp",
+  );
+  assert.throws(() => after({ RemovedPorts: ["80"] }), /write \[::1\]:80:80\/tcp or eth0:80:80\/tcp/);
 });

@@ -10,7 +10,7 @@ async function withApp() {
   const scene = await ServiceScene.create();
   const subnets = [{ subnet: "10.9.0.0/24" }, { subnet: "fd09::/64" }];
   await scene.cluster.during(
-    scene.host(1).node.createNetwork({ ...front, name: "app", ipv6: true, subnets }),
+    scene.host(1).node.networks.create({ ...front, name: "app", ipv6: true, subnets }),
   );
   await scene.pass(1);
   let count = 0;
@@ -107,7 +107,7 @@ test("a new network avoids the subnets of one that the manager has forgotten, wh
   const scene = await ServiceScene.create();
   const create = async (name: string) => {
     const { node, controller } = scene.host(1);
-    await scene.cluster.during(node.createNetwork({ ...front, name, ipv6: true, subnets: [] }));
+    await scene.cluster.during(node.networks.create({ ...front, name, ipv6: true, subnets: [] }));
     return controller
       .network(name)
       .info()

@@ -17,7 +17,7 @@ async function withCluster(
   const cluster = new MemoryCluster("cluster-node");
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
   const subnets = subnet === undefined ? [] : [{ subnet }];
-  await cluster.during(hosts[0].node.createNetwork({ ...front, subnets }));
+  await cluster.during(hosts[0].node.networks.create({ ...front, subnets }));
   await cluster.time.run(1000);
   await work(cluster, hosts);
   for (const host of hosts) await host.kill();
@@ -242,7 +242,7 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
     assert.deepEqual(await after(10_000), [1250], "a user who asks for the health need not wait");
 
     const both = { ...front, name: "both", ipv6: true };
-    await cluster.during(one.node.createNetwork(both));
+    await cluster.during(one.node.networks.create(both));
     await cluster.time.run(1000);
     for (const host of hosts) {
       await cluster.during(host.node.health());
@@ -278,7 +278,7 @@ test("a host whose disk is full says so once, keeps its containers connected, an
     three.isDiskFull = true;
     await run(cluster, two, "young");
     await cluster.during(one.controller.sandbox("box0").delete());
-    await cluster.during(one.node.createNetwork({ ...front, name: "next" }));
+    await cluster.during(one.node.networks.create({ ...front, name: "next" }));
     await assert.rejects(run(cluster, three, "refused"), { code: "DISK_FULL" });
     await cluster.time.run(60_000);
     assert.deepEqual(heard(), ["box1", "young"]);
@@ -308,7 +308,7 @@ async function settled(cluster: MemoryCluster, isDone: () => boolean): Promise<v
 
 test("a repair that a user asks for replaces lost IPsec states by new ones", () =>
   withCluster(async (cluster, [one, two]) => {
-    await cluster.during(one.node.createNetwork({ ...front, name: "back", options: { encrypted: "" } }));
+    await cluster.during(one.node.networks.create({ ...front, name: "back", options: { encrypted: "" } }));
     await cluster.time.run(1000);
     for (const { controller, name } of [one, two])
       await cluster.during(

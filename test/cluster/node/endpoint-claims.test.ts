@@ -16,11 +16,11 @@ const holders = new Map([
 const subnets = ["10.0.0.0/16", "fd00::/64"]
   .map(parsePrefix)
   .map((subnet) => ({ family: rangeOf(subnet).family, subnet, range: subnet, reserved: {} }));
-const overlay: Partial<ClusterNetwork> = { subnets };
+const overlay: Partial<ClusterNetwork> = { driver: "overlay", subnets };
 const node: Partial<NodeRecord> = { id: own, number: 1, vtep };
 const claimant: Claimant = {
   node: node as NodeRecord, // believed() reads no other fields of both
-  overlay: overlay as ClusterNetwork,
+  network: overlay as ClusterNetwork,
   holderOf: (address) => holders.get(address),
 };
 
@@ -84,4 +84,26 @@ test("a node has 16,384 names on a network", () => {
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
   const { kept, reasons } = judge([...full, named(64, 1), named(65, 0)]);
   assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
+});
+
+test("only an overlay's endpoints need a MAC address, and an entry of a driver's table is nothing else", () => {
+  const ofPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
+  const entry = { entry: { table: "hosts", key: "here", value: "" }, addresses: [], macAddress: undefined };
+  const plain = [
+    endpoint(5, { macAddress: undefined }),
+    endpoint(6, { macAddress: undefined }),
+    endpoint(7, entry),
+    endpoint(8, entry),
+  ];
+  assert.deepEqual(judge(plain, ofPlugin).kept, plain);
+  assert.deepEqual(new Set(judge(plain).reasons), new Set(["it has no MAC address"]));
+  for (const more of [
+    at("10.0.0.2"),
+    { names: ["db"] },
+    mac("06:00:00:00:00:01"),
+    { backend: { service: id(9), weight: 1 } },
+  ])
+    assert.deepEqual(judge([endpoint(7, { ...entry, ...more })], ofPlugin).reasons, [
+      "it is both an endpoint and an entry of a driver's table",
+    ]);
 });

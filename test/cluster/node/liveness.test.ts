@@ -225,7 +225,7 @@ test("a manager that reaches the leader only through the third manager keeps its
 test("a node whose disk was full when a network was created gets the network when there is room", async () => {
   const scene = await ServiceScene.create(2);
   scene.host(2).isDiskFull = true;
-  const { id } = await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name: "late" }));
+  const { id } = await scene.cluster.during(scene.host(1).node.networks.create({ ...front, name: "late" }));
   await scene.pass(1);
   scene.host(2).isDiskFull = false;
   await scene.pass(6);

@@ -1,5 +1,6 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
 import type { ClusterFeature } from "../../../src/cluster/index.ts";
+import type { ControllerParts } from "../../../src/cnm/index.ts";
 import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
 import { policyFeature } from "../../../src/networks/index.ts";
@@ -29,6 +30,8 @@ export class MemoryCluster {
   readonly random: Random;
   readonly network: MemoryNetwork;
   readonly hosts: MemoryHost[] = [];
+  /** Returns further drivers for a daemon that starts. */
+  driversOf: (host: MemoryHost) => Partial<Pick<ControllerParts, "drivers" | "ipamDrivers">> = () => ({});
   /** What the nodes logged. */
   readonly log: string[] = [];
   /** Fires when a manager has answered, also if the answer gets lost. */

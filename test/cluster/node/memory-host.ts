@@ -193,15 +193,16 @@ export class MemoryHost {
   }
 
   #openController(parts: OpenParts, node: ClusterNode, life: DaemonLife): Promise<Controller> {
+    const { drivers = [], ipamDrivers = [] } = this.#cluster.driversOf(this);
     return Controller.assemble(
       {
         ...parts,
         root: this.#base.root,
         hostNetnsPath: this.#base.hostNetnsPath,
         held: new HeldLedger().handlers([...parts.held, node.overlay.announcer]),
-        drivers: [...nativeDriverNames],
+        drivers: [...nativeDriverNames, ...drivers],
         overlay: node.overlay,
-        ipamDrivers: [node.overlay.ipam],
+        ipamDrivers: [node.overlay.ipam, ...ipamDrivers],
         defaultAddressPools: [],
         hostId: this.name,
         selfRepair: true,
@@ -223,7 +224,14 @@ export class MemoryHost {
     const executor = new MemoryExecutor({ containers: this.containers, controller, life, onError });
     await executor.restore();
     const executors = { runtime: executor, engine: executor };
-    const agent = new TaskAgent({ node, executors, secretFiles: noSecretFiles, clock: life.clock, jobs });
+    const agent = new TaskAgent({
+      node,
+      executors,
+      addressesOf: (selector) => controller.selectedAddresses(selector),
+      secretFiles: noSecretFiles,
+      clock: life.clock,
+      jobs,
+    });
     agent.start();
     return agent;
   }

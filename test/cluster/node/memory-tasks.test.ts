@@ -12,7 +12,7 @@ async function threeReplicas() {
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
   const { node } = hosts[0];
   const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
-  await cluster.during(node.createNetwork(front));
+  await cluster.during(node.networks.create(front));
   const Sandbox = { Command: { Args: ["serve"], Env: ["COLOUR=blue"] }, Networks: [{ Network: "front" }] };
   await cluster.during(
     Services.of(node.manager).create(ServiceSpec.parse({ Name: "web", Replicas: 3, Sandbox })),

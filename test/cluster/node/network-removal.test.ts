@@ -4,12 +4,12 @@ import { front, ServiceScene } from "./service-scene.ts";
 
 function remove(scene: ServiceScene, force = false): Promise<void> {
   const { node, controller } = scene.host(1);
-  return scene.cluster.during(node.removeNetwork(controller.network("front").id, { force }));
+  return scene.cluster.during(node.networks.remove(controller.network("front").id, { force }));
 }
 
 async function create(scene: ServiceScene, name: string, subnet?: string) {
   const subnets = subnet === undefined ? [] : [{ subnet }];
-  await scene.cluster.during(scene.host(1).node.createNetwork({ ...front, name, subnets }));
+  await scene.cluster.during(scene.host(1).node.networks.create({ ...front, name, subnets }));
   const { subnets: given } = scene.manager.networks().find((one) => one.name === name) ?? assert.fail();
   return given[0]?.subnet;
 }
@@ -37,7 +37,7 @@ test("of a container's start and its network's removal, only one succeeds", asyn
     const [run, removal] = await scene.cluster.during(
       Promise.allSettled([
         after(ms).then(() => controller.createSandbox("box", { endpoints: [{ network }] })),
-        after(-ms).then(() => scene.host(1).node.removeNetwork(network.id)),
+        after(-ms).then(() => scene.host(1).node.networks.remove(network.id)),
       ]),
     );
     assert.notEqual(run.status, removal.status, `${ms} ms`);

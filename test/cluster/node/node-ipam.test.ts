@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { assignAddresses } from "../../../src/cluster/manager/addresses.ts";
 import type { ClusterNetwork } from "../../../src/cluster/manager/records.ts";
 import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
-import { type HeldAddresses, NodeIpam, networkOption } from "../../../src/cluster/node/node-ipam.ts";
+import { type HeldAddresses, NodeIpam, poolIdOf } from "../../../src/cluster/node/node-ipam.ts";
 import {
   addressPart,
   type Id,
@@ -95,16 +95,11 @@ const fail = (error: unknown) => {
   throw error;
 };
 
-async function poolOf(reserve: NodeIpam, subnet: string): Promise<string> {
-  const request = { addressSpace: "cluster", pool: subnet, exclude: [], family: 4 } as const;
-  return (await reserve.requestPool({ ...request, options: { [networkOption]: id(1) } })).poolId;
-}
-
 test("a node gives addresses without its manager, as long as some are spare", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const errors: unknown[] = [];
   const reserve = manager.reserveOf(1, new Map(), (error) => errors.push(error));
-  const pool = await poolOf(reserve, "10.1.0.0/24");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
   assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
   manager.connection = "loses requests";
@@ -121,7 +116,7 @@ test("a node gives addresses without its manager, as long as some are spare", as
 test("a node uses the last free addresses of a subnet", async () => {
   const manager = await new TestManager().start("10.1.0.0/29");
   const reserve = manager.reserveOf(1, new Map(), () => {}); // it cannot get more spare addresses
-  const pool = await poolOf(reserve, "10.1.0.0/29");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/29"));
   for (let i = 0; i < 6; i++) await reserve.requestAddress(pool, { options: {} });
   await assert.rejects(reserve.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
 });
@@ -129,7 +124,7 @@ test("a node uses the last free addresses of a subnet", async () => {
 test("a chosen address is asked for, and refused if somebody has it", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
-  const pool = await poolOf(one, "10.1.0.0/24");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   const choose = (reserve: NodeIpam, address: string) =>
     reserve.requestAddress(pool, { address: parseAddress(address), options: {} });
   assert.equal((await choose(one, "10.1.0.99")).address, "10.1.0.99/24");
@@ -141,7 +136,7 @@ test("a chosen address is asked for, and refused if somebody has it", async () =
 test("a node that lost an address to another one reports it, and still gets new addresses", async () => {
   const records = new Map<string, HeldAddresses>();
   const before = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, records, fail);
-  const pool = await poolOf(before, "10.1.0.0/24");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await before.requestAddress(pool, { options: {} });
   const restored = await new TestManager().start("10.1.0.0/24"); // from a backup without any addresses
   await restored.reserveOf(2, new Map(), fail).requestAddress(pool, { options: {} });
@@ -156,7 +151,7 @@ test("spare addresses that a node no longer needs are there for others", async (
   const manager = await new TestManager().start("10.1.0.0/26");
   const ignore = () => {}; // near the end of the subnet, there are no spare addresses to ask for
   const reserve = manager.reserveOf(1, new Map(), ignore);
-  const pool = await poolOf(reserve, "10.1.0.0/26");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/26"));
   const taken: IpAddress[] = [];
   for (let i = 0; i < 60; i++) {
     const { address } = await reserve.requestAddress(pool, { options: {} });
@@ -263,7 +258,7 @@ test("a request that arrives late frees no address that the node has got since t
     NodeIpam,
     NodeIpam,
   ]; // as mapped
-  const pool = await poolOf(one, "10.1.0.0/28");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/28"));
   const take = async (reserve: NodeIpam) => (await reserve.requestAddress(pool, { options: {} })).address;
   const taken = [await take(one)];
   manager.connection = "delays requests";
@@ -281,7 +276,7 @@ test("a request that arrives late frees no address that the node has got since t
 
 test("a host that gave its own address back gets another one, which no endpoint has", async () => {
   const reserve = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, new Map(), fail);
-  const pool = await poolOf(reserve, "10.1.0.0/24");
+  const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await reserve.hostAddress(pool);
   await reserve.recall(id(1));
   const host = await reserve.hostAddress(pool);

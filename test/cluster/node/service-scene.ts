@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import type { Manager } from "../../../src/cluster/manager/manager.ts";
+import type { EndpointOptions } from "../../../src/cnm/index.ts";
 import type { Id } from "../../../src/core/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
@@ -15,11 +16,16 @@ export class ServiceScene {
     this.cluster = cluster;
   }
 
-  static async create(hosts = 3, managers = 1): Promise<ServiceScene> {
+  static async create(
+    hosts = 3,
+    managers = 1,
+    driversOf?: MemoryCluster["driversOf"],
+  ): Promise<ServiceScene> {
     const scene = new ServiceScene(new MemoryCluster("scene"));
     const { cluster } = scene;
+    cluster.driversOf = driversOf ?? cluster.driversOf;
     for (let i = 0; i < hosts; i++) await cluster.add(i < managers ? "manager" : "worker");
-    await cluster.during(scene.host(1).node.createNetwork(front));
+    await cluster.during(scene.host(1).node.networks.create(front));
     await scene.pass(1);
     return scene;
   }
@@ -60,12 +66,12 @@ export class ServiceScene {
     await this.pass(2);
   }
 
-  /** Starts a plain container on `front`. */
-  async run(number: number, name: string): Promise<void> {
+  /** Starts a plain container, and returns its first address. */
+  async run(number: number, name: string, network = "front", options: EndpointOptions = {}): Promise<string> {
     const { controller } = this.host(number);
-    await this.cluster.during(
-      controller.createSandbox(name, { endpoints: [{ network: controller.network("front") }] }),
-    );
+    const endpoints = [{ ...options, network: controller.network(network) }];
+    const sandbox = await this.cluster.during(controller.createSandbox(name, { endpoints }));
+    return sandbox.endpoints()[0]?.record().addresses[0]?.address.split("/")[0] ?? "";
   }
 
   /** Returns the tasks that run on each host. */

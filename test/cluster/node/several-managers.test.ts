@@ -23,7 +23,7 @@ function idOf({ node }: MemoryHost) {
 
 function createNetwork(cluster: MemoryCluster, { node }: MemoryHost, name: string) {
   const request = { name, ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
-  return cluster.during(node.createNetwork(request));
+  return cluster.during(node.networks.create(request));
 }
 
 function networksOf({ controller }: MemoryHost): readonly string[] {

@@ -25,13 +25,13 @@ test("a node without a part in a network gets none of its addresses and backends
   assert.deepEqual([has(2), has(3)], [[...ofTasks, ...ofNetworks], []]);
 
   const { id } = scene.manager.networks()[0] ?? assert.fail();
-  const endpoints = await scene.cluster.during(scene.host(3).node.endpoints(id));
+  const endpoints = await scene.cluster.during(scene.host(3).node.networks.endpoints(id));
   assert.deepEqual([endpoints.filter(({ backend }) => backend).length, has(3)], [2, ofNetworks]);
   assert.equal(scene.host(3).node.droppedEntries, 0);
 
   await scene.cluster.during(Services.of(scene.manager).remove("web"));
   await scene.pass(10);
-  await scene.cluster.during(scene.host(1).node.removeNetwork(id));
+  await scene.cluster.during(scene.host(1).node.networks.remove(id));
   await scene.pass(1);
   assert.deepEqual([has(2), has(3), subscriptionTable.list(scene.manager.store)], [[], [], []]);
 });
@@ -69,7 +69,8 @@ test("without a manager, a node that has no part in a network says that it canno
   const { id } = scene.manager.networks()[0] ?? assert.fail();
   await scene.host(1).kill();
   await scene.pass(2);
-  const endpointsOn = (number: number) => scene.cluster.during(scene.host(number).node.endpoints(id));
+  const endpointsOn = (number: number) =>
+    scene.cluster.during(scene.host(number).node.networks.endpoints(id));
   await assert.rejects(endpointsOn(3), { code: "MANAGER_UNREACHABLE" });
   assert.equal((await endpointsOn(2)).length, 2);
 });

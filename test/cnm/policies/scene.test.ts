@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { localMembers, policyRecordOf } from "../../../src/cnm/policies/members.ts";
 import { sceneOf } from "../../../src/cnm/policies/scene.ts";
-import { nodeMac } from "../../../src/core/index.ts";
+import { nodeMac, parseAddress } from "../../../src/core/index.ts";
 import { binding, bridging, docked, idOf, RecordScene } from "./record-scene.ts";
 
 /** Returns the scenes of some networks in words. They share their claims, as in one plan. */
@@ -66,12 +66,15 @@ test("weft's published ports belong to the network of the default route, and tho
     aliases: [],
     vips: [],
     ports,
-    open: ports,
+    open: [
+      ...ports,
+      { protocol: "tcp", hostAddress: parseAddress("192.0.2.1"), hostPort: 4, port: 80 } as const,
+    ],
   };
   scene.tables.services.set({ ...service, balance: "client" });
   assert.deepEqual(scenesOf(scene, "b", "a"), [
     ["br-b", "db-b 10.2.0.2"],
-    ["br-a", "db-a 10.1.0.2", "192.0.2.1:1", "any6:2", "any4:3", "any6:3"],
+    ["br-a", "db-a 10.1.0.2", "192.0.2.1:1", "any6:2", "any4:3", "any6:3", "192.0.2.1:4"],
   ]);
 });
 

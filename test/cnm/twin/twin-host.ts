@@ -127,13 +127,14 @@ export class TwinFacts extends FixedFacts {
   }
 
   override addressesOn(link: string): readonly InterfaceAddress[] {
-    return this.#kernel
+    const planned = this.#kernel
       .all()
       .flatMap(({ object }) =>
         object.kind === "address" && object.netns === hostNetns && object.link === link
           ? [object.address]
           : [],
       );
+    return [...super.addressesOn(link), ...planned];
   }
 
   override sysctl(key: string): string | undefined {

@@ -78,7 +78,7 @@ test("a host whose link is too narrow for a network is warned when it joins", as
   const scene = await ServiceScene.create(1);
   const { cluster } = scene;
   const manager = new HostCluster(scene.host(1).node);
-  await cluster.during(scene.host(1).node.createNetwork({ ...front, name: "both", ipv6: true }));
+  await cluster.during(scene.host(1).node.networks.create({ ...front, name: "both", ipv6: true }));
   const { Token, Manager } = await manager.joinToken("worker", { rotate: false });
   for (const [number, mtu, warnings] of [
     [2, 1330, []],

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
-import { parseAddress } from "../../../src/core/index.ts";
+import { type Id, parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { RemoteDriver } from "../../../src/drivers/index.ts";
 import { Plugin } from "../../../src/plugins/index.ts";
 
@@ -77,4 +77,29 @@ test("a plugin can do without gateways", () =>
       GwAllocCheck: { SkipIPv6: true },
     },
     async (driver) => assert.deepEqual(await driver.checkNetwork(network), { skipGateway: [6] }),
+  ));
+
+test("a plugin of global scope is asked to allocate a network with the user's options, and to free it", () =>
+  withPlugin({ ...activation, GetCapabilities: { Scope: "global" } }, async (driver, calls) => {
+    const id = "7".repeat(64) as Id; // 64 hexadecimal digits
+    const pools = [
+      { family: 4, addressSpace: "all", pool: parsePrefix("10.7.0.0/24"), auxAddresses: {} },
+    ] as const;
+    assert.equal(await driver.askScope(), "global");
+    assert.deepEqual(await driver.allocateNetwork({ ...network, id, pools }), {});
+    await driver.freeNetwork(id);
+    const IPv4Data = [{ AddressSpace: "all", Pool: "10.7.0.0/24" }];
+    assert.deepEqual(calls, [
+      {
+        method: "AllocateNetwork",
+        message: { NetworkID: id, Options: { color: "red" }, IPv4Data, IPv6Data: [] },
+      },
+      { method: "FreeNetwork", message: { NetworkID: id } },
+    ]);
+  }));
+
+test("a plugin that only connects hosts has the scope local", () =>
+  withPlugin(
+    { ...activation, GetCapabilities: { Scope: "local", ConnectivityScope: "global" } },
+    async (driver) => assert.equal(await driver.askScope(), "local"),
   ));

@@ -156,7 +156,7 @@ test("a policy follows its network from the host to the cluster, and no other ta
   await apply([own]);
   await assert.rejects(apply([dbPolicy]), /this host has a policy with this name/);
   await during(side.delete());
-  await during(node.createNetwork({ ...front, name: "side" }));
+  await during(node.networks.create({ ...front, name: "side" }));
   assert.match(
     controller.policies.gaps()[0]?.text ?? "",
     /^network side is open: policy db is for a former network/,

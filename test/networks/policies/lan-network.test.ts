@@ -15,7 +15,7 @@ test("apply and a stack refuse a policy for a lan network, and its matrix and it
   const scene = await ServiceScene.create(1);
   const during = <T>(work: Promise<T>) => scene.cluster.during(work);
   const { node, policies, controller } = scene.host(1);
-  await during(node.createNetwork({ ...front, name: "ha", options: { lan: "" } }));
+  await during(node.networks.create({ ...front, name: "ha", options: { lan: "" } }));
   await scene.pass(1);
   const services = new HostServices(node, scene.manager.clock, async () => "", policies);
   const deploy = (network: string, more: Partial<StackSpecInput> = {}) =>

@@ -16,6 +16,7 @@ import { taskSettings } from "../../../src/services/manager/task-template.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { TaskReports } from "../../../src/services/protocol.ts";
 import {
+  hostPortsOf,
   mayReturn,
   taskKey,
   taskTable,
@@ -48,7 +49,8 @@ export function taskRecord(
   spec: Partial<ServiceSpecInput> = {},
 ): FilledTask {
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  const { sandbox, ports, health } = taskSettings(ServiceSpec.parse({ Name: "web", Sandbox, ...spec }));
+  const { sandbox, health, ...settings } = taskSettings(ServiceSpec.parse({ Name: "web", Sandbox, ...spec }));
+  const ports = hostPortsOf(settings);
   return {
     ...{ template: newId(systemRandom), sandbox, ports, health },
     ...{
@@ -166,7 +168,7 @@ export class AgentScene {
       records: this.records,
       questions: this.questions,
       managers: manager as unknown as ClusterNode["managers"], // the agent uses nothing else
-      catchUp: async () => this.#throw(this.faults.catchUp),
+      networks: { catchUp: async () => this.#throw(this.faults.catchUp) },
     };
     const start = (task: FilledTask) =>
       task.sandbox.Command.Image === undefined ? assert.fail("the task has no image") : executor.start(task);
@@ -177,6 +179,7 @@ export class AgentScene {
         engine: { ...executor, tasks: async () => [], start, isAdded: true },
       },
       secretFiles: this.#secretFiles(),
+      addressesOf: () => [],
       listenersIn: () => () => this.listeners,
       clock: this.clock,
       jobs: this.jobs,

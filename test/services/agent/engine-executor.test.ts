@@ -34,6 +34,28 @@ dockerTest(
   },
 );
 
+dockerTest("an engine gets a task's fixed addresses on each of its networks", async (_docker, host) => {
+  await host.createNetwork("back");
+  const task = taskOn();
+  const Networks = [
+    { Network: "app", IPv4Address: "10.0.0.5" },
+    { Network: "back", IPv6Address: "fd00::5" },
+  ];
+  await new EngineExecutor(host.engines, host.controller).start({
+    ...task,
+    sandbox: { ...task.sandbox, Networks },
+  });
+  const DriverOpts = { "weft.publish": "true", "weft.name": "web.1" };
+  const [created, connected] = host.engine.bodies;
+  assert.deepEqual(
+    [created?.NetworkingConfig, connected?.EndpointConfig],
+    [
+      { EndpointsConfig: { app: { DriverOpts, IPAMConfig: { IPv4Address: "10.0.0.5" } } } },
+      { DriverOpts, IPAMConfig: { IPv6Address: "fd00::5" } },
+    ],
+  );
+});
+
 dockerTest("the sandbox of an engine's task is no task of weft's own runtime", async (_docker, host) => {
   const Labels = { [taskLabel]: "t1" };
   await host.engines.attachContainer(

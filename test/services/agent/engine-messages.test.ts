@@ -21,6 +21,13 @@ test("a task that chooses nothing keeps the image's command and stop signal, and
   assert.deepEqual([Healthcheck, HostConfig.NetworkMode], [{ Test: ["NONE"] }, "host"]);
 });
 
+test("the address of a port reaches the engine", () => {
+  const { HostConfig } = configOf({
+    Ports: [{ HostAddress: "::1", Published: 81, Target: 80, Mode: "host" }],
+  });
+  assert.deepEqual(HostConfig.PortBindings, { "80/tcp": [{ HostIp: "::1", HostPort: "81" }] });
+});
+
 test("a task's ports, mounts, volumes and limits reach the engine", () => {
   const Mounts = [
     { Type: "bind", Source: "/a", Target: "/1", CreateSource: true, ReadOnly: true },

@@ -42,7 +42,7 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Ports: host, Update: { Order: "start-first" } }],
   [{ Mode: "global", Ports: host }],
   [{ Mode: "global", Ports: host, Update: { Order: "start-first" } }, /use --update-order stop-first/],
-  [{ Sandbox: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot share a chosen address/],
+  [{ Sandbox: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot choose a MAC address/],
 ];
 
 test("a service's configuration is refused exactly if it cannot work", () => {

@@ -26,7 +26,7 @@ for (const subnet of ["10.50.0.0/28", "fd50::/124"])
       const { cluster } = scene;
       const services = Services.of(scene.manager);
       const tiny = { ...front, name: "tiny", ipv6: subnet.includes(":"), subnets: [{ subnet }] };
-      await cluster.during(scene.host(1).node.createNetwork(tiny));
+      await cluster.during(scene.host(1).node.networks.create(tiny));
       await cluster.during(services.create(specOf("web", "tiny")));
       await cluster.during(services.update("web", specOf("web", "front"), services.find("web").version));
       await scene.pass(5);
@@ -43,7 +43,7 @@ test("the message for a full subnet names the node that cannot give its spare ad
   const scene = await ServiceScene.create();
   const { cluster } = scene;
   const tiny = { ...front, name: "tiny", subnets: [{ subnet: "10.50.0.0/30" }] };
-  await cluster.during(scene.host(1).node.createNetwork(tiny));
+  await cluster.during(scene.host(1).node.networks.create(tiny));
   await scene.pass(1);
   const { controller } = scene.host(3);
   await cluster.during(

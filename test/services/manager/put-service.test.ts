@@ -48,8 +48,8 @@ test("a service that cannot work is refused, and nothing changes", async () => {
     [{ Sandbox: on("missing") }, /network missing not found/],
     [{ Sandbox: on("app", "app") }, /network twice/],
     [
-      { Sandbox: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
-      /cannot share a chosen address/,
+      { Replicas: 2, Sandbox: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
+      /cannot share the address 10.0.0.9/,
     ],
     [{ Sandbox: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
     [{ Sandbox: {} }, /needs an image, or a rootfs and a command/],

@@ -6,7 +6,7 @@ import { AddressReports } from "../../../src/cluster/manager/address-reports.ts"
 import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
-import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
+import { deepEqual, type Id, KeyedLock, newId, parseAddress } from "../../../src/core/index.ts";
 import { type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
@@ -57,6 +57,7 @@ export class ServiceWorld {
         store: this.store,
         clock,
         random: this.#random,
+        pluginOrders: new KeyedLock(),
         addressReports: new AddressReports(this.store, clock),
       },
       parts,

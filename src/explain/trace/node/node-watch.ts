@@ -1,20 +1,12 @@
 import { longestMessage } from "../../../cluster/index.ts";
 import type { Sandbox } from "../../../cnm/index.ts";
-import {
-  addressPart,
-  compact,
-  familyOf,
-  type IpAddress,
-  messageOf,
-  parseAddress,
-  within,
-} from "../../../core/index.ts";
+import { addressPart, compact, familyOf, type IpAddress, messageOf, within } from "../../../core/index.ts";
 import { tunnelPorts } from "../../../drivers/index.ts";
 import { isUnspecified } from "../../../ports/index.ts";
 import { most, type NodeReport, type Owner, type Place, type Sighting } from "../evidence.ts";
 import type { ReportRequest, Round } from "../questions.ts";
 import { rulingsOf } from "./rulings.ts";
-import { servicesAt, type TraceParts } from "./trace-parts.ts";
+import { meshProxyTarget, meshServicesAt, servicesAt, type TraceParts } from "./trace-parts.ts";
 import { hostEndOf, type PlaceToWatch, WatchedPlace } from "./watched-place.ts";
 
 /** How long a report waits for the comparison of the host with its plan, in ms. */
@@ -91,7 +83,11 @@ export class NodeWatch {
       places: [this.#host.describe(hostSightings, hostLinks, hostLinks, concerns), ...places],
       owners,
       rulings: rulings.length === 0 ? undefined : rulings,
-      meshService: servicesAt(this.#parts, this.#round, [])[0]?.name,
+      meshService: meshServicesAt(
+        this.#parts,
+        this.#round,
+        this.#round.probes.map(({ address }) => address),
+      )[0]?.name,
       proxyTarget: proxyTargetOf(this.#parts, this.#round),
       drift: request.hasFailed ? await driftOf(this.#parts) : [],
     });
@@ -192,7 +188,8 @@ function ownersOf(
 function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget"] {
   const { protocol, port, probes } = round;
   if (port === undefined) return undefined;
-  if (servicesAt(parts, round, []).length > 0) return { address: parseAddress("127.0.0.1"), port };
+  const inMesh = probes[0] && meshProxyTarget(parts, round, probes[0].address);
+  if (inMesh !== undefined) return { address: inMesh, port };
   const family = familyOf(probes[0]?.address ?? "");
   for (const sandbox of parts.controller.sandboxes()) {
     const binding = sandbox

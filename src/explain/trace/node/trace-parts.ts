@@ -1,7 +1,18 @@
-import type { VirtualService } from "../../../balancer/index.ts";
+import {
+  addressForProxy,
+  meshPortsOf,
+  type OpenMeshPort,
+  type VirtualService,
+} from "../../../balancer/index.ts";
 import type { ClusterNode } from "../../../cluster/index.ts";
 import type { Controller } from "../../../cnm/index.ts";
-import type { Clock, IpAddress, Random } from "../../../core/index.ts";
+import {
+  type Clock,
+  type IpAddress,
+  parseAddress,
+  type Random,
+  selectorsMayMeet,
+} from "../../../core/index.ts";
 import type { HostFacts } from "../../../facts/index.ts";
 import type { Sender } from "../questions.ts";
 
@@ -19,15 +30,51 @@ export interface TraceParts {
 /** Returns the services that have one of these addresses as a VIP, and then those that have the sender's port in the routing mesh. */
 export function servicesAt(
   { controller }: Pick<TraceParts, "controller">,
-  { protocol, port }: Sender,
+  sender: Sender,
   addresses: readonly IpAddress[],
 ): readonly VirtualService[] {
   const services = controller.services();
   const withVip = services.filter(({ vips }) => vips.some((vip) => addresses.includes(vip)));
-  if (withVip.length > 0) return withVip;
-  return services.filter(({ ports }) =>
-    ports.some((one) => one.protocol === protocol && one.hostPort === port),
+  return withVip.length > 0 ? withVip : meshServicesAt({ controller }, sender, addresses);
+}
+
+/** Returns the services that may have the sender's port at one of these addresses of some node. This host's own port is certain. */
+export function meshServicesAt(
+  { controller }: Pick<TraceParts, "controller">,
+  sender: Sender,
+  addresses: readonly IpAddress[],
+): readonly VirtualService[] {
+  const services = controller.services();
+  const here = services.filter(({ open }) => open.some((port) => isOpenAt(port, sender, addresses)));
+  if (here.length > 0) return here;
+  const mayChoose = (on?: string) => on === undefined || addresses.some((one) => selectorsMayMeet(on, one));
+  return services.filter((service) =>
+    meshPortsOf(service).some((port) => hasNumber(port, sender) && mayChoose(port.on)),
   );
+}
+
+/** Returns the address of this host to which the mesh's proxy connects for a client of `address`; see cnm/balancing/mesh.ts. */
+export function meshProxyTarget(
+  { controller }: Pick<TraceParts, "controller">,
+  sender: Sender,
+  address: IpAddress,
+): IpAddress | undefined {
+  const services = controller.services();
+  if (services.some(({ ports }) => ports.some((port) => hasNumber(port, sender))))
+    return parseAddress("127.0.0.1");
+  const isBound = services.some(({ open }) => open.some((port) => isOpenAt(port, sender, [address])));
+  return isBound ? addressForProxy(address) : undefined;
+}
+
+function hasNumber({ protocol, hostPort }: OpenMeshPort, sender: Sender): boolean {
+  return protocol === sender.protocol && hostPort === sender.port;
+}
+
+/** Whether a port with one address is open at one of `addresses`, for clients or for the proxy. */
+function isOpenAt(port: OpenMeshPort, sender: Sender, addresses: readonly IpAddress[]): boolean {
+  const { hostAddress } = port;
+  if (hostAddress === undefined || !hasNumber(port, sender)) return false;
+  return addresses.includes(hostAddress) || addresses.includes(addressForProxy(hostAddress));
 }
 
 /** Returns the path of the namespace from which the probes are sent. Throws SANDBOX_NOT_FOUND. */

@@ -1,4 +1,5 @@
 import {
+  boundTableName,
   closedTableName,
   encryptionTableName,
   overlayTableName,
@@ -111,7 +112,7 @@ function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleM
   const { place } = step;
   const { chain } = rule;
   const table = rule.table.slice(rule.table.indexOf(" ") + 1);
-  if (table === serviceTableName) return noTask(step);
+  if (table === serviceTableName || table === boundTableName) return noTask(step);
   if (table === encryptionTableName) return missingIpsec(scene, step);
   if (
     table === tableName &&
@@ -149,7 +150,9 @@ function noTask({ place, destination }: Step): Failure {
     (place.container === "" ? place.node.meshService : undefined) ??
     ownerOf(place, destination)?.name ??
     destination;
-  const isDrift = place.node.drift?.some((one) => one.includes(`${serviceTableName} slots`));
+  const isDrift = place.node.drift?.some((one) =>
+    [serviceTableName, boundTableName].some((table) => one.includes(`${table} slots`)),
+  );
   if (isDrift)
     return {
       cause: "missing-vip",

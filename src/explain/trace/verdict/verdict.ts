@@ -131,7 +131,7 @@ function notListening(arrival: Step): Failure | undefined {
     whyNotListening(place.listeners, destination, destinationPort);
   if (!why) return undefined;
   const isOtherAddress = why.includes(" only");
-  const onHost = `Publish the port, or start a server on ${place.name}. ${place.name} has no port ${destinationPort} of a container or a service.`;
+  const onHost = `Publish the port, or start a server on ${place.name}. ${place.name} has no port ${destinationPort} of a container or a service at this address.`;
   return {
     cause: "no-listener",
     verdict: `${place.name} ${why}.`,

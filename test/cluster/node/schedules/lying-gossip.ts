@@ -126,7 +126,9 @@ async function forgeAuthor(scene: Scene): Promise<void> {
 /** Takes back the endpoints that the liar's daemon repeats. */
 export async function stopLying({ liar }: Scene): Promise<void> {
   const { overlay } = liar.node;
-  for (const one of [...overlay.told.values()].filter(({ macAddress }) => macAddress.startsWith(madeUpMac))) {
+  for (const one of [...overlay.told.values()].filter(({ macAddress }) =>
+    macAddress?.startsWith(madeUpMac),
+  )) {
     await overlay.announcer.release(held(one));
     overlay.leaveNetwork({ id: one.network }, one.id);
   }

@@ -15,7 +15,7 @@ export function createNetwork(scene: Scene, name: string): Promise<boolean> {
   const isBack = name === lastingNetworks[1];
   const options: Record<string, string> = isBack ? { encrypted: "" } : {};
   return scene.command(`create network ${name}`, async (manager, { node }) => {
-    const { id } = await node.createNetwork({
+    const { id } = await node.networks.create({
       name,
       ipv6: isBack,
       internal: false,
@@ -67,7 +67,7 @@ async function createOrRemove(scene: Scene): Promise<void> {
   const soon = () => new Promise<void>((resolve) => cluster.time.after(dice.between(0, 15), resolve));
   const racing = host && dice.oneIn(2) ? soon().then(() => runContainer(scene, host, name)) : undefined;
   const isRemoved = await scene.command(`remove network ${name}${force ? " by force" : ""}`, (_, { node }) =>
-    soon().then(() => node.removeNetwork(id, { force })),
+    soon().then(() => node.networks.remove(id, { force })),
   );
   if (isRemoved && !force) scene.removedNetworks.add(id);
   if (racing !== undefined) await scene.during(racing);
@@ -87,7 +87,7 @@ async function replaceUsedNetwork(scene: Scene): Promise<void> {
   else for (const other of scene.hosts) if (other !== host) cluster.cut(host, other);
   await scene.wait(host.isUp ? 9500 : 100);
   await scene.command(`remove network ${name} by force`, (_, { node }) =>
-    node.removeNetwork(id, { force: true }),
+    node.networks.remove(id, { force: true }),
   );
   await createNetwork(scene, dice.pick(passingNetworks));
 }

@@ -1,0 +1,126 @@
+// A network driver for a whole cluster: one flat Ethernet segment by VXLAN, without a gateway. Unlike weft's overlay, it keeps no
+// stranger out of its tunnel. Name this file in the daemon's configuration on each node:
+//   { "weft-drivers": ["/path/to/dist/examples/flat-driver.js"] }
+//   weft network create -d flat plain
+import type {
+  AddressingNeeds,
+  ClusterHost,
+  Driver,
+  DriverCapabilities,
+  DriverEndpoint,
+  DriverJoin,
+  DriverKit,
+  DriverNetwork,
+  DriverOptions,
+  DriverTables,
+  IpAddress,
+  KernelObject,
+  NetworkAnswer,
+  Wanted,
+} from "../src/index.ts";
+
+/** Linux's own port for VXLAN. weft's overlays have another one. */
+const port = 8472;
+/** What is left of 1500 bytes with the headers of VXLAN and IPv6. */
+const mtu = 1430;
+
+const bridgeOf = ({ id }: DriverNetwork) => `fb-${id.slice(0, 12)}`;
+const tunnelOf = ({ id }: DriverNetwork) => `fx-${id.slice(0, 12)}`;
+const wanted = (objects: readonly KernelObject[]): Wanted[] => objects.map((object) => ({ object }));
+
+/** The daemon calls this with its own classes. A program with the library passes `driverKit`. */
+export default function flatDriver({
+  NativeDriver,
+  hostNetns,
+  floodMac,
+  WeftError,
+  parseAddress,
+  parseMac,
+}: DriverKit): Driver {
+  class FlatDriver extends NativeDriver {
+    readonly name = "flat";
+    readonly capabilities: DriverCapabilities = {
+      scope: "global",
+      needsAddresses: true,
+      single: false,
+      names: true,
+      hostNetns: false,
+      imperative: false,
+    };
+    #ownAddress: IpAddress | undefined;
+
+    /** Each host tells the others its endpoints' MAC addresses, and by `floodMac` that it wants the broadcasts. */
+    readonly tables: DriverTables = {
+      entriesOf: (_network, { macAddress = floodMac }) =>
+        [floodMac, macAddress].map((key) => ({ table: "macs", key, value: "" })),
+      planEntry: (network, { key }, host) =>
+        wanted([
+          {
+            kind: "fdb",
+            netns: hostNetns,
+            link: tunnelOf(network),
+            mac: key === floodMac ? floodMac : parseMac(key),
+            destination: host,
+          },
+        ]),
+    };
+
+    checkNetwork({ options: { vni = "1" } }: Pick<DriverNetwork, "options">): AddressingNeeds {
+      if (!/^[1-9]\d{0,6}$/.test(vni))
+        throw new WeftError("INVALID_OPTION", `invalid vni ${vni}: it should be 1 to 9999999`);
+      return { skipGateway: [4, 6] };
+    }
+
+    /** The leader calls this once for the whole cluster. All nodes then get the VNI as an option. */
+    async allocateNetwork(
+      { options }: Pick<DriverNetwork, "options">,
+      others: readonly Pick<DriverNetwork, "options">[],
+    ): Promise<DriverOptions> {
+      const taken = new Set(others.map((other) => Number(other.options.vni)));
+      let vni = Number(options.vni ?? 1);
+      while (taken.has(vni)) vni++;
+      return { vni: String(vni) };
+    }
+
+    async discover(hosts: readonly ClusterHost[]): Promise<void> {
+      this.#ownAddress = hosts.find(({ isSelf }) => isSelf)?.address;
+    }
+
+    /** Each node calls this. Plans may read only records, so the host's address goes into the answer. */
+    override async createNetwork(): Promise<NetworkAnswer> {
+      return { local: this.#ownAddress };
+    }
+
+    planNetwork(network: DriverNetwork): readonly Wanted[] {
+      const [netns, bridge, tunnel] = [hostNetns, bridgeOf(network), tunnelOf(network)];
+      const [vni, local] = [Number(network.options.vni), parseAddress(String(network.answer.local))];
+      return wanted([
+        { kind: "link", netns, name: bridge, spec: { type: "bridge" }, mtu },
+        { kind: "link", netns, name: tunnel, spec: { type: "vxlan", vni, local, port }, mtu },
+        { kind: "port", netns, link: tunnel, master: bridge, hairpin: false, isolated: false },
+        { kind: "up", netns, link: tunnel },
+        { kind: "up", netns, link: bridge },
+      ]);
+    }
+
+    planEndpoint(
+      network: DriverNetwork,
+      endpoint: DriverEndpoint,
+      { netns, ifname }: DriverJoin,
+    ): readonly Wanted[] {
+      const link = `fe-${endpoint.id.slice(0, 12)}`;
+      const peer = { netns, name: ifname, mac: endpoint.macAddress };
+      return wanted([
+        { kind: "link", netns: hostNetns, name: link, spec: { type: "veth", peer }, mtu },
+        { kind: "port", netns: hostNetns, link, master: bridgeOf(network), hairpin: false, isolated: false },
+        ...endpoint.addresses.map(
+          (address): KernelObject => ({ kind: "address", netns, link: ifname, address }),
+        ),
+        { kind: "up", netns: hostNetns, link },
+        { kind: "up", netns, link: ifname },
+      ]);
+    }
+  }
+
+  return new FlatDriver();
+}

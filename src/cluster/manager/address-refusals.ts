@@ -1,0 +1,106 @@
+import {
+  addressToBigInt,
+  contains,
+  type Id,
+  type IpAddress,
+  lengthOf,
+  type Prefix,
+  rangeOf,
+  shortId,
+  WeftError,
+} from "../../core/index.ts";
+import type { StoreReader } from "../../store/index.ts";
+import type { AddressLack } from "../plugins/records.ts";
+import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
+
+/** Whether an endpoint may have the address: it is neither the subnet's own nor its broadcast address, nor reserved. */
+export function isAssignable({ subnet, reserved, gateway }: ClusterSubnet, address: IpAddress): boolean {
+  if (!contains(subnet, address) || address === gateway || Object.values(reserved).includes(address))
+    return false;
+  const { family, first, last } = rangeOf(subnet);
+  if (lengthOf(subnet) >= (family === 4 ? 31 : 127)) return true; // RFC 3021, RFC 6164
+  const value = addressToBigInt(address);
+  return value !== first && (family === 6 || value !== last);
+}
+
+/** Returns the subnet of a network that has an address. Throws ADDRESS_OUT_OF_RANGE. */
+export function subnetWith({ name, subnets }: ClusterNetwork, address: IpAddress): ClusterSubnet {
+  const found = subnets.find(({ subnet }) => contains(subnet, address));
+  if (found !== undefined) return found;
+  const all = subnets.map(({ subnet }) => subnet).join(" or ");
+  throw new WeftError(
+    "ADDRESS_OUT_OF_RANGE",
+    `address ${address} is outside network ${name}: choose one of ${all}`,
+  );
+}
+
+/** Throws ADDRESS_OUT_OF_RANGE unless {@link isAssignable}. */
+export function refuseUnassignable(
+  { name }: ClusterNetwork,
+  subnet: ClusterSubnet,
+  address: IpAddress,
+): void {
+  if (!isAssignable(subnet, address))
+    throw new WeftError(
+      "ADDRESS_OUT_OF_RANGE",
+      `address ${address} is not an address for containers of network ${name}`,
+    );
+}
+
+/** Returns how a feature calls one of its records in a message. Undefined if it has no such record. */
+export type NameOf = (id: Id) => string | undefined;
+
+/** The holder may keep the address only as a spare one. So the error names the network for withFreeAddresses(). */
+export function inUse(
+  reader: StoreReader,
+  { id }: ClusterNetwork,
+  address: IpAddress,
+  holder: Id,
+  nameOf?: NameOf,
+): WeftError {
+  const node = nodeTable.get(reader, holder);
+  const place = node === undefined ? `by ${described(holder, nameOf)}` : `on node ${node.hostname}`;
+  return new WeftError("ADDRESS_IN_USE", `address ${address} is in use ${place}: choose another address`, {
+    details: { network: id },
+  });
+}
+
+/** Returns the error for a fixed address of another owner. */
+export function fixedForOther(
+  { id }: ClusterNetwork,
+  address: IpAddress,
+  owner: Id,
+  nameOf?: NameOf,
+): WeftError {
+  if (owner !== id)
+    return new WeftError(
+      "ADDRESS_IN_USE",
+      `address ${address} is fixed for ${described(owner, nameOf)}: choose another address`,
+    );
+  return new WeftError(
+    "ADDRESS_IN_USE",
+    `address ${address} was fixed for a container that still has it: use it when that container has ended`,
+    { details: { network: id } },
+  );
+}
+
+function described(holder: Id, nameOf: NameOf | undefined): string {
+  return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
+}
+
+/** Returns the error for a worker that has `count` addresses, which is its whole share. */
+export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
+  return new WeftError(
+    "QUOTA_EXCEEDED",
+    `this node has ${count} addresses of subnet ${subnet} in network ${name}, and the others are kept for the other nodes: use another node, or a network with a larger subnet`,
+  );
+}
+
+/** Returns the error by which withFreeAddresses() knows what to get: from the nodes' spare addresses, or from the network's plugin. */
+export function lacking({ id, name, ipam }: ClusterNetwork, lack: Omit<AddressLack, "network">): WeftError {
+  const message =
+    lack.chosen.length > 0
+      ? `plugin ${ipam?.driver} has not given address ${lack.chosen.join(", ")} of network ${name}`
+      : `subnet ${lack.subnet} of network ${name} has no free address`;
+  return new WeftError("NO_AVAILABLE_ADDRESSES", message, { details: { network: id, ...(ipam && lack) } });
+}

@@ -1,0 +1,136 @@
+import type { Controller, RemoteRecord } from "../../cnm/index.ts";
+import { type Id, messageOf, WeftError } from "../../core/index.ts";
+import type { Manager } from "../manager/manager.ts";
+import type { ClusterNetwork } from "../manager/records.ts";
+import { type ClusterNetworkRequest, mtuProblemIn } from "../manager/subnets.ts";
+import { completeRequest } from "./complete-request.ts";
+import type { NodeOverlay } from "./node-overlay.ts";
+import { type NodeRecords, notInCluster } from "./node-records.ts";
+import type { Session } from "./session.ts";
+
+/** An endpoint of a cluster's network, with the host name of its node, and whether gossip hears the node. */
+export type NodeEndpoint = RemoteRecord & { readonly hostname: string; readonly isAlive: boolean };
+
+/** A network of the cluster that this host lacks, and why. */
+export interface AbsentNetwork {
+  readonly network: ClusterNetwork;
+  readonly reason: string;
+  /** Whether the host only lacks the configuration network, the parent or the plugin. Not every node needs them. */
+  readonly isUnequipped: boolean;
+}
+
+/** The parts of a node that {@link ClusterNetworks} uses. */
+export interface ClusterNetworksInit {
+  /** See ClusterNode. */
+  readonly node: {
+    readonly manager: Manager;
+    readonly records: NodeRecords;
+    readonly overlay: NodeOverlay;
+    readonly isFollowing: boolean;
+    isAlive(node: Id): boolean;
+  };
+  /** Return undefined while this host takes no part in a cluster. */
+  readonly session: () => Session | undefined;
+  readonly controller: () => Controller | undefined;
+}
+
+/** The operations on the networks of the whole cluster. */
+export class ClusterNetworks {
+  readonly #init: ClusterNetworksInit;
+
+  constructor(init: ClusterNetworksInit) {
+    this.#init = init;
+  }
+
+  /** Whether this host takes part in a cluster. */
+  get isJoined(): boolean {
+    return this.#init.session() !== undefined;
+  }
+
+  /**
+   * Creates a network in the whole cluster. Resolves when it exists on this host, unless the host is not equipped for it. Throws
+   * NOT_A_MANAGER, and the errors of Manager.createNetwork() and Controller.createNetwork(); then the network exists nowhere.
+   */
+  async create(
+    request: ClusterNetworkRequest,
+  ): Promise<{ readonly id: Id; readonly warning: string | undefined }> {
+    const { manager, records } = this.#init.node;
+    const [session, controller] = [this.#joined, this.#init.controller()];
+    const network = await manager.createNetwork(
+      controller ? await completeRequest(controller, request) : request,
+    );
+    const { id, name } = network;
+    await records.takeNetwork(id, network);
+    await session.update();
+    await session.networks.settled(id);
+    const [problem, lack] = [session.networks.failureOf(id), session.networks.lackOf(id)];
+    if (problem === undefined) return { id, warning: mtuProblemIn(manager.store, request) };
+    if (lack !== undefined) return { id, warning: `network ${name} is not on this node: ${lack.message}` };
+    await manager.removeNetwork(id);
+    await records.takeNetwork(id, undefined);
+    throw problem;
+  }
+
+  /** Removes a network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeNetwork(). */
+  async remove(id: Id, { force = false } = {}): Promise<void> {
+    const session = this.#joined;
+    await this.#init.node.manager.removeNetwork(id, { force });
+    await this.#init.node.records.takeNetwork(id, undefined);
+    await session.networks.settled(id);
+    await session.update();
+  }
+
+  /** Returns the record of a network. Undefined if the cluster has no such network. */
+  record(id: Id): ClusterNetwork | undefined {
+    return this.#init.node.records.networks.find((network) => network.id === id);
+  }
+
+  /** Returns the cluster's networks that could not be created on this host. */
+  absent(): readonly AbsentNetwork[] {
+    const keeper = this.#init.session()?.networks;
+    return this.#init.node.records.networks.flatMap((network) => {
+      const failure = keeper?.failureOf(network.id);
+      return failure === undefined
+        ? []
+        : { network, reason: messageOf(failure), isUnequipped: failure === keeper?.lackOf(network.id) };
+    });
+  }
+
+  /**
+   * Resolves when this host matches its records. Throws the reason if it lacks one of the networks with these names. It waits for no
+   * plugin of other networks.
+   */
+  async catchUp(names: readonly string[] = []): Promise<void> {
+    const session = this.#joined;
+    await session.update();
+    for (const { id } of this.#init.node.records.networks.filter(({ name }) => names.includes(name))) {
+      await session.networks.settled(id);
+      const failure = session.networks.failureOf(id);
+      if (failure !== undefined) throw failure;
+    }
+  }
+
+  /** Returns the endpoints of a network on all nodes that answer, with the nodes' host names. Throws MANAGER_UNREACHABLE. */
+  async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
+    const { node, session } = this.#init;
+    const all = await node.overlay.whileHearing(network, () => session()?.remotes.all(network) ?? []);
+    if (!node.records.follows(network) && !node.isFollowing)
+      throw new WeftError(
+        "MANAGER_UNREACHABLE",
+        "only a manager can tell this node who is on the network, and none answers: ask on a node with a container there",
+      );
+    return all
+      .filter(({ names }) => names.length > 0)
+      .map((endpoint) => ({
+        ...endpoint,
+        hostname: node.records.node(endpoint.node)?.hostname ?? endpoint.node,
+        isAlive: node.isAlive(endpoint.node),
+      }));
+  }
+
+  get #joined(): Session {
+    const session = this.#init.session();
+    if (session === undefined) throw notInCluster();
+    return session;
+  }
+}

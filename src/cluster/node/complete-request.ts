@@ -1,0 +1,63 @@
+import type { Controller } from "../../cnm/index.ts";
+import { type Family, WeftError } from "../../core/index.ts";
+import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
+import type { ClusterNetworkRequest } from "../manager/subnets.ts";
+
+/**
+ * Adds to a user's request what this host's driver and its configuration network say. Throws NETWORK_SCOPE, NETWORK_CONFIG, INVALID_IPAM_CONFIG,
+ * DRIVER_NOT_FOUND, PLUGIN_UNREACHABLE, and the driver's errors about the options.
+ */
+export async function completeRequest(
+  controller: Controller,
+  given: ClusterNetworkRequest,
+): Promise<ClusterNetworkRequest> {
+  if (given.driver === undefined || given.driver === "overlay") return given;
+  const driver = await controller.drivers.network(given.driver);
+  if (driver.capabilities.forwards || !driver.capabilities.needsAddresses)
+    throw new WeftError(
+      "NETWORK_SCOPE",
+      `a ${driver.name} network stays on its host: for the whole cluster, use the driver overlay, macvlan or ipvlan`,
+    );
+  const request = withConfig(controller, given);
+  if (driver.underlay !== undefined && request.ipam === undefined) refuseAnySubnet(request);
+  const { skipGateway } = await driver.checkNetwork({ ...request, ipv4: true });
+  const scope = (await driver.askScope?.()) ?? driver.capabilities.scope;
+  const families: readonly Family[] = [4, 6];
+  return {
+    ...request,
+    gateways: families.filter((family) => !skipGateway.includes(family)),
+    asksDriver: scope === "global" && driver.allocateNetwork !== undefined,
+  };
+}
+
+/** Docker's users put the addresses into the configuration network. Those of this host then count for all nodes. */
+function withConfig(controller: Controller, request: ClusterNetworkRequest): ClusterNetworkRequest {
+  const config = controller
+    .networks()
+    .find(({ name }) => name === request.configFrom)
+    ?.info();
+  if (config?.configOnly === false)
+    throw new WeftError(
+      "NETWORK_CONFIG",
+      `network ${config.name} is no configuration network: name one that was created with --config-only`,
+    );
+  if (config === undefined || request.subnets.length > 0 || request.ipam !== undefined) return request;
+  const { ipamDriver: driver, ipamOptions: options, subnets = [], ipv6 } = config;
+  return {
+    ...request,
+    subnets,
+    ipv6: ipv6 || request.ipv6,
+    ...(driver !== "default" && { ipam: { driver, options } }),
+  };
+}
+
+/** The machines on a physical network do not know a subnet that weft has chosen. */
+function refuseAnySubnet({ driver, ipv6, subnets }: ClusterNetworkRequest): void {
+  const configs = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
+  const open = configs.find(({ subnet }) => subnet === undefined || isAnyOfSize(subnet));
+  if (open !== undefined)
+    throw new WeftError(
+      "INVALID_IPAM_CONFIG",
+      `a ${driver} network of the whole cluster needs the IPv${open.family} subnet of the physical network: name it with --subnet, and the containers' part with --ip-range`,
+    );
+}

@@ -1,0 +1,133 @@
+import { z } from "zod";
+import { type Id, WeftError } from "../../core/index.ts";
+import type { Driver, DriverNetwork } from "../../drivers/index.ts";
+import type { StoreReader } from "../../store/index.ts";
+import { type ClusterNetwork, networkTable, poolsOf, retiredTable } from "../manager/records.ts";
+import { putDraft } from "./orders.ts";
+import { isUnanswered, type PluginParts, unlessRefused } from "./plugin-parts.ts";
+import { allocationTable, asFailure, type Draft, draftTable } from "./records.ts";
+import { Repetitions } from "./repetitions.ts";
+
+/** What a driver adds to a network's options. All nodes get them. */
+const AllocatedOptions = z
+  .record(z.string(), z.string())
+  .refine((options) => JSON.stringify(options).length <= 16_384);
+
+/** The leader's work with one network driver of global scope. Only one {@link run} is under way at a time. */
+export class DriverWork {
+  readonly #parts: PluginParts;
+  readonly #name: string;
+  readonly #repetitions: Repetitions;
+  /** Whether this host's driver knows the existing networks. A former leader may have allocated them at another host's. */
+  #isReplayed = false;
+
+  constructor(parts: PluginParts, name: string) {
+    this.#parts = parts;
+    this.#name = name;
+    this.#repetitions = new Repetitions(name, parts.log);
+  }
+
+  /** Frees the networks that are gone or were left unfinished, and then allocates the new ones. Throws if the driver does not answer. */
+  async run(): Promise<void> {
+    const {
+      manager: { store },
+      drivers,
+    } = this.#parts;
+    const gone = this.#allocated().filter((id) => existing(store, id) === undefined);
+    const drafts = draftTable
+      .list(store)
+      .filter(({ network, wanted, failure }) => network.driver === this.#name && !wanted && !failure);
+    if (gone.length + drafts.length === 0) return;
+    try {
+      const driver = await drivers.network(this.#name);
+      await store.transact(() => {}); // this manager may lack the former leader's last commits
+      for (const id of gone) {
+        if (!(await this.#markReturning(id))) continue;
+        await this.#repetitions.attempt(id, async () => driver.freeNetwork?.(id));
+        await store.transact((transaction) => allocationTable.delete(transaction, id));
+      }
+      if (drafts.length > 0 && !this.#isReplayed) await this.#replay(driver);
+      for (const draft of drafts)
+        await this.#allocate(driver, draft).catch((error: unknown) => {
+          if (isUnanswered(error)) throw error;
+          return this.#fail(error, [draft]);
+        });
+    } catch (error) {
+      this.#isReplayed = false;
+      await this.#fail(error, drafts);
+      throw error;
+    }
+  }
+
+  /** Returns false if the network exists after all. */
+  #markReturning(network: Id): Promise<boolean> {
+    return this.#parts.manager.store.transact((transaction) => {
+      if (existing(transaction, network) !== undefined) return false;
+      allocationTable.put(transaction, network, { plugin: this.#name, network, isReturning: true });
+      return true;
+    });
+  }
+
+  #allocated(): readonly Id[] {
+    return allocationTable
+      .list(this.#parts.manager.store)
+      .flatMap(({ plugin, network }) => (plugin === this.#name ? network : []));
+  }
+
+  #others(except: Id): readonly Omit<DriverNetwork, "answer">[] {
+    return this.#allocated()
+      .filter((id) => id !== except)
+      .flatMap((id) => existing(this.#parts.manager.store, id) ?? [])
+      .map(viewOf);
+  }
+
+  async #replay(driver: Driver): Promise<void> {
+    for (const network of this.#allocated().flatMap((id) => existing(this.#parts.manager.store, id) ?? []))
+      await driver.allocateNetwork?.(viewOf(network), this.#others(network.id)).catch(unlessRefused);
+    this.#isReplayed = true;
+  }
+
+  async #allocate(driver: Driver, { network }: Draft): Promise<void> {
+    const { store } = this.#parts.manager;
+    const { id } = network;
+    const isWanted = await store.transact((transaction) => {
+      if (draftTable.has(transaction, id))
+        allocationTable.put(transaction, id, { plugin: this.#name, network: id });
+      return draftTable.has(transaction, id);
+    });
+    if (!isWanted) return;
+    const answer = AllocatedOptions.safeParse(
+      await driver.allocateNetwork?.(viewOf(network), this.#others(id)),
+    );
+    if (!answer.success)
+      throw new WeftError(
+        "DRIVER_ANSWER",
+        `driver ${this.#name} answered to allocateNetwork with options that are no texts, or too long`,
+      );
+    const options = { ...network.options, ...answer.data };
+    await store.transact((transaction) => {
+      const draft = draftTable.get(transaction, id);
+      // The manager that asked may have given up, and another leader may have freed the network.
+      const allocation = allocationTable.get(transaction, id);
+      if (draft && !draft.failure && allocation && !allocation.isReturning)
+        putDraft(transaction, { network: { ...network, options }, asksDriver: false });
+    });
+  }
+
+  #fail(error: unknown, drafts: readonly Draft[]): Promise<void> {
+    return this.#parts.manager.store.transact((transaction) => {
+      for (const draft of drafts.flatMap(({ network }) => draftTable.get(transaction, network.id) ?? []))
+        draftTable.put(transaction, draft.network.id, { failure: asFailure(error), ...draft });
+    });
+  }
+}
+
+function existing(reader: StoreReader, id: Id): ClusterNetwork | undefined {
+  return networkTable.get(reader, id) ?? retiredTable.get(reader, id);
+}
+
+function viewOf(network: ClusterNetwork): Omit<DriverNetwork, "answer"> {
+  const { id, name, options, internal, subnets } = network;
+  const has = (wanted: number) => subnets.some(({ family }) => family === wanted);
+  return { id, name, options, internal, ipv4: has(4), ipv6: has(6), pools: poolsOf(network) };
+}

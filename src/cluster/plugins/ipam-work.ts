@@ -1,0 +1,213 @@
+import { addressPart, contains, WeftError } from "../../core/index.ts";
+import {
+  type AllocatedPool,
+  allocateNetwork,
+  type IpamDriver,
+  type PoolConfig,
+  parseNetworkConfig,
+} from "../../ipam/index.ts";
+import { isAssignable } from "../manager/address-refusals.ts";
+import { type ClusterSubnet, networkIn } from "../manager/records.ts";
+import { refuseUsedSubnets } from "../manager/subnets.ts";
+import { Leases } from "./leases.ts";
+import { putDraft } from "./orders.ts";
+import { isUnanswered, type PluginParts } from "./plugin-parts.ts";
+import {
+  type AddressLack,
+  addressLeaseTable,
+  asFailure,
+  type Draft,
+  draftTable,
+  orderTable,
+  poolLeaseTable,
+} from "./records.ts";
+import { Repetitions } from "./repetitions.ts";
+import { UnneededLeases } from "./unneeded-leases.ts";
+
+/** A replay calls the plugin for each address. So a refusal leads to one only after this time, in ms. */
+const replayEveryMs = 10_000;
+
+/** The leader's work with one IPAM plugin. Only one {@link run} is under way at a time. */
+export class IpamWork {
+  readonly #parts: PluginParts;
+  readonly #name: string;
+  readonly #unneeded: UnneededLeases;
+  readonly #repetitions: Repetitions;
+  /** When the plugin was last reminded of what it has given. Undefined if it may have started again since. */
+  #replayed: number | undefined;
+
+  constructor(parts: PluginParts, name: string) {
+    this.#parts = parts;
+    this.#name = name;
+    this.#repetitions = new Repetitions(name, parts.log);
+    this.#unneeded = new UnneededLeases(parts.manager, name);
+  }
+
+  /** Gives back what the cluster no longer needs, and then gets what the managers have ordered. Throws if the plugin does not answer. */
+  async run(): Promise<void> {
+    const { manager, drivers, log } = this.#parts;
+    const isUnsettled = await this.#unneeded.mark();
+    if (!isUnsettled && this.#drafts().length + this.#orders().length === 0) return;
+    await manager.store.transact(() => {}); // this manager may lack the former leader's last commits
+    const [drafts, orders] = [this.#drafts(), this.#orders()];
+    try {
+      const plugin = await drivers.ipam(this.#name);
+      const leases = new Leases(manager, plugin, log, this.#repetitions);
+      // A plugin that has forgotten its pools would give one of them to a new network.
+      if (this.#replayed === undefined || (drafts.length > 0 && this.#isReplayOld))
+        await this.#replay(plugin, leases);
+      await leases.askAgain();
+      await this.#unneeded.mark();
+      // This comes first. A release that the former leader has sent already would else free what the plugin has given anew.
+      await leases.giveBack();
+      for (const draft of drafts)
+        await this.#allocate(leases.driverFor(draft.network.id), draft).catch((error) =>
+          this.#fail(error, [draft], []),
+        );
+      for (const order of orders)
+        await this.#fulfil(leases, ...order)
+          .catch(async (error: unknown) => {
+            if (!this.#mayHaveForgotten(plugin, error)) throw error;
+            await this.#replay(plugin, leases);
+            await this.#fulfil(leases, ...order);
+          })
+          .catch((error) => this.#fail(error, [], [order]));
+    } catch (error) {
+      this.#replayed = undefined;
+      await this.#record(error, drafts, orders);
+      throw error;
+    }
+  }
+
+  async #replay(plugin: IpamDriver, leases: Leases): Promise<void> {
+    if (plugin.capabilities.requiresRequestReplay) await leases.replay();
+    this.#replayed = this.#parts.manager.clock.monotonic();
+  }
+
+  /** A plugin that has started again between two calls shows that only by a refusal. */
+  #mayHaveForgotten({ capabilities }: IpamDriver, error: unknown): boolean {
+    return capabilities.requiresRequestReplay && !isUnanswered(error) && this.#isReplayOld;
+  }
+
+  get #isReplayOld(): boolean {
+    return this.#parts.manager.clock.monotonic() - (this.#replayed ?? 0) >= replayEveryMs;
+  }
+
+  #drafts(): readonly Draft[] {
+    return draftTable
+      .list(this.#parts.manager.store)
+      .filter(({ network, wanted, failure }) => network.ipam?.driver === this.#name && wanted && !failure);
+  }
+
+  #orders(): readonly Order[] {
+    return [...orderTable.entries(this.#parts.manager.store)].filter(
+      ([, { plugin, failure }]) => plugin === this.#name && !failure,
+    );
+  }
+
+  /** Gets the subnets of a new network. */
+  async #allocate(plugin: IpamDriver, { network, wanted }: Draft): Promise<void> {
+    if (wanted === undefined) return;
+    const configs = parseNetworkConfig({
+      enableIpv4: true,
+      enableIpv6: wanted.ipv6,
+      subnets: wanted.subnets,
+    });
+    const pools = await allocateNetwork(plugin, {
+      addressSpace: plugin.defaultAddressSpaces.global,
+      options: network.ipam?.options ?? {},
+      reserved: [],
+      pools: configs,
+      skipGateway: ([4, 6] as const).filter((family) => !wanted.gateways.includes(family)),
+    });
+    const subnets = pools.map((pool, at) => subnetOf(network.driver, pool, configs[at]));
+    await this.#parts.manager.store.transact((transaction) => {
+      const draft = draftTable.get(transaction, network.id);
+      const held = poolLeaseTable
+        .list(transaction, `${network.id}/`)
+        .filter(({ answer, isReturning }) => answer && !isReturning);
+      // The manager that asked may have given up, and another leader may have given the pools back.
+      if (draft?.wanted === undefined || draft.failure || held.length !== pools.length) return;
+      refuseUsedSubnets(transaction, network, subnets);
+      putDraft(transaction, { network: { ...network, subnets }, asksDriver: draft.asksDriver });
+    });
+  }
+
+  /** Gets the chosen addresses of an order, and at least one of the others. */
+  async #fulfil(leases: Leases, key: string, { network, subnet, chosen, count }: AddressLack): Promise<void> {
+    const { store } = this.#parts.manager;
+    if (!orderTable.has(store, key)) return; // the manager has given up
+    const { ipam: { options = {} } = {}, subnets } = networkIn(store, network);
+    const wanted = subnets.find((one) => one.subnet === subnet);
+    const pool = poolLeaseTable
+      .list(store, `${network}/`)
+      .find(({ answer }) => answer?.pool === subnet)?.answer;
+    if (pool === undefined || wanted === undefined)
+      throw new WeftError("INVALID_POOL", `plugin ${this.#name} has given no pool ${subnet}`);
+    const known = addressLeaseTable.list(store, `${network}/`);
+    for (const address of chosen)
+      if (!known.some(({ answer }) => answer === address))
+        await leases.takeAddress(network, pool, { address, options });
+    let given = 0;
+    try {
+      // A plugin that has lost its state gives each known address once more.
+      for (let tries = count + known.length; given < count && tries > 0; tries--) {
+        const address = await leases.takeAddress(network, pool, { options });
+        if (address === undefined) continue;
+        if (!contains(wanted.range, address) || !isAssignable(wanted, address))
+          throw new WeftError(
+            "DRIVER_ANSWER",
+            `plugin ${this.#name} gave ${address}, which is no address for containers in ${wanted.range}`,
+          );
+        given++;
+      }
+    } catch (error) {
+      if (given === 0 || isUnanswered(error)) throw error;
+    }
+    if (given === 0 && count > 0)
+      throw new WeftError("DRIVER_ANSWER", `plugin ${this.#name} gives only addresses that are in use`);
+    // A transaction may need many addresses, and takes none before it has all.
+    if (count > 0) this.#unneeded.keepLonger(network);
+    await store.transact((transaction) => orderTable.delete(transaction, key));
+  }
+
+  /** Tells the managers of a refusal. Throws an error after which the plugin may hold something unknown. */
+  async #fail(error: unknown, drafts: readonly Draft[], orders: readonly Order[]): Promise<void> {
+    if (isUnanswered(error)) throw error;
+    await this.#record(error, drafts, orders);
+  }
+
+  #record(error: unknown, drafts: readonly Draft[], orders: readonly Order[]): Promise<void> {
+    const failure = asFailure(error);
+    return this.#parts.manager.store.transact((transaction) => {
+      for (const draft of drafts.flatMap(({ network }) => draftTable.get(transaction, network.id) ?? []))
+        if (draft.wanted !== undefined) draftTable.put(transaction, draft.network.id, { failure, ...draft });
+      for (const [key] of orders) {
+        const order = orderTable.get(transaction, key);
+        if (order !== undefined) orderTable.put(transaction, key, { failure, ...order });
+      }
+    });
+  }
+}
+
+type Order = readonly [key: string, lack: AddressLack];
+
+/** A plugin may name a gateway unasked. An overlay network has none, and only keeps the address free. */
+function subnetOf(
+  driver: string,
+  { family, addressSpace, pool, ...given }: AllocatedPool,
+  config: PoolConfig | undefined,
+): ClusterSubnet {
+  const subnet = {
+    family,
+    addressSpace,
+    subnet: pool,
+    range: config?.ipRange ?? pool,
+    reserved: config?.auxAddresses ?? {},
+  };
+  if (given.gateway === undefined) return subnet;
+  const gateway = addressPart(given.gateway);
+  return driver === "overlay"
+    ? { ...subnet, reserved: { gateway, ...subnet.reserved } }
+    : { ...subnet, gateway };
+}

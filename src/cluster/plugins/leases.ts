@@ -1,0 +1,251 @@
+import {
+  addressPart,
+  compact,
+  type Id,
+  type IpAddress,
+  interfaceAddress,
+  lengthOf,
+  newId,
+  parseInterfaceAddress,
+  randomMac,
+  WeftError,
+} from "../../core/index.ts";
+import {
+  type AddressRequest,
+  gatewayOption,
+  type IpamDriver,
+  macAddressOption,
+  type PoolLease,
+  type PoolRequest,
+  requestAddress,
+} from "../../ipam/index.ts";
+import type { Table } from "../../store/index.ts";
+import type { ManagerParts } from "../feature.ts";
+import type { NodeLog } from "../node/node-log.ts";
+import { isUnanswered, unlessRefused } from "./plugin-parts.ts";
+import {
+  type AddressRecord,
+  addressLeaseTable,
+  leasesOf,
+  type PoolRecord,
+  poolLeaseTable,
+} from "./records.ts";
+import type { Repetitions } from "./repetitions.ts";
+
+/**
+ * The option that names a request. Docker's protocol cannot ask what became of a request whose answer was lost. So weft sends it
+ * again with the same name, and a plugin that knows the name gives the same answer.
+ */
+const requestOption = "weft.request";
+
+/** Calls an IPAM plugin, and keeps a record of everything that it may hold for the cluster. All methods throw the plugin's errors. */
+export class Leases {
+  readonly #manager: ManagerParts;
+  readonly #plugin: IpamDriver;
+  readonly #log: NodeLog;
+  readonly #repetitions: Repetitions;
+
+  constructor(manager: ManagerParts, plugin: IpamDriver, log: NodeLog, repetitions: Repetitions) {
+    this.#repetitions = repetitions;
+    this.#manager = manager;
+    this.#plugin = plugin;
+    this.#log = log;
+  }
+
+  /** Returns the plugin as the driver of a new network. It releases nothing, because the records say what has to go back. */
+  driverFor(network: Id): IpamDriver {
+    const { name, capabilities, defaultAddressSpaces } = this.#plugin;
+    const pools = new Map<string, PoolLease>();
+    return {
+      ...{ name, capabilities, defaultAddressSpaces },
+      requestPool: async (request) => {
+        const pool = await this.#takePool(network, request);
+        pools.set(pool.poolId, pool);
+        return pool;
+      },
+      requestAddress: async (poolId, request) => {
+        const pool = pools.get(poolId);
+        const address = pool && (await this.takeAddress(network, pool, request, true));
+        return { address: pool && address && interfaceAddress(address, lengthOf(pool.pool)), data: {} };
+      },
+      releasePool: async () => {},
+      releaseAddress: async () => {},
+    };
+  }
+
+  /** Gets an address. Returns undefined if the plugin has given one that the cluster has already. */
+  async takeAddress(
+    network: Id,
+    { poolId, pool }: PoolLease,
+    { address, options }: AddressRequest,
+    isOfNetwork?: true,
+  ): Promise<IpAddress | undefined> {
+    const { store, random } = this.#manager;
+    const id = newId(random);
+    // The address has no endpoint yet, and will have several over time.
+    const mac = this.#plugin.capabilities.requiresMacAddress ? { [macAddressOption]: randomMac(random) } : {};
+    const request = { ...compact({ address }), options: { ...options, ...mac, [requestOption]: id } };
+    const record = { plugin: this.#plugin.name, network, poolId, pool, request, ...compact({ isOfNetwork }) };
+    await store.transact((transaction) => addressLeaseTable.put(transaction, `${network}/${id}`, record));
+    return this.#askAddress(`${network}/${id}`, record);
+  }
+
+  /** Sends the requests again whose answers were lost, so that what the plugin has given can go back. */
+  async askAgain(): Promise<void> {
+    const again = async (table: Pick<Table<unknown>, "delete">, key: string, ask: () => Promise<unknown>) => {
+      const [network, request] = key.split("/");
+      const warning = `a plugin's answer was lost: if it ignores the option ${requestOption}, it may keep a pool or an address`;
+      if (await this.#repetitions.attempt(key, () => ask().catch(unlessRefused)))
+        this.#log.warn({ plugin: this.#plugin.name, network, request }, warning);
+      else await this.#manager.store.transact((transaction) => table.delete(transaction, key));
+    };
+    for (const [key, record] of this.#own(poolLeaseTable))
+      if (record.answer === undefined) await again(poolLeaseTable, key, () => this.#askPool(key, record));
+    for (const [key, record] of this.#own(addressLeaseTable))
+      if (record.answer === undefined)
+        await again(addressLeaseTable, key, () => this.#askAddress(key, record));
+  }
+
+  /** Gives back what is marked as returning: first the addresses, and then their pools. */
+  async giveBack(): Promise<void> {
+    const { store } = this.#manager;
+    for (const [key, { isReturning, poolId, answer }] of this.#own(addressLeaseTable)) {
+      if (!isReturning || answer === undefined) continue;
+      await this.#repetitions.attempt(key, () => this.#plugin.releaseAddress(poolId, answer));
+      await store.transact((transaction) => addressLeaseTable.delete(transaction, key));
+    }
+    for (const [key, { isReturning, answer }] of this.#own(poolLeaseTable)) {
+      if (!isReturning || answer === undefined) continue;
+      await this.#repetitions.attempt(key, async () => {
+        const gateway = gatewayOf(answer); // Docker releases the gateway that came with the pool too
+        if (gateway !== undefined) await this.#plugin.releaseAddress(answer.poolId, gateway);
+        await this.#plugin.releasePool(answer.poolId);
+      });
+      await store.transact((transaction) => poolLeaseTable.delete(transaction, key));
+    }
+  }
+
+  /** Reminds a plugin that forgets of all that it has given. It may refuse what it still knows. */
+  async replay(): Promise<void> {
+    for (const [key, { request, answer }] of this.#own(poolLeaseTable)) {
+      if (answer === undefined) continue;
+      const again = await this.#plugin
+        .requestPool({ ...poolRequestOf(request), pool: answer.pool })
+        .catch(unlessRefused);
+      if (again?.pool === answer.pool && again.poolId !== answer.poolId)
+        await this.#rename(key, again.poolId);
+    }
+    for (const [, { poolId, request, answer }] of this.#own(addressLeaseTable))
+      if (answer !== undefined)
+        await this.#plugin
+          .requestAddress(poolId, { address: answer, options: request.options })
+          .catch(unlessRefused);
+  }
+
+  /** A plugin that counts its pools has other ids for them after a replay. */
+  #rename(key: string, poolId: string): Promise<void> {
+    return this.#manager.store.transact((transaction) => {
+      const lease = poolLeaseTable.get(transaction, key);
+      if (lease?.answer === undefined) return;
+      poolLeaseTable.put(transaction, key, { ...lease, answer: { ...lease.answer, poolId } });
+      for (const [other, address] of addressLeaseTable.entries(transaction, `${lease.network}/`))
+        if (address.pool === lease.answer.pool)
+          addressLeaseTable.put(transaction, other, { ...address, poolId });
+    });
+  }
+
+  async #takePool(
+    network: Id,
+    { addressSpace, family, pool, subPool, options }: PoolRequest,
+  ): Promise<PoolLease> {
+    const id = newId(this.#manager.random);
+    const request = {
+      addressSpace,
+      family,
+      ...compact({ pool, subPool }),
+      options: { ...options, [requestOption]: id },
+    };
+    const record = { plugin: this.#plugin.name, network, request };
+    await this.#manager.store.transact((transaction) =>
+      poolLeaseTable.put(transaction, `${network}/${id}`, record),
+    );
+    return this.#askPool(`${network}/${id}`, record);
+  }
+
+  async #askPool(key: string, record: PoolRecord): Promise<PoolLease> {
+    const answer = await this.#ask(poolLeaseTable, key, () =>
+      this.#plugin.requestPool(poolRequestOf(record.request)),
+    );
+    const isKnown = await this.#manager.store.transact((transaction) => {
+      refuseSettled(poolLeaseTable.get(transaction, key));
+      // A release would free the pool of the other network.
+      const isKnown = leasesOf(transaction, poolLeaseTable, record.plugin).some(
+        ([, other]) => other.answer?.poolId === answer.poolId,
+      );
+      if (isKnown) poolLeaseTable.delete(transaction, key);
+      else poolLeaseTable.put(transaction, key, { ...record, answer });
+      return isKnown;
+    });
+    if (!isKnown) return answer;
+    throw new WeftError(
+      "POOL_OVERLAP",
+      `plugin ${record.plugin} has given pool ${answer.pool} to another network already: choose another one with --subnet`,
+    );
+  }
+
+  async #askAddress(key: string, record: AddressRecord): Promise<IpAddress | undefined> {
+    const { address, options } = record.request;
+    const given = await this.#ask(addressLeaseTable, key, () =>
+      requestAddress(this.#plugin, record, { ...compact({ address }), options }),
+    );
+    const answer = given && addressPart(given);
+    return this.#manager.store.transact((transaction) => {
+      refuseSettled(addressLeaseTable.get(transaction, key));
+      // A plugin that has lost its state gives an address twice. A release would free the address that is in use.
+      const isKnown = addressLeaseTable
+        .list(transaction, `${record.network}/`)
+        .some((other) => other.answer === answer);
+      if (isKnown) addressLeaseTable.delete(transaction, key);
+      else addressLeaseTable.put(transaction, key, { ...record, answer });
+      return isKnown ? undefined : answer;
+    });
+  }
+
+  /** Forgets a request that the plugin refuses. */
+  async #ask<T>(table: Pick<Table<unknown>, "delete">, key: string, call: () => Promise<T>): Promise<T> {
+    try {
+      return await call();
+    } catch (error) {
+      if (!isUnanswered(error))
+        await this.#manager.store.transact((transaction) => table.delete(transaction, key));
+      throw error;
+    }
+  }
+
+  /** Yields the plugin's leases as they are when their turn comes. Another leader may have settled some meanwhile. */
+  *#own<Lease extends { readonly plugin: string }>(table: Table<Lease>): Iterable<readonly [string, Lease]> {
+    const { store } = this.#manager;
+    for (const [key] of leasesOf(store, table, this.#plugin.name)) {
+      const lease = table.get(store, key);
+      if (lease !== undefined) yield [key, lease];
+    }
+  }
+}
+
+function poolRequestOf({ pool, subPool, ...request }: PoolRecord["request"]): PoolRequest {
+  return { ...request, ...compact({ pool, subPool }), exclude: [] };
+}
+
+function gatewayOf({ data }: PoolLease): IpAddress | undefined {
+  try {
+    return addressPart(parseInterfaceAddress(data[gatewayOption] ?? ""));
+  } catch {
+    return undefined; // there is none, or the network's creation has failed for this reason
+  }
+}
+
+/** Two managers may lead for a moment. The other one may have asked again, and given the answer back. */
+function refuseSettled(record: PoolRecord | AddressRecord | undefined): void {
+  if (record === undefined || record.answer !== undefined)
+    throw new WeftError("NOT_A_MANAGER", "another manager has become the leader meanwhile: try again");
+}

@@ -1,0 +1,69 @@
+import { type Id, newId, WeftError, waitUntil } from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { ManagerParts } from "../feature.ts";
+import { leaderOf } from "../manager/cluster-records.ts";
+import { type ClusterNetwork, networkIn, networkTable, nodeTable } from "../manager/records.ts";
+import { type AddressLack, type Draft, draftTable, type Failure, orderTable } from "./records.ts";
+
+/** How long a manager waits for the leader, in ms. A node waits 10 s for its addresses, and should hear why it gets none. */
+const patienceMs = { network: 60_000, addresses: 8000 };
+const checkEveryMs = 10;
+/** The leader fulfils one order after the other, so a large one would hold up the other nodes. */
+const mostOrdered = 4;
+
+/** Records how far a new network is. The nodes get the network when no plugin is left to ask. */
+export function putDraft(transaction: Transaction, draft: Draft): void {
+  const { network, wanted, asksDriver } = draft;
+  if (wanted !== undefined || asksDriver) {
+    draftTable.put(transaction, network.id, draft);
+    return;
+  }
+  draftTable.delete(transaction, network.id);
+  networkTable.put(transaction, network.id, network);
+}
+
+/** Waits until the leader has asked the plugins of a new network. Throws their errors, and PLUGIN_UNREACHABLE; then there is no network. */
+export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Promise<ClusterNetwork> {
+  const isSettled = () => !draftTable.has(store, id) || draftTable.get(store, id)?.failure !== undefined;
+  await waitUntil(clock, { withinMs: patienceMs.network, everyMs: checkEveryMs }, isSettled);
+  const draft = await store.transact((transaction) => {
+    const left = draftTable.get(transaction, id);
+    draftTable.delete(transaction, id);
+    return left;
+  });
+  if (draft === undefined) return networkIn(store, id);
+  const plugin = draft.wanted ? draft.network.ipam?.driver : draft.network.driver;
+  throw errorOf(store, draft.failure ?? tooLate(plugin, patienceMs.network));
+}
+
+/** Lets the leader get some of the lacking addresses from a network's IPAM plugin. Throws the plugin's errors, and PLUGIN_UNREACHABLE. */
+export async function orderAddresses(
+  { store, clock, random }: ManagerParts,
+  plugin: string,
+  lack: AddressLack,
+): Promise<void> {
+  const id = newId(random);
+  const part = { chosen: lack.chosen.slice(0, mostOrdered), count: Math.min(lack.count, mostOrdered) };
+  await store.transact((transaction) => orderTable.put(transaction, id, { ...lack, ...part, plugin }));
+  const isSettled = () => !orderTable.has(store, id) || orderTable.get(store, id)?.failure !== undefined;
+  await waitUntil(clock, { withinMs: patienceMs.addresses, everyMs: checkEveryMs }, isSettled);
+  const order = orderTable.get(store, id);
+  if (order === undefined) return;
+  await store.transact((transaction) => orderTable.delete(transaction, id));
+  throw errorOf(store, order.failure ?? tooLate(plugin, patienceMs.addresses));
+}
+
+function tooLate(plugin: string | undefined, ms: number): Failure {
+  return {
+    code: "PLUGIN_UNREACHABLE",
+    message: `there was no answer from plugin ${plugin} within ${ms / 1000} s: see weft doctor there`,
+  };
+}
+
+/** The user has to mend a missing plugin on the leader, which may be another host. */
+function errorOf(reader: StoreReader, { code, message }: Failure): WeftError {
+  if (code !== "PLUGIN_UNREACHABLE" && code !== "DRIVER_NOT_FOUND") return new WeftError(code, message);
+  const leader = leaderOf(reader);
+  const hostname = leader && nodeTable.get(reader, leader)?.hostname;
+  return new WeftError(code, `on the leading manager${hostname ? ` ${hostname}` : ""}: ${message}`);
+}

@@ -1,0 +1,49 @@
+import { announced, announcedEntry, type Driver } from "../../drivers/index.ts";
+import { toldDigests } from "../../policy/index.ts";
+import type { Wanted } from "../../reconciler/index.ts";
+import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
+import { namesOf, published } from "../names/resolver.ts";
+import { containerOf } from "../policies/members.ts";
+import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
+
+/** Returns the objects by which others find an endpoint by name, on this host and, if the network has them, on others. */
+export function publishedNames(
+  driver: Driver,
+  network: NetworkRecord,
+  endpoint: EndpointRecord,
+  sandbox: SandboxRecord,
+): readonly Wanted[] {
+  const { id, macAddress, join } = endpoint;
+  const spec = namesOf(network, endpoint, sandbox);
+  const here = { object: published(spec) };
+  if (network.scope !== "global") return [here];
+  const { names, addresses } = spec;
+  const { labels } = containerOf(sandbox);
+  return [
+    here,
+    {
+      object: announced({
+        id,
+        network: network.id,
+        names,
+        addresses,
+        macAddress: driver.cluster === undefined ? undefined : macAddress,
+        backend: join?.backend,
+        labels: labels === undefined ? undefined : toldDigests(labels),
+        announced: join?.answer?.announced,
+      }),
+    },
+  ];
+}
+
+/** Returns the objects by which the other hosts hear of the entries that an endpoint has in its driver's tables. */
+export function tableEntries(
+  { tables }: Driver,
+  network: NetworkRecord,
+  endpoint: EndpointRecord,
+): readonly Wanted[] {
+  if (tables === undefined || network.scope !== "global") return [];
+  return tables
+    .entriesOf(driverNetwork(network), driverEndpoint(endpoint))
+    .map((entry) => announcedEntry(network.id, entry));
+}

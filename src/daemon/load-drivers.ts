@@ -1,0 +1,30 @@
+import { createRequire } from "node:module";
+import { z } from "zod";
+import { messageOf, WeftError } from "../core/index.ts";
+import { type Driver, type DriverKit, driverKit } from "../drivers/index.ts";
+
+const isFunction = (value: unknown) => typeof value === "function";
+const DriverModule = z.object({ default: z.custom<(kit: DriverKit) => unknown>(isFunction) });
+/** Enough of a driver to tell it from something else. */
+const Outline = z.object({
+  name: z.string().min(1),
+  capabilities: z.object({}),
+  planEndpoint: z.custom(isFunction),
+});
+
+/** Returns the drivers of the modules at `paths`. Throws INVALID_CONFIG. */
+export function loadDrivers(paths: readonly string[]): readonly Driver[] {
+  return paths.map((path) => {
+    const refusal = (why: string, cause?: unknown) =>
+      new WeftError("INVALID_CONFIG", `weft-drivers: ${path}: ${why}`, { cause });
+    let driver: unknown;
+    try {
+      driver = DriverModule.safeParse(createRequire(path)(path)).data?.default(driverKit);
+    } catch (error) {
+      throw refusal(messageOf(error).split("\n")[0] ?? "", error);
+    }
+    if (!Outline.safeParse(driver).success)
+      throw refusal("its default export should be a function that returns a driver");
+    return driver as Driver; // the schema's copy would lack the other methods
+  });
+}

@@ -1,0 +1,28 @@
+import {
+  addressPart,
+  contains,
+  type IpAddress,
+  isIpv4,
+  isLinkLocal,
+  isLoopback,
+  sizeOf,
+  subnetOfSelector,
+} from "../core/index.ts";
+import type { HostFacts } from "./host-facts.ts";
+
+/** Returns the host's present addresses that a selector of src/core/address-selector.ts chooses, sorted. Throws KernelError. */
+export function selectedAddresses(
+  facts: Pick<HostFacts, "hostAddresses" | "addressesOn">,
+  selector: string,
+): readonly IpAddress[] {
+  const subnet = subnetOfSelector(selector);
+  if (subnet === undefined) return [...new Set(facts.addressesOn(selector).map(addressPart))].sort();
+  const first = addressPart(subnet);
+  // All of 127.0.0.0/8 is the host's, although lo lists only one address.
+  if (isIpv4(first) && isLoopback(first) && sizeOf(subnet) === 1n) return [first];
+  const chosen = facts
+    .hostAddresses()
+    .map(({ address }) => address)
+    .filter((address) => contains(subnet, address) && (isIpv4(address) || !isLinkLocal(address)));
+  return [...new Set(chosen)].sort();
+}

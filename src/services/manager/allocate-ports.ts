@@ -1,0 +1,85 @@
+import type { ServicePort } from "../../api/index.ts";
+import type { VirtualService } from "../../balancer/index.ts";
+import { compact, parseSelector, selectorPrefix, selectorsMayMeet, WeftError } from "../../core/index.ts";
+import type { ServiceRecord } from "../records.ts";
+
+/** The ports that weft chooses from, as in Docker's swarm. */
+const chosenPorts = { first: 30_000, last: 32_767 } as const;
+
+/** Returns a port with the canonical text of its address. Throws INVALID_PORT. */
+export function withCanonicalAddress({ HostAddress, ...port }: ServicePort): ServicePort {
+  if (HostAddress === undefined) return port;
+  return { ...port, ...compact({ HostAddress: parseSelector(HostAddress) }) };
+}
+
+/** Whether two ports may be the same port of some node. */
+export function portsMayMeet(one: ServicePort, other: ServicePort): boolean {
+  return (
+    one.Published === other.Published &&
+    one.Protocol === other.Protocol &&
+    selectorsMayMeet(one.HostAddress, other.HostAddress)
+  );
+}
+
+/** Returns the node's side of a port, such as `80/tcp` or `eth0:80/tcp`. */
+export function publishedText({ HostAddress, Published, Protocol }: ServicePort): string {
+  return `${selectorPrefix(HostAddress)}${Published}/${Protocol}`;
+}
+
+/** Returns the ports with a number for each. A port that weft chose before stays. Throws PORT_IN_USE and PORTS_EXHAUSTED. */
+export function allocatePorts(
+  desired: readonly ServicePort[],
+  previous: readonly ServicePort[],
+  others: readonly ServiceRecord[],
+): ServicePort[] {
+  const holders = new Map<number, (ServicePort & { readonly name: string })[]>();
+  for (const { spec } of others)
+    for (const port of spec.Ports)
+      holders.set(port.Published, [...(holders.get(port.Published) ?? []), { ...port, name: spec.Name }]);
+  const holdersOf = (port: ServicePort) =>
+    (holders.get(port.Published) ?? []).filter((holder) => portsMayMeet(holder, port));
+  const ports = desired.map(withCanonicalAddress);
+  const own = [...ports];
+  return ports.map((port) => {
+    // Services can share a port of mode host, because their tasks get different nodes.
+    const holder = holdersOf(port).find(({ Mode }) => Mode !== "host" || port.Mode !== "host");
+    if (holder !== undefined) {
+      const isSame = holder.HostAddress === port.HostAddress;
+      const where = isSame ? "" : ` at ${holder.HostAddress ?? "all addresses"}`;
+      throw new WeftError(
+        "PORT_IN_USE",
+        `port ${publishedText(port)} is already in use by service ${holder.name}${where}: choose another port`,
+      );
+    }
+    if (port.Published !== 0) return port;
+    const { first, last } = chosenPorts;
+    const free = [
+      ...previous.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
+      ...Array.from({ length: last - first + 1 }, (_, i) => first + i).filter(
+        (number) => !previous.some(({ Published }) => Published === number),
+      ),
+    ]
+      .map((Published) => ({ ...port, Published }))
+      .find((one) => holdersOf(one).length === 0 && !own.some((other) => portsMayMeet(one, other)));
+    if (free === undefined)
+      throw new WeftError(
+        "PORTS_EXHAUSTED",
+        `services use all ports from ${first} to ${last}: choose a port yourself`,
+      );
+    own.push(free);
+    return free;
+  });
+}
+
+/** Returns the ports of mode `ingress` as the nodes get them. */
+export function meshPortFields(all: readonly ServicePort[]): Pick<VirtualService, "ports" | "boundPorts"> {
+  const mesh = all
+    .filter(({ Mode }) => Mode === "ingress")
+    .map(({ Protocol, HostAddress, Published, Target }) => ({
+      on: HostAddress,
+      port: { protocol: Protocol, hostPort: Published, port: Target },
+    }));
+  const ports = mesh.flatMap(({ on, port }) => (on === undefined ? port : []));
+  const boundPorts = mesh.flatMap(({ on, port }) => (on === undefined ? [] : { ...port, on }));
+  return { ports, ...(boundPorts.length > 0 && { boundPorts }) };
+}

@@ -1,0 +1,97 @@
+import type { ServiceSpec } from "../../api/index.ts";
+import {
+  assignAddresses,
+  type ClusterNetwork,
+  fixAddresses,
+  freeAll,
+  networkTable,
+  takeAway,
+  unfixAddresses,
+} from "../../cluster/index.ts";
+import { contains, type Id, type IpAddress, WeftError } from "../../core/index.ts";
+import type { Transaction } from "../../store/index.ts";
+import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
+import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
+
+/** A VIP exists only in its clients' rules. On a physical network it would take an address at which no machine gets an answer. */
+function takesVips({ driver }: ClusterNetwork): boolean {
+  return driver !== "macvlan" && driver !== "ipvlan";
+}
+
+/** Throws INVALID_REQUEST unless each VIP that the user has chosen is alone in a subnet of the service's networks. */
+export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]): void {
+  const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
+  const subnets = networks.flatMap((network) => network.subnets.map(({ subnet }) => ({ network, subnet })));
+  const vips = fixedVips(spec);
+  for (const vip of vips) {
+    const { network, subnet } = subnets.find((one) => contains(one.subnet, vip)) ?? {};
+    if (network === undefined || subnet === undefined) {
+      const choices = subnets
+        .filter((one) => takesVips(one.network))
+        .map((one) => one.subnet)
+        .join(" or ");
+      throw refusal(
+        `virtual IP ${vip} is in none of the service's networks: ${choices ? `choose one of ${choices}` : "add an overlay network"}`,
+      );
+    }
+    if (!takesVips(network))
+      throw refusal(
+        `a service has no virtual IP on ${network.driver} network ${network.name}: give its only task the address with --network name=${network.name},ip=${vip}`,
+      );
+    if (vips.filter((other) => contains(subnet, other)).length > 1)
+      throw refusal(`a service has only one virtual IP in subnet ${subnet}: name one`);
+  }
+}
+
+/**
+ * Lets a service give up the addresses that it had chosen, and that `desired` no longer chooses. It keeps such a VIP, unless it is
+ * among the addresses that this change has `chosen` for something else.
+ */
+export function releaseChosen(
+  transaction: Transaction,
+  { id, spec }: ServiceRecord,
+  desired: ServiceSpec | undefined,
+  chosen: readonly IpAddress[] = [],
+): void {
+  const keptByTask = desired === undefined ? [] : taskAddresses(desired.Sandbox);
+  const keptVips = fixedVips(desired ?? {});
+  const passed = fixedVips(spec).filter((vip) => chosen.includes(vip) && !keptVips.includes(vip));
+  for (const network of virtualTable
+    .list(transaction, id)
+    .flatMap((virtual) => networkTable.get(transaction, virtual.network) ?? [])) {
+    unfixAddresses(transaction, network.id, id, keptByTask);
+    for (const { subnet } of network.subnets)
+      for (const vip of passed.filter((one) => contains(subnet, one)))
+        takeAway(transaction, network.id, id, subnet, vip);
+  }
+}
+
+/**
+ * Fixes the addresses of a service's task in a network, and returns the service's VIPs there. It keeps those that it has, unless the
+ * user has chosen others. It gets addresses as a node does, so no address can be given twice. Throws the errors of fixAddresses() and
+ * assignAddresses().
+ */
+export function assignServiceAddresses(
+  transaction: Transaction,
+  network: ClusterNetwork,
+  { id, spec }: Pick<ServiceRecord, "id" | "spec">,
+  avoided: readonly IpAddress[],
+): readonly IpAddress[] {
+  const nameOf = (owner: Id) => {
+    const name = owner === id ? spec.Name : serviceTable.get(transaction, owner)?.spec.Name;
+    return name && `service ${name}`;
+  };
+  fixAddresses(transaction, network, id, taskAddresses(spec.Sandbox, network.name), nameOf);
+  if (spec.EndpointMode !== "vip" || !takesVips(network)) {
+    freeAll(transaction, network.id, id);
+    return [];
+  }
+  return network.subnets.flatMap(({ subnet }) => {
+    const chosen = fixedVips(spec).filter((vip) => contains(subnet, vip));
+    // A holder that knows the last answer loses the addresses that it does not name.
+    const wish =
+      chosen.length > 0 ? { count: 0, revision: Number.MAX_SAFE_INTEGER } : { count: 1, revision: 0 };
+    return assignAddresses(transaction, network, id, { subnet, kept: [], chosen, avoided, nameOf, ...wish })
+      .addresses;
+  });
+}

@@ -1,0 +1,178 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { NetworkCreate, type NetworkCreateInput } from "../../../src/api/index.ts";
+import { HostNetworks, type HostNetworksInit } from "../../../src/networks/index.ts";
+import { virtualTable } from "../../../src/services/records.ts";
+import { Company } from "../plugins/company.ts";
+import { ServiceScene } from "./service-scene.ts";
+
+const wire = { Subnet: "192.0.2.0/24", IPRange: "192.0.2.128/25", Gateway: "192.0.2.254" };
+const lan = {
+  Name: "lan",
+  Driver: "macvlan",
+  Scope: "swarm",
+  ConfigFrom: "wire",
+  IPAM: { Config: [wire] },
+} as const;
+
+/** Returns the operations on a host's networks. */
+function networksOn(scene: ServiceScene, number: number) {
+  const { controller, node } = scene.host(number);
+  const parts: Partial<HostNetworksInit> = { controller, cluster: node.networks, emit: () => {} };
+  const networks = new HostNetworks(parts as HostNetworksInit); // these tests ask nothing about containers
+  const create = (request: unknown) =>
+    scene.cluster.during(networks.createNetwork(NetworkCreate.parse(request)));
+  return { networks, create };
+}
+
+/** Gives a host the link `ethNUMBER`, and a configuration network with it. */
+async function equip(
+  scene: ServiceScene,
+  number: number,
+  more: Partial<NetworkCreateInput> = {},
+): Promise<void> {
+  const { kernel, facts } = scene.host(number);
+  const name = `eth${number}`;
+  facts.links.set(name, "device");
+  const link = { kind: "link", netns: "host", name, spec: { type: "adopted" } } as const;
+  kernel.begin([
+    ...kernel.all().map(({ object }) => object),
+    link,
+    { kind: "up", netns: "host", link: name },
+  ]);
+  await networksOn(scene, number).create({
+    Name: "wire",
+    ConfigOnly: true,
+    Options: { parent: name },
+    ...more,
+  });
+}
+
+test("a macvlan network of the cluster has each node's parent, the manager's addresses, and names but no VIP", async () => {
+  const scene = await ServiceScene.create(2);
+  await equip(scene, 1, { IPAM: { Config: [wire] } });
+  await equip(scene, 2);
+  const { Id, Warnings } = await networksOn(scene, 1).create({
+    ...lan,
+    IPAM: undefined,
+    Options: { macvlan_mode: "vepa" },
+  });
+  await scene.pass(1);
+  const [view] = networksOn(scene, 2).networks.networks({ name: ["lan"] });
+  assert.deepEqual(
+    [Warnings, view?.Id, view?.Scope, view?.Options, view?.IPAM],
+    [
+      [],
+      Id,
+      "global",
+      { macvlan_mode: "vepa", parent: "eth2" },
+      { Driver: "default", Options: {}, Config: [wire] },
+    ],
+  );
+  await assert.rejects(scene.run(2, "router", "lan", { ipv4Address: "192.0.2.254" }), {
+    code: "ADDRESS_OUT_OF_RANGE",
+  });
+
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "lan" }] };
+  await scene.serve("web", { Replicas: 2, Sandbox });
+  const endpoints = await scene.cluster.during(
+    scene.host(1).node.networks.endpoints(scene.host(1).controller.network("lan").id),
+  );
+  const addresses = new Set(
+    endpoints.flatMap((endpoint) => endpoint.addresses).filter((one) => /^192.0.2.1[23]\d$/.test(one)),
+  );
+  assert.deepEqual([addresses.size, virtualTable.list(scene.manager.store)[0]?.vips], [2, []]);
+  await assert.rejects(scene.serve("vip", { Sandbox, FixedVIPs: ["192.0.2.9"] }), {
+    message: /no virtual IP on macvlan network lan/,
+  });
+  const Ports = [{ Published: 80, Target: 80 }];
+  await assert.rejects(scene.serve("ports", { Sandbox, Ports }), {
+    message: /macvlan network lan publishes no ports/,
+  });
+  await scene.serve("both", {
+    Replicas: 0,
+    Ports,
+    Sandbox: { ...Sandbox, Networks: [{ Network: "lan" }, { Network: "front", GwPriority: 1 }] },
+  });
+});
+
+test("a node that lacks the configuration network says so everywhere, and can still remove the network", async () => {
+  const scene = await ServiceScene.create(2);
+  const { networks, create } = networksOn(scene, 1);
+  const reason =
+    'configuration network "wire" does not exist: create it on this node, such as by weft network create --config-only -o parent=eth0 wire';
+  const message = `network lan is not on this node: ${reason}`;
+  assert.deepEqual((await create(lan)).Warnings, [message]);
+  assert.deepEqual(
+    networks.networks({ driver: ["macvlan"] }).map(({ Absent }) => Absent),
+    [reason],
+  );
+  assert.equal((await networks.network("lan", { verbose: false })).Absent, reason);
+  assert.throws(() => scene.host(1).controller.network("lan"), { message });
+  assert.deepEqual(
+    [
+      (await scene.cluster.during(scene.host(1).node.health()))?.unequipped.length,
+      scene.host(1).failingJobs(),
+    ],
+    [1, []],
+  );
+
+  await equip(scene, 2);
+  assert.deepEqual(
+    [scene.host(2).controller.network("lan").driver, scene.host(2).node.networks.absent()],
+    ["macvlan", []],
+  );
+  await scene.cluster.during(networks.removeNetwork("lan"));
+  await scene.pass(1);
+  assert.deepEqual(
+    [1, 2].map((number) => networksOn(scene, number).networks.networks({ name: ["lan"] })),
+    [[], []],
+  );
+});
+
+test("a request that cannot work for the whole cluster is refused, and leaves no network", async () => {
+  const scene = await ServiceScene.create(1);
+  await equip(scene, 1, { IPAM: { Config: [wire] } });
+  const other = (fields: object) => ({ IPAM: { Config: [{ ...wire, ...fields }] } });
+  const cases: readonly (readonly [object, RegExp])[] = [
+    [{ Driver: "bridge" }, /a bridge network stays on its host/],
+    [{ Driver: "null" }, /a null network stays on its host/],
+    [{ Driver: "overlay", Scope: "local" }, /an overlay network is for the whole cluster/],
+    [{ Driver: "overlay" }, /an overlay network cannot have --config-from/],
+    [{ ConfigFrom: "front" }, /network front is no configuration network/],
+    [{ IPAM: { Config: [{ Subnet: "10.0.0.0/16" }] } }, /subnet 10.0.0.0\/16 overlaps network front/],
+    [{ EnableIPv4: false }, /a network of the whole cluster cannot have --ipv4=false/],
+    [{ IPAM: { Driver: "null" } }, /cannot have --ipam-driver null/],
+    [{ IPAM: { Options: { a: "b" } } }, /cannot have --ipam-opt without --ipam-driver/],
+    [{ ConfigFrom: "" }, /network lan would not reach the other nodes/],
+    [{ ConfigFrom: "", IPAM: undefined }, /needs the IPv4 subnet of the physical network/],
+    [{ EnableIPv6: true }, /needs the IPv6 subnet of the physical network/],
+    [{ Options: { mode: "l2" } }, /unknown option "mode"/],
+    [
+      other({ Gateway: "192.0.2.253" }),
+      /configuration network wire has gateway 192.0.2.254, and the cluster's network has not/,
+    ],
+    [other({ Subnet: "192.0.2.0/23" }), /configuration network wire has subnet 192.0.2.0\/24, and/],
+  ];
+  for (const [fields, message] of cases)
+    await assert.rejects(networksOn(scene, 1).create({ ...lan, ...fields }), { message });
+  assert.deepEqual(
+    scene.manager.networks().map(({ name }) => name),
+    ["front"],
+  );
+});
+
+test("a driver of global scope gets a network of the whole cluster without --scope", async () => {
+  const scene = await new Company().scene(1);
+  const { Id } = await networksOn(scene, 1).create({
+    Name: "wide",
+    Driver: "company",
+    IPAM: { Driver: "company", Options: { site: "a" } },
+  });
+  const [view] = networksOn(scene, 1).networks.networks({ id: [Id] });
+  assert.deepEqual(view?.IPAM, {
+    Driver: "company",
+    Options: { site: "a" },
+    Config: [{ Subnet: "10.77.1.0/24", Gateway: "10.77.1.100" }],
+  });
+});

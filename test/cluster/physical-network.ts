@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { until } from "../e2e/until.ts";
+import { type ClusterScene, outsideAddresses, type TestNode } from "./test-cluster.ts";
+import { fetched, settled, webServer } from "./test-services.ts";
+
+const addresses = [
+  ...["--subnet", "198.18.0.0/24", "--ip-range", "198.18.0.128/27", "--gateway", outsideAddresses.ipv4],
+  ...["--ipv6", "--subnet", "fd18::/64", "--ip-range", "fd18::1:0/112"],
+];
+
+/** Creates the network `lan` on the nodes' own segment. Returns the warnings. */
+export async function createLan(
+  { nodes }: ClusterScene,
+  driver: string,
+  equipped: readonly TestNode[] = nodes,
+): Promise<string> {
+  for (const node of nodes) await node.weft("network", "rm", "wire"); // an earlier test may have left it
+  for (const node of equipped)
+    await node.ok("network", "create", "--config-only", "-o", "parent=eth0", "wire");
+  const { status, stderr } = await nodes[0].weft(
+    "network",
+    "create",
+    "-d",
+    driver,
+    "--scope",
+    "swarm",
+    "--config-from",
+    "wire",
+    ...addresses,
+    "lan",
+  );
+  assert.equal(status, 0, stderr);
+  return stderr;
+}
+
+export async function endpointsOn(node: TestNode) {
+  return (await node.client.network("lan", { verbose: true })).Endpoints ?? [];
+}
+
+/** Checks that a machine on the LAN reaches three replicas by both families, and that a container finds them by name. */
+export async function checkReplicas(scene: ClusterScene, driver: string): Promise<void> {
+  const { nodes, outside } = scene;
+  const [manager, , third] = nodes;
+  await createLan(scene, driver);
+  await manager.ok("service", "create", "--name", "web", "--replicas", "3", "--network", "lan", ...webServer);
+  const tasks = await settled(manager, "web");
+  assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
+  await until("the manager hears of all tasks", async () => (await endpointsOn(manager)).length === 3);
+  const endpoints = await endpointsOn(manager);
+  for (const { Name, IPv4Address, IPv6Address } of endpoints)
+    for (const host of [IPv4Address, `[${IPv6Address}]`])
+      assert.equal(await fetched(outside, `http://${host}/`), Name);
+
+  await third.run("client", "--network", "lan");
+  const inClient = async (...command: readonly string[]) =>
+    (await scene.lab.ok("exec", third.name, "weft", "exec", "client", ...command)).trim();
+  for (const { Name } of tasks)
+    assert.equal(await inClient("wget", "-Y", "off", "-qO-", `http://${Name}/`), Name);
+  const found = await inClient("nslookup", "-type=a", "web.");
+  for (const { IPv4Address } of endpoints) assert.ok(found.includes(IPv4Address), found);
+}

@@ -1,0 +1,267 @@
+import assert from "node:assert/strict";
+import { type ChildProcess, execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { join, resolve } from "node:path";
+import { until } from "../../e2e/until.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { type ClusterScene, clusterTests, type TestContainer, type TestNode } from "../test-cluster.ts";
+import { byLeadership, killManager } from "../test-managers.ts";
+import { settled, untilReached, webServer } from "../test-services.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const clusterTest = clusterTests();
+const python = "/usr/bin/python3";
+
+/** The plugin `acme` on each node, with its database. */
+class Acme {
+  readonly #database: string;
+  readonly #processes = new Map<TestNode, ChildProcess>();
+
+  constructor({ lab }: ClusterScene) {
+    this.#database = join(lab.folder, "acme.sqlite");
+  }
+
+  /** Starts the plugin on a node, and ends the one that ran there. */
+  async start(node: TestNode): Promise<void> {
+    this.#processes.get(node)?.kill("SIGKILL");
+    const args = [
+      resolve("test/cluster/plugins/acme-plugin.py"),
+      `/proc/${node.pid}/root/run/docker/plugins/acme.sock`,
+      this.#database,
+      node.name,
+    ];
+    const plugin = node.start(python, args, { stdio: ["ignore", "pipe", "inherit"] });
+    this.#processes.set(node, plugin);
+    await once(plugin.stdout ?? assert.fail(), "data");
+  }
+
+  /** Runs a statement. Returns the first column of its rows. */
+  sql(statement: string): readonly string[] {
+    const program =
+      "import sqlite3,sys\nwith sqlite3.connect(sys.argv[1],timeout=30) as db:\n for row in db.execute(sys.argv[2]): print(row[0])";
+    return execFileSync(python, ["-c", program, this.#database, statement], { encoding: "utf8" })
+      .split("\n")
+      .slice(0, -1);
+  }
+
+  /** Lets the next call of a method do its work, and never answer. */
+  lose(method: string, fault: "die" | "hang"): void {
+    this.sql(`insert into faults values ('${method}', '${fault}')`);
+  }
+
+  async untilEmpty(): Promise<void> {
+    const held = () =>
+      this.sql("select pool from pools union select address from addresses union select id from networks");
+    await until(
+      "the plugin holds nothing",
+      () => held().length === 0,
+      () => held().join(),
+    );
+  }
+}
+
+let shared: Acme | undefined;
+
+async function acmeIn(scene: ClusterScene): Promise<Acme> {
+  if (shared !== undefined) return shared;
+  shared = new Acme(scene);
+  for (const node of scene.nodes) await shared.start(node);
+  for (const { name } of scene.nodes.slice(1)) await scene.nodes[0].ok("node", "promote", name);
+  return shared;
+}
+
+/** Starts a container on each node, as soon as the node has the network. */
+async function runOnAll(
+  nodes: readonly TestNode[],
+  network: string,
+  prefix: string,
+): Promise<readonly TestContainer[]> {
+  const containers: TestContainer[] = [];
+  for (const node of nodes) {
+    await until(
+      `${node.name} has ${network}`,
+      async () => (await node.weft("network", "inspect", network)).status === 0,
+    );
+    containers.push(await node.run(`${prefix}-${node.name}`, "--network", network));
+  }
+  return containers;
+}
+
+async function untilPinged(
+  { lab }: Pick<ClusterScene, "lab">,
+  from: TestContainer,
+  to: string,
+): Promise<void> {
+  const ping = ["exec", from.node.name, "weft", "exec", from.name, "ping", "-c1", "-W1", to];
+  await until(`${from.name} reaches ${to}`, () =>
+    lab.ok(...ping).then(
+      () => true,
+      () => false,
+    ),
+  );
+}
+
+async function linksOfPlugin(node: TestNode): Promise<readonly string[]> {
+  return (await node.exec("ip", "-brief", "link")).match(/^a[bxhc][0-9a-f]{10}/gm) ?? [];
+}
+
+clusterTest(
+  "a plugin of global scope has one network on three nodes, with names and a service",
+  async (scene) => {
+    const acme = await acmeIn(scene);
+    const { nodes } = scene;
+    const [leader, follower = leader] = await byLeadership(nodes);
+    await follower.ok("network", "create", "-d", "acme", "--ipam-driver", "acme", "--ipv6", "wide");
+    assert.deepEqual(acme.sql("select node from calls where method like '%AllocateNetwork'"), [leader.name]);
+
+    const containers = await runOnAll(nodes, "wide", "c");
+    assert.equal(acme.sql("select address from hosts").length, 9);
+    const given = acme.sql("select address from addresses");
+    const addresses = containers.flatMap((one) => [one.address("ipv4"), one.address("ipv6")]);
+    assert.equal(new Set(addresses.filter((address) => given.includes(address))).size, 6);
+    for (const from of containers) for (const to of containers) await untilPinged(scene, from, to.name);
+    const { Scope, IPAM, Options } = await leader.client.network("wide");
+    assert.deepEqual(
+      [Scope, IPAM.Driver, IPAM.Config[0], Options],
+      ["global", "acme", { Subnet: "10.77.1.0/24", Gateway: "10.77.1.100" }, { "acme.vni": "701" }],
+    );
+
+    await leader.ok(
+      "service",
+      "create",
+      "--name",
+      "web",
+      "--replicas",
+      "3",
+      "--network",
+      "wide",
+      "--vip",
+      "10.77.1.80",
+      ...webServer,
+    );
+    await untilReached(containers[0] ?? assert.fail(), ["http://10.77.1.80/"], await settled(leader, "web"));
+
+    await leader.ok("service", "rm", "web");
+    for (const node of nodes) await node.remove();
+    await until(
+      "the network is removed",
+      async () => (await follower.weft("network", "rm", "wide")).status === 0,
+    );
+    await acme.untilEmpty();
+    for (const node of nodes)
+      await until(
+        `${node.name} has no link of the plugin`,
+        async () => (await linksOfPlugin(node)).length === 0,
+      );
+  },
+);
+
+clusterTest(
+  "a plugin that dies before it answers leaves no network, and gets everything back",
+  async (scene) => {
+    const acme = await acmeIn(scene);
+    const [leader, follower = leader] = await byLeadership(scene.nodes);
+    for (const method of [
+      "IpamDriver.RequestPool",
+      "IpamDriver.RequestAddress",
+      "NetworkDriver.AllocateNetwork",
+    ]) {
+      acme.lose(method, "die");
+      const message = await follower.refusal(
+        "network",
+        "create",
+        "-d",
+        "acme",
+        "--ipam-driver",
+        "acme",
+        "wide",
+      );
+      assert.match(message, new RegExp(`plugin acme failed at ${method}`));
+      assert.equal(acme.sql("select pool from pools").length, 1);
+      await acme.start(leader);
+      await acme.untilEmpty();
+      assert.deepEqual(await leader.client.networks({ filters: { driver: ["acme"] } }), []);
+    }
+  },
+);
+
+clusterTest(
+  "an overlay's addresses come from a plugin, also when it is killed and the leader changes",
+  async (scene) => {
+    const acme = await acmeIn(scene);
+    const { lab, nodes } = scene;
+    const [leader, ...others] = await byLeadership(nodes);
+    const [second = leader] = others;
+    await second.ok("network", "create", "-d", "overlay", "--ipam-driver", "acme", "app");
+    const containers = [...(await runOnAll(nodes, "app", "first"))];
+
+    acme.lose("IpamDriver.RequestAddress", "die");
+    const chosen = ["--network", "app", "--ip", "10.77.1.50"];
+    const refused = await second.refusal("run", "--rm", ...chosen, "--rootfs", "/var/lib/rootfs", "true");
+    assert.match(refused, /plugin acme failed at IpamDriver\./);
+    await acme.start(leader);
+    containers.push(await second.run("chosen", ...chosen));
+
+    acme.lose("IpamDriver.RequestAddress", "hang");
+    const interrupted = second.weft(
+      "run",
+      "--rm",
+      "--network",
+      "app",
+      "--ip",
+      "10.77.1.51",
+      "--rootfs",
+      "/var/lib/rootfs",
+      "true",
+    );
+    await until("the leader waits for the plugin", () => acme.sql("select method from faults").length === 0);
+    killManager(lab, leader);
+    await interrupted;
+    await byLeadership(others);
+    for (const prefix of ["a", "b", "c", "d", "e"])
+      containers.push(...(await runOnAll(others, "app", prefix)));
+    await lab.ok("exec", leader.name, "weft", "up");
+    await byLeadership(nodes);
+
+    const addresses = containers.map((one) => one.address("ipv4"));
+    const given = acme.sql("select address from addresses");
+    assert.equal(new Set(addresses.filter((address) => given.includes(address))).size, containers.length);
+    await untilPinged(scene, containers[0] ?? assert.fail(), `e-${second.name}`);
+    for (const node of nodes) await node.remove();
+    await second.ok("network", "rm", "app");
+    await acme.untilEmpty();
+  },
+);
+
+clusterTest(
+  "the example's driver gets its VNIs from the leader, and its hosts from its table",
+  async (scene) => {
+    const { lab, nodes } = scene;
+    const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
+    for (const { name } of nodes) {
+      await lab.ok(
+        "exec",
+        name,
+        "sh",
+        "-c",
+        `echo '${config}' > /run/flat.json && weft down && weft up --config /run/flat.json`,
+      );
+      await byLeadership(nodes);
+    }
+    const [one, two, three] = nodes;
+    for (const name of ["plain", "other"]) await one.ok("network", "create", "-d", "flat", name);
+    const vniOf = async (name: string) => (await one.client.network(name)).Options.vni;
+    assert.deepEqual([await vniOf("plain"), await vniOf("other")], ["1", "2"]);
+
+    const containers = await runOnAll(nodes, "plain", "c");
+    for (const from of containers) for (const to of containers) await untilPinged(scene, from, to.name);
+    const leadsTo = async ({ ipv4 }: TestNode) => (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
+    await three.remove();
+    await until("node1 forgets node3", async () => !(await leadsTo(three)));
+    assert.ok(await leadsTo(two));
+    assert.equal((await one.weft("drift")).status, 0);
+    for (const node of nodes) await node.remove();
+    await one.ok("network", "rm", "plain", "other");
+  },
+);

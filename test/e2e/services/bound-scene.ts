@@ -1,0 +1,123 @@
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import type { PortProtocol } from "../../../src/ports/index.ts";
+import { runProgram } from "../../peers/programs.ts";
+import { type Place, placeAt } from "../../place.ts";
+import { families } from "../attack.ts";
+import { uplink } from "../lan.ts";
+import {
+  gatewaysOf,
+  neighbourAddresses,
+  type OverlayScene,
+  sandboxOf,
+  strangerGateways,
+  underlayOf,
+  withOverlay,
+} from "../overlay-scene.ts";
+import { until } from "../until.ts";
+import { ask, converse, taskPort } from "./conversation.ts";
+import { hostPort, publish } from "./mesh-scene.ts";
+import { withTaskServers } from "./task-servers.ts";
+import { webOn } from "./vip-scene.ts";
+
+/** Tests ports at chosen addresses. The service's only task is on the third of three hosts. */
+export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
+  const assertOpen = async (from: Place, address: string, client = /^task /) => {
+    // The proxy has no SCTP.
+    for (const protocol of protocols.filter((one) => one !== "sctp" || address !== "::1"))
+      assert.match(await ask(from, { protocol, address, port: hostPort }), client);
+  };
+  const assertRefused = async (from: Place, ...addresses: readonly string[]) => {
+    // Hosts send only a few ICMP errors in a second, so UDP may meet silence.
+    for (const address of addresses)
+      for (const protocol of protocols)
+        await assert.rejects(ask(from, { protocol, address, port: hostPort, patienceMs: 300 }), address);
+  };
+  return withOverlay("ipv4", (scene) =>
+    withTaskServers(protocols, async (serve) => {
+      const { hosts, neighbour, stranger } = scene;
+      const { host } = hosts[0];
+      const [first, second] = [underlayOf(1), underlayOf(2)];
+      const bind = (...selectors: readonly string[]) => bindPorts(scene, protocols, selectors);
+      await serve(placeAt("task", hosts[2].sandbox.key), sandboxOf(3));
+      await publish(scene, protocols);
+
+      await t.test(
+        "a port moves from all addresses to one of each family, and keeps the client's address",
+        async () => {
+          await bind(first.ipv4, first.ipv6);
+          for (const family of families)
+            await assertOpen(neighbour, first[family], new RegExp(`^task ${neighbourAddresses[family]}$`));
+          await assertRefused(neighbour, second.ipv4, second.ipv6);
+          await assertRefused(host.netns, "127.0.0.1", "::1", gatewaysOf(1).ipv4, gatewaysOf(1).ipv6);
+        },
+      );
+      await t.test("a port at loopback addresses is only for each host itself", async () => {
+        await bind("127.0.0.1", "::1");
+        for (const one of hosts)
+          for (const address of ["127.0.0.1", "::1"]) await assertOpen(one.host.netns, address);
+        await assertRefused(host.netns, "127.0.0.2", first.ipv4);
+        await assertRefused(neighbour, first.ipv4, first.ipv6);
+        for (const [place, gateway] of [
+          [neighbour, first.ipv4],
+          [placeAt("stranger", stranger.key), strangerGateways.ipv4],
+        ] as const) {
+          await withLoopbackVia(place === neighbour ? neighbour.path : stranger.key, gateway, () =>
+            assertRefused(place, "127.0.0.1"),
+          );
+        }
+      });
+      await t.test(
+        "a port on an interface follows its addresses, and UDP flows follow the port",
+        async () => {
+          const added = "192.168.57.101";
+          await bind(uplink);
+          for (const family of families) await assertOpen(neighbour, second[family]);
+          await assertRefused(host.netns, "127.0.0.1", gatewaysOf(1).ipv4);
+          host.netns.exec("ip", "address", "add", `${added}/24`, "dev", uplink);
+          const call = { protocol: "udp", address: added, port: hostPort, patienceMs: 300 } as const;
+          await converse(neighbour, call, async (flow) => {
+            const answers = () =>
+              flow().then(
+                () => true,
+                () => false,
+              );
+            assert.equal(await answers(), false);
+            await bind(uplink);
+            await until("the flow reaches the task", answers);
+            await bind(first.ipv4);
+            await until("the flow has ended", async () => !(await answers()));
+          });
+        },
+      );
+      await t.test("a port in a subnet works after a restart, and nothing differs", async () => {
+        await bind("192.168.57.0/24");
+        await host.controller.close().then(() => host.open());
+        await assertOpen(neighbour, first.ipv4);
+        await assertRefused(neighbour, first.ipv6);
+        for (const one of hosts) assert.deepEqual(await one.host.controller.drift(), []);
+      });
+    }),
+  );
+}
+
+async function bindPorts(
+  { hosts }: OverlayScene,
+  protocols: readonly PortProtocol[],
+  selectors: readonly string[],
+) {
+  const boundPorts = selectors.flatMap((on) =>
+    protocols.map((protocol) => ({ protocol, on, hostPort, port: taskPort })),
+  );
+  for (const { host, network } of hosts)
+    assert.deepEqual(await host.controller.setServices([{ ...webOn(network), boundPorts }]), []);
+}
+
+/** Runs `work` while a namespace sends its packets for 127.0.0.1 to a gateway, as an attacker would. */
+async function withLoopbackVia(netns: string, gateway: string, work: () => Promise<void>): Promise<void> {
+  await runProgram(netns, "sysctl", ["-w", "net.ipv4.conf.all.route_localnet=1"]);
+  await runProgram(netns, "ip", ["address", "delete", "127.0.0.1/8", "dev", "lo"]);
+  await runProgram(netns, "ip", ["route", "add", "127.0.0.1", "via", gateway]);
+  await work();
+  await runProgram(netns, "ip", ["address", "add", "127.0.0.1/8", "dev", "lo"]);
+}

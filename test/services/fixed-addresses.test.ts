@@ -1,0 +1,218 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec, type ServiceSpecInput } from "../../src/api/index.ts";
+import { fixedTable } from "../../src/cluster/manager/addresses.ts";
+import { parseAddress } from "../../src/core/index.ts";
+import { Services } from "../../src/services/manager/services.ts";
+import { virtualTable } from "../../src/services/records.ts";
+import { front, ServiceScene } from "../cluster/node/service-scene.ts";
+
+const at = (IPv4Address: string, Network = "front") => ({
+  Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network, IPv4Address }] },
+});
+const Networks = [{ Network: "front" }];
+
+async function update(scene: ServiceScene, name: string, fields: Partial<ServiceSpecInput>): Promise<void> {
+  const services = Services.of(scene.manager);
+  const { spec, version } = services.find(name);
+  await scene.cluster.during(services.update(name, ServiceSpec.parse({ ...spec, ...fields }), version));
+}
+
+/** Returns the hosts whose containers have an address. */
+function hostsWith({ cluster }: ServiceScene, address: string): readonly string[] {
+  return cluster.hosts
+    .filter(
+      (host) =>
+        host.isUp &&
+        host.controller
+          .network("front")
+          .endpoints()
+          .some((one) => one.record().addresses[0]?.address === `${address}/24`),
+    )
+    .map(({ name }) => name);
+}
+
+const vipsOf = ({ manager }: ServiceScene) =>
+  virtualTable
+    .list(manager.store)
+    .flatMap(({ name, vips }) => `${name} ${vips}`)
+    .sort();
+const fixedIn = ({ manager }: ServiceScene) =>
+  [...fixedTable.entries(manager.store).keys()].map((key) => key.slice(65));
+
+test("a service gets the VIP that the user has chosen, also from a node's spare addresses, and frees its former one", async () => {
+  const scene = await ServiceScene.create(2);
+  assert.equal(await scene.run(2, "box"), "10.0.0.1");
+  await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
+  await update(scene, "web", { FixedVIPs: ["10.0.0.80"] });
+  await scene.serve("db", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
+  await update(scene, "db", { FixedVIPs: [] });
+  assert.deepEqual(vipsOf(scene), ["db 10.0.0.4", "web 10.0.0.80"]);
+});
+
+test("a choice of addresses that cannot work is refused, and changes nothing", async () => {
+  const scene = await ServiceScene.create(1);
+  await scene.run(1, "box");
+  await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.80"], ...at("10.0.0.53") });
+  const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
+    [
+      { FixedVIPs: ["10.1.0.1"] },
+      /10.1.0.1 is in none of the service's networks: choose one of 10.0.0.0\/24/,
+    ],
+    [{ FixedVIPs: ["10.0.0.8", "10.0.0.9"] }, /only one virtual IP in subnet 10.0.0.0\/24/],
+    [{ FixedVIPs: ["10.0.0.8"], EndpointMode: "dnsrr" }, /dnsrr has no virtual IP/],
+    [{ FixedVIPs: ["10.0.0.255"] }, /is not an address for containers/],
+    [{ FixedVIPs: ["web"] }, /invalid/],
+    [{ FixedVIPs: ["10.0.0.1"] }, /10.0.0.1 is in use on node host1/],
+    [{ FixedVIPs: ["10.0.0.53"] }, /10.0.0.53 is fixed for service web:/],
+    [{ FixedVIPs: ["10.0.0.9"], ...at("10.0.0.9") }, /10.0.0.9 is fixed for service other:/],
+    [at("10.0.0.80"), /10.0.0.80 is in use by service web:/],
+    [at("10.0.0.53"), /10.0.0.53 is fixed for/],
+    [at("10.0.0.0"), /is not an address for containers/],
+    [at("10.1.0.1"), /10.1.0.1 is outside network front: choose one of 10.0.0.0\/24/],
+    [at("fd00::1"), /fd00::1 is no IPv4 address/],
+    [{ ...at("10.0.0.9"), Replicas: 2 }, /cannot share the address 10.0.0.9/],
+    [{ ...at("10.0.0.9"), Mode: "global" }, /cannot share the address 10.0.0.9/],
+    [{ ...at("10.0.0.9"), Update: { Order: "start-first" } }, /use --update-order stop-first/],
+  ];
+  for (const [fields, message] of cases) await assert.rejects(scene.serve("other", fields), { message });
+  await assert.rejects(scene.run(1, "thief", "front", { ipv4Address: "10.0.0.53" }), {
+    message: /is fixed for/,
+  });
+  assert.deepEqual([vipsOf(scene), fixedIn(scene)], [["web 10.0.0.80"], ["10.0.0.53"]]);
+});
+
+test("a task keeps its address when its node is drained or lost, and no other container gets it", async () => {
+  const scene = await ServiceScene.create(3);
+  const drain = (number: number) =>
+    scene.cluster.during(scene.manager.updateNode(scene.idOf(number), { availability: "drain" }));
+  await scene.serve("db", at("10.0.0.3"));
+  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host1"]);
+  await drain(1);
+  for (let step = 0; step < 100; step++) {
+    await scene.pass(0.1);
+    assert.ok(hostsWith(scene, "10.0.0.3").length <= 1);
+  }
+  for (const name of ["a", "b", "c", "d", "e"]) await scene.run(1, name);
+  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host2"]);
+
+  await scene.host(2).powerOff();
+  await scene.pass(20);
+  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host3"]);
+  assert.deepEqual(
+    scene
+      .remotes(1)
+      .filter(({ addresses }) => addresses[0] === "10.0.0.3")
+      .map(({ vtep }) => vtep),
+    ["192.0.2.3"],
+  );
+  assert.equal(Services.of(scene.manager).tasks().length, 3);
+
+  await update(scene, "db", at("10.0.0.99"));
+  assert.deepEqual(fixedIn(scene), ["10.0.0.3", "10.0.0.99"]);
+  await scene.pass(15);
+  assert.deepEqual([fixedIn(scene), hostsWith(scene, "10.0.0.99")], [["10.0.0.99"], ["host3"]]);
+  await scene.run(1, "next", "front", { ipv4Address: "10.0.0.3" });
+  await scene.cluster.during(Services.of(scene.manager).remove("db"));
+  await scene.pass(2);
+  assert.deepEqual(fixedIn(scene), []);
+});
+
+test("no service of a stack gets an address by chance that a later one has chosen", async () => {
+  const scene = await ServiceScene.create(1);
+  const services = [
+    { Sandbox: { ...at("").Sandbox, Networks } },
+    at("10.0.0.1"),
+    { Sandbox: { ...at("").Sandbox, Networks }, FixedVIPs: ["10.0.0.2"] },
+  ].map((fields, number) => ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, ...fields }));
+  await scene.cluster.during(
+    Services.of(scene.manager).deploy({ name: "s", networks: [], services, prune: false }),
+  );
+  assert.deepEqual(vipsOf(scene), ["s0 10.0.0.3", "s1 10.0.0.4", "s2 10.0.0.2"]);
+});
+
+test("a worker gets a fixed address only for its own task, whatever it says that it has", async () => {
+  const scene = await ServiceScene.create(2);
+  await scene.serve("db", { ...at("10.0.0.53"), Constraints: ["node.hostname==host1"] });
+  await scene.serve("other", { Constraints: ["node.hostname==host2"] });
+  await scene.serve("idle", { ...at("10.0.0.54"), Replicas: 0 });
+  const ask = (Kept: string[], Chosen: string[]) => {
+    const request = { Subnet: "10.0.0.0/24", Kept, Chosen, Count: 0, Recall: false, Revision: 0 };
+    return scene.cluster.during(
+      scene.manager.assignAddresses(scene.idOf(2), scene.manager.networks()[0]?.id ?? "", request),
+    );
+  };
+  for (const address of ["10.0.0.53", "10.0.0.54"]) {
+    await assert.rejects(ask([], [address]), { message: /is fixed for/ });
+    assert.ok(!(await ask([address], [])).Addresses.includes(address));
+  }
+});
+
+test("a task that its returning node revives gets its address back from its successor", async () => {
+  const scene = await ServiceScene.create(3);
+  await scene.serve("db", {
+    ...at("10.0.0.53"),
+    Constraints: ["node.role==worker"],
+    Ports: [{ Published: 80, Target: 80 }], // nobody listens, so a task takes 30 s to run
+  });
+  await scene.pass(45);
+  for (const other of [1, 3]) scene.cluster.cut(scene.host(2), scene.host(other));
+  await scene.pass(20);
+  assert.deepEqual(hostsWith(scene, "10.0.0.53"), ["host2", "host3"]);
+  scene.cluster.heal();
+  await scene.pass(15);
+  const { records } = scene.host(2).node;
+  assert.deepEqual(
+    [
+      hostsWith(scene, "10.0.0.53"),
+      records.addresses.holderOf(records.networks[0]?.id ?? assert.fail(), parseAddress("10.0.0.53")),
+      scene.host(2).failingJobs(),
+    ],
+    [["host2"], scene.idOf(2), []],
+  );
+});
+
+test("addresses pass between the services of a stack in one deployment, while their tasks still have them", async () => {
+  const scene = await ServiceScene.create(2);
+  const deploy = async (...services: readonly (readonly [string, number, number])[]) => {
+    const specs = services.map(([Name, task, vip]) =>
+      ServiceSpec.parse({
+        Name,
+        ...at(`10.0.0.${task}`),
+        FixedVIPs: [`10.0.0.${vip}`],
+        Restart: { Delay: 1 },
+      }),
+    );
+    await scene.cluster.during(
+      Services.of(scene.manager).deploy({ name: "s", networks: [], services: specs, prune: true }),
+    );
+    await scene.pass(10);
+    assert.deepEqual(
+      vipsOf(scene),
+      services.map(([name, , vip]) => `${name} 10.0.0.${vip}`),
+    );
+    assert.deepEqual(
+      services.map(([, task]) => hostsWith(scene, `10.0.0.${task}`).length),
+      [1, 1],
+    );
+  };
+  await deploy(["a", 51, 81], ["b", 52, 82]);
+  await deploy(["a", 52, 82], ["b", 51, 81]);
+  await deploy(["b", 51, 81], ["c", 52, 82]);
+  await assert.rejects(deploy(["b", 81, 51], ["c", 52, 82]), {
+    message: /10.0.0.51 was fixed for a container that still has it/,
+  });
+});
+
+test("a task with a fixed address starts on a node that needs the last free address", async () => {
+  const scene = await ServiceScene.create(2);
+  await scene.cluster.during(
+    scene.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),
+  );
+  for (const number of [1, 2])
+    await scene.serve(`s${number}`, {
+      ...at(`10.82.0.${7 - number}`, "tiny"),
+      Constraints: [`node.hostname==host${number}`],
+    });
+  assert.deepEqual(scene.counts(), [1, 1]);
+});
