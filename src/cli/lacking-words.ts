@@ -95,7 +95,6 @@ const lacking: Readonly<Record<string, Advice>> = {
   },
   "weft network create": {
     "--ingress": "create an overlay network with the name ingress",
-    "--scope": "overlay networks belong to the cluster, and all others to one host",
   },
   "weft cluster": { "unlock unlock-key": noLock },
   "weft cluster init": {
