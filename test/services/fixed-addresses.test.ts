@@ -54,6 +54,7 @@ test("a choice of addresses that cannot work is refused, and changes nothing", a
   const scene = await ServiceScene.create(1);
   await scene.run(1, "box");
   await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.80"], ...at("10.0.0.53") });
+  await update(scene, "web", { Labels: { keeps: "its addresses" } });
   const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
     [
       { FixedVIPs: ["10.1.0.1"] },

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { allocationTable } from "../../../src/cluster/plugins/records.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
 import type { ServiceScene } from "../node/service-scene.ts";
@@ -130,4 +131,24 @@ test("a creation that ends during the node's next update does not happen twice",
     scene.cluster.log.filter((line) => line.includes("already exists")),
     [],
   );
+});
+
+test("a network that another leader has freed meanwhile is allocated anew, and huge options are refused", async () => {
+  const company = new Company();
+  const scene = await company.scene(1);
+  company.beforeAnswer = () => {
+    company.beforeAnswer = () => {};
+    return scene.manager.store.transact((transaction) => {
+      for (const one of allocationTable.list(transaction))
+        allocationTable.put(transaction, one.network, { ...one, isReturning: true });
+    });
+  };
+  await create(scene, withDriver);
+  assert.deepEqual(company.calls, [
+    "host1 allocateNetwork wide",
+    "host1 freeNetwork",
+    "host1 allocateNetwork wide",
+  ]);
+  const huge = { ...withDriver, name: "huge", options: { number: "1".repeat(20_000) } };
+  await assert.rejects(create(scene, huge), { message: /options that are no texts, or too long/ });
 });

@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { draftTable, orderTable, pluginTables } from "../../../src/cluster/plugins/records.ts";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import {
+  addressLeaseTable,
+  draftTable,
+  leasedIn,
+  orderTable,
+  pluginTables,
+} from "../../../src/cluster/plugins/records.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { gatewayOption, macAddressOption } from "../../../src/ipam/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
@@ -33,6 +40,8 @@ test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what
     message: "the company has none",
   });
   company.given.delete("10.77.1.8");
+  await scene.pass(3);
+  assert.equal(company.calls.filter((call) => call.endsWith("10.77.1.8")).length, 1, "a refusal is final");
 
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "app", IPv4Address: "10.77.1.9" }] };
   await scene.serve("web", { Replicas: 0, Sandbox });
@@ -130,6 +139,8 @@ for (const isForgetful of [true, false])
     assert.ok(!before.includes(await scene.run(2, "b", "app")));
     assert.deepEqual([...company.given.keys()].slice(0, before.length).sort(), before.sort());
     assert.ok(!company.calls.some((call) => call.includes("release")));
+    assert.equal(addressLeaseTable.list(scene.manager.store).length, company.given.size - 1);
+    assert.equal(company.calls.includes(`host1 requestAddress ${before[1]}`), isForgetful);
   });
 
 test("a plugin's subnet that the cluster uses is refused, and goes back", async () => {
@@ -254,4 +265,37 @@ test("a worker gets no address without the plugin, and cannot keep it from the o
   await scene.run(1, "box", "app");
   assert.ok(company.given.size < 20, `${company.given.size} addresses came before`);
   await scene.cluster.during(flood);
+});
+
+test("a stack gets all its VIPs from a plugin that is slow", async () => {
+  const company = new Company();
+  const scene = await company.scene(1);
+  await create(scene, withIpam);
+  company.beforeAnswer = () => scene.manager.clock.sleep(4000);
+  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "app" }] };
+  const services = [1, 2, 3, 4, 5, 6].map((number) =>
+    ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, Sandbox }),
+  );
+  await scene.cluster.during(
+    Services.of(scene.manager).deploy({ name: "s", networks: [], services, prune: false }),
+  );
+  assert.equal(company.calls.length, 1 + services.length);
+});
+
+test("the leader drops an answer that another leader has settled, and an order that its manager has given up", async () => {
+  const company = new Company();
+  const scene = await company.scene(1);
+  const network = await create(scene, withIpam);
+  const { store } = scene.manager;
+  company.beforeAnswer = () =>
+    store.transact((transaction) => {
+      addressLeaseTable.deleteAll(transaction);
+      orderTable.delete(transaction, "second");
+    });
+  const order = { plugin: "company", network, subnet: parsePrefix("10.77.1.0/24"), chosen: [], count: 1 };
+  await store.transact((transaction) => {
+    for (const key of ["first", "second"]) orderTable.put(transaction, key, order);
+  });
+  await scene.pass(1);
+  assert.deepEqual([leasedIn(store, network), company.calls.length], [[], 2]);
 });
