@@ -75,7 +75,7 @@ export const takenTable = new ClusterTable({ name: "taken", schema: IdText, audi
 /** The address that was chosen last, by `NETWORK/SUBNET`. */
 const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
 /**
- * The owner of each fixed address, by `NETWORK/ADDRESS`. Nodes get them, so that none keeps such an address as a spare one. If the
+ * The owner of each fixed address, by `NETWORK/ADDRESS`. Nodes get this table, so that no node keeps a fixed address as a spare. If the
  * owner lets go while a node has the address, the network is the owner until the node lets go too.
  */
 export const fixedTable = new ClusterTable({

@@ -35,7 +35,7 @@ export interface AddressOrder {
 /** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
 const recallAttempts = 5;
 const recallIntervalMs = 200;
-/** The most orders at IPAM plugins for one transaction. A feature may need an address for each of many records. */
+/** The most orders at IPAM plugins for one transaction. One transaction can need many addresses. */
 const mostOrders = 256;
 /** A worker may have so many addresses even if they are more than half of a subnet. */
 const smallShare = 16;

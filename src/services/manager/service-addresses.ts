@@ -67,8 +67,8 @@ export function releaseChosen(
 }
 
 /**
- * Fixes the addresses of a service's task in a network, and returns the service's VIPs there. It keeps those that it has, unless the
- * user has chosen others. It gets addresses as a node does, so no address can be given twice. Throws the errors of fixAddresses() and
+ * Fixes the addresses of a service's task in a network, and returns the service's VIPs there. The service keeps its VIPs, unless the
+ * user has chosen new ones. A service gets addresses as a node does, so no address can be given twice. Throws the errors of fixAddresses() and
  * assignAddresses().
  */
 export function assignServiceAddresses(
