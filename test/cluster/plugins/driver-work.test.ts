@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { allocationTable } from "../../../src/cluster/plugins/records.ts";
+import { allocationTable, draftTable } from "../../../src/cluster/plugins/records.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
 import type { ServiceScene } from "../node/service-scene.ts";
-import { Company, create, remove, withDriver } from "./company.ts";
+import { Company, create, remove, unreachable, withDriver } from "./company.ts";
 
 /** Returns the links that a host has made of the other hosts' entries. */
 function entriesOn(scene: ServiceScene, number: number): readonly string[] {
@@ -151,4 +151,39 @@ test("a network that another leader has freed meanwhile is allocated anew, and h
   ]);
   const huge = { ...withDriver, name: "huge", options: { number: "1".repeat(20_000) } };
   await assert.rejects(create(scene, huge), { message: /options that are no texts, or too long/ });
+});
+
+test("a driver that has died is reminded of its networks, and gets back the network whose answer was lost", async () => {
+  const company = new Company();
+  const scene = await company.scene(1);
+  const id = await create(scene, withDriver);
+  company.beforeAnswer = () => {
+    company.beforeAnswer = () => {};
+    throw unreachable();
+  };
+  await assert.rejects(create(scene, { ...withDriver, name: "lost" }), { code: "PLUGIN_UNREACHABLE" });
+  await scene.pass(5);
+  assert.deepEqual([...company.networks.keys()], [id]);
+  await create(scene, { ...withDriver, name: "next" });
+  assert.deepEqual(company.calls.slice(-2), ["host1 allocateNetwork wide", "host1 allocateNetwork next"]);
+});
+
+test("a network whose draft has failed or ended during the call never appears, and the driver gets it back", async () => {
+  const company = new Company();
+  const scene = await company.scene(1);
+  const failure = { code: "DRIVER_ANSWER", message: "another leader was refused" } as const;
+  for (const end of ["fails", "ends"]) {
+    company.beforeAnswer = () => {
+      company.beforeAnswer = () => {};
+      return scene.manager.store.transact((transaction) => {
+        for (const draft of draftTable.list(transaction))
+          if (end === "ends") draftTable.delete(transaction, draft.network.id);
+          else draftTable.put(transaction, draft.network.id, { ...draft, failure });
+      });
+    };
+    await assert.rejects(create(scene, withDriver), end);
+    await scene.pass(5);
+    const names = scene.manager.networks().map(({ name }) => name);
+    assert.deepEqual([company.networks.size, names], [0, ["front"]], end);
+  }
 });

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WeftError } from "../../../src/core/index.ts";
+import { Company, create, withDriver } from "../plugins/company.ts";
+
+test("a driver that hangs holds up no update of its node, and is asked only once meanwhile", async () => {
+  const company = new Company();
+  const scene = await company.scene(2);
+  let [calls, release] = [0, () => {}];
+  company.onCreation = () => {
+    if (++calls < 2) return undefined; // the manager's own host comes first
+    return new Promise<void>((resolve) => {
+      release = resolve;
+    });
+  };
+  await create(scene, withDriver);
+  await scene.pass(11);
+  const { node, controller } = scene.host(2);
+  await scene.cluster.during(node.networks.catchUp());
+  const isHere = () => controller.networks().some(({ name }) => name === "wide");
+  assert.deepEqual([calls, isHere(), scene.host(2).failingJobs()], [2, false, []]);
+  release();
+  await scene.pass(1);
+  assert.deepEqual([calls, isHere()], [2, true]);
+});
+
+test("a host that lacks something for a network has no failing job, unlike one whose driver fails", async () => {
+  const company = new Company();
+  const scene = await company.scene(2);
+  const { node } = scene.host(2);
+  let [calls, error]: [number, unknown] = [0, new WeftError("PARENT_MISSING", "there is no eth9")];
+  company.onCreation = () => {
+    if (++calls > 1 && error !== undefined) throw error;
+  };
+  await create(scene, withDriver);
+  const state = async () => {
+    await scene.pass(6);
+    const lacks = (await scene.cluster.during(node.health()))?.unequipped ?? [];
+    return [lacks.map(({ reason }) => reason), scene.host(2).failingJobs().length];
+  };
+  assert.deepEqual(await state(), [["there is no eth9"], 0]);
+  error = new WeftError("DRIVER_ANSWER", "it is broken");
+  assert.deepEqual(await state(), [[], 1]);
+  error = new WeftError("DRIVER_NOT_FOUND", "it is gone");
+  assert.deepEqual(await state(), [["it is gone"], 0]);
+  error = undefined;
+  assert.deepEqual(await state(), [[], 0]);
+});
