@@ -30,6 +30,7 @@ export class PeerProbes {
   /** When a request of each peer last came through each tunnel, in ms of the monotonic clock. */
   readonly #heard = new Map<string, number>();
   #echoes = 0;
+  #isClosed = false;
 
   /** Throws KernelError. */
   constructor(parts: ProbeParts, own: NodeRecord, dataPort: number, onHeard: (peer: Id, echo: Echo) => void) {
@@ -75,7 +76,10 @@ export class PeerProbes {
     return channel === "tunnel" || channel === "ESP" ? this.#heard.get(`${peer.id} ${channel}`) : undefined;
   }
 
+  /** Probes that are under way send nothing more, and end as silent. */
   close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#tunnel.close();
   }
 
@@ -152,7 +156,7 @@ export class PeerProbes {
     const done = new AbortController();
     const answers: Promise<T>[] = [];
     try {
-      for (let count = 1; count <= tries.count; count++) {
+      for (let count = 1; count <= tries.count && !this.#isClosed; count++) {
         answers.push(send(done.signal).then((answer) => answer ?? new Promise<T>(() => {})));
         const answer = await within(
           this.#parts.clock,

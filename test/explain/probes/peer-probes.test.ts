@@ -97,3 +97,11 @@ test("the probes of a host that is no node get no answer", () =>
     const { echo, encryptedEcho } = await first.probes.probe(two, false);
     assert.deepEqual([echo, encryptedEcho, second.heard.size], ["silent", undefined, 0]);
   }));
+
+test("a probe that is under way when its node leaves ends without an error", () =>
+  withProbes(async ([first, second]) => {
+    second.drop("meta l4proto udp");
+    const results = first.probes.probe(two, false);
+    first.probes.close();
+    assert.equal((await results).echo, "silent");
+  }));
