@@ -31,7 +31,7 @@ import {
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
-const together = { quick: 3, long: 2, alone: 1 };
+const together = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
 /** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
@@ -184,19 +184,23 @@ function runHere(files, nodeOptions = [], variables = {}) {
   return status;
 }
 
-/** On emulated processors, the daemons of a cluster keep their time limits only while nothing else runs. */
+/** On emulated processors, the daemons of a cluster would miss their time limits. So each such file gets a guest whose clock waits for them. */
 async function runInGuests(files) {
   const clusters = files.filter(
     ({ source }) =>
       source.startsWith("test/cluster/") || readFileSync(source, "utf8").includes("clusterTests("),
   );
   const others = files.filter((file) => !clusters.includes(file));
-  const ofOthers = others.length === 0 ? 0 : await runThere(others, together.long);
-  const ofClusters = clusters.length === 0 ? 0 : await runThere(clusters, together.alone);
-  return ofOthers || ofClusters;
+  const statuses = others.length === 0 ? [] : [await runThere(others, { countsInstructions: false })];
+  const runClusters = async () => {
+    for (let file = clusters.shift(); file !== undefined; file = clusters.shift())
+      statuses.push(await runThere([file], { countsInstructions: true }));
+  };
+  await Promise.all(Array.from({ length: together.long }, runClusters));
+  return statuses.find((status) => status !== 0) ?? 0;
 }
 
-async function runThere(files, atOnce) {
+async function runThere(files, { countsInstructions }) {
   const kernel = debianKernel(console.log);
   if (needsDockerRelease(process.cwd(), files)) for (const release of dockerReleases) release.folders();
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
@@ -212,7 +216,7 @@ async function runThere(files, atOnce) {
       command: [
         process.execPath,
         ...testOptions,
-        `--test-concurrency=${atOnce}`,
+        `--test-concurrency=${together.long}`,
         ...files.map(({ compiled }) => compiled),
       ],
       folder: process.cwd(),
@@ -220,6 +224,7 @@ async function runThere(files, atOnce) {
         ...settings(),
         ...(process.stdout.isTTY ? { TERM: process.env.TERM ?? "linux" } : { NO_COLOR: "1" }),
       },
+      countsInstructions,
       limitMs: minutes * 60_000,
       signal: interrupt.signal,
       output: (chunk) => process.stdout.write(chunk),

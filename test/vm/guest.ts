@@ -20,6 +20,11 @@ export interface GuestCommand {
   readonly limitMs: number;
   /** How long the guest may take until it begins the command, ms. Default: two minutes. A boot takes some seconds. */
   readonly bootLimitMs?: number;
+  /**
+   * Gives the guest one processor, and a clock that goes on by 1 ns with each instruction. Its programs then keep their time limits
+   * however slow the emulator is (https://www.qemu.org/docs/master/devel/tcg-icount.html).
+   */
+  readonly countsInstructions?: boolean;
   /** Ends the guest before its time. */
   readonly signal?: AbortSignal;
   /** Takes what the guest prints, as it comes. */
@@ -73,7 +78,7 @@ async function runQemu(
   hasBooted: () => boolean,
 ): Promise<void> {
   // It hears of the end of this process from the kernel, however that comes.
-  const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...machine(image)];
+  const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...machine(image, command)];
   const child = spawn(findProgram("setpriv"), args, { stdio: ["ignore", "pipe", "pipe", ...fds] });
   child.stdout?.on("data", command.output);
   child.stderr?.on("data", command.output);
@@ -122,10 +127,12 @@ function killWhen(
  * The virtual machine. It is emulated in software: stock guest kernels do not boot under the KVM of every
  * machine that is itself virtual. The first serial line is the command's, the second the guest's console.
  */
-function machine(image: string): readonly string[] {
-  const processors = Math.min(availableParallelism(), 4);
+function machine(image: string, { countsInstructions = false }: GuestCommand): readonly string[] {
+  const processors = countsInstructions
+    ? ["-accel", "tcg", "-icount", "shift=0"]
+    : ["-accel", "tcg,thread=multi", "-smp", String(Math.min(availableParallelism(), 4))];
   return [
-    ...["-accel", "tcg,thread=multi", "-cpu", "max", "-smp", String(processors), "-m", String(memory)],
+    ...[...processors, "-cpu", "max", "-m", String(memory)],
     ...["-kernel", image, "-initrd", "/proc/self/fd/3"],
     ...["-append", "console=ttyS1 panic=-1 quiet mitigations=off"],
     ...["-display", "none", "-monitor", "none", "-nic", "none", "-no-reboot"],

@@ -12,8 +12,7 @@ const dropping = (node: TestNode, match: string) =>
 
 labTest("a trace and the nodes' probes follow ESP", async (scene) => {
   const [one, two, three] = scene.nodes;
-  // In an emulator, three idle nodes take nearly all of the processors' time.
-  await three.ok("cluster", "leave", "--force");
+  await three.ok("cluster", "leave", "--force"); // each node costs the emulator minutes
   for (const node of [one, two]) await stopSelfRepair(scene, node);
   await one.ok("network", "create", "-d", "overlay", "--ipv6", "-o", "encrypted", "app");
   await until("node2 has the network", async () =>
@@ -32,14 +31,9 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
       ),
     );
   const wrong: string[] = [];
-  // In an emulator, an answer or a heartbeat may come too late. The trace says so, and then it is tried again.
   const expect = async (pattern: RegExp, more = {}) => {
-    let words = "";
-    await until("both nodes answer in time", async () => {
-      const found = await trace(more);
-      words = `${wordsOf(found)} ${found.Hops.map(({ Place, Step }) => `${Place} ${Step}`).join(", ")}`;
-      return !/has not answered within|no manager hears it/.test(words);
-    });
+    const found = await trace(more);
+    const words = `${wordsOf(found)} ${found.Hops.map(({ Place, Step }) => `${Place} ${Step}`).join(", ")}`;
     if (!pattern.test(words)) wrong.push(words);
   };
   const lostPorts = async () =>
