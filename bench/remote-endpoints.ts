@@ -32,6 +32,7 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
     encryption: () => undefined,
     joinNetwork: async () => [parseInterfaceAddress("10.88.255.254/16")],
     hearOf: async () => {},
+    wireguard: () => undefined,
     whyAbsent: () => undefined,
     leaveNetwork: () => {},
   };

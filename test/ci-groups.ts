@@ -59,13 +59,14 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/package/workflow.full.test.ts",
     "test/readme/readme.full.test.ts",
   ],
-  /** IPsec, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */
+  /** IPsec, WireGuard, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */
   kernel: [
     "test/e2e/encrypted-guard.test.ts",
     "test/facts/all-features.test.ts",
     "test/facts/host-vlan.test.ts",
     "test/kernel/linux/ipsec.test.ts",
     "test/kernel/linux/link-kinds.test.ts",
+    "test/kernel/linux/wireguard.test.ts",
     "test/reconciler/encrypted-overlay.test.ts",
   ],
 };

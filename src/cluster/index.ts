@@ -15,6 +15,7 @@ export {
 } from "./feature.ts";
 export { assignAddresses, freeAll, takeAway } from "./manager/addresses.ts";
 export { backupOf } from "./manager/backup.ts";
+export { parseWireguardSubnet } from "./manager/checked-facts.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./manager/cluster-records.ts";
 export { findNode } from "./manager/find-node.ts";
 export { fixAddresses, unfixAddresses } from "./manager/fixed-addresses.ts";
@@ -22,6 +23,7 @@ export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
 export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export {
+  advertisedAddressOf,
   type ClusterNetwork,
   type NodeRecord,
   networkTable,
@@ -47,3 +49,4 @@ export { listOf, longestMessage, Message } from "./protocol.ts";
 export type { Answerer } from "./questions/outbox.ts";
 export { type Question, question } from "./questions/question.ts";
 export type { NodeAnswer, Questions } from "./questions/questions.ts";
+export { type PeerStatus, wayText } from "./wireguard/wireguard-peers.ts";

@@ -66,6 +66,16 @@ export const NodeFacts = z.object({
   Address: AddressInput,
   /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
   DataAddress: AddressInput,
+  /** Set in a cluster with WireGuard. The managers then choose the two addresses above, inside the tunnel. */
+  Wireguard: z
+    .object({
+      /** The public key: 32 bytes in base64, with only one spelling. */
+      Key: z.string().regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/),
+      Port: z.int().min(1).max(65_535),
+      /** Where other machines may reach the host, the best address first. */
+      Addresses: listOf(AddressInput, 4),
+    })
+    .optional(),
   /** The subnets that the node reaches without a router. */
   Subnets: listOf(AddressInput, 1024),
   /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `Subnets`. */

@@ -35,7 +35,7 @@ export interface CnmContext {
   readonly ipamDrivers: Map<string, IpamDriver>;
   readonly plugins: PluginDrivers | undefined;
   /** Undefined if this host cannot be in a cluster. */
-  readonly cluster: Pick<OverlayFacts, "hearOf" | "leaveNetwork" | "whyAbsent"> | undefined;
+  readonly cluster: Pick<OverlayFacts, "hearOf" | "leaveNetwork" | "whyAbsent" | "wireguard"> | undefined;
   /** Returns how many addresses of a pool are in use, or undefined if the IPAM driver does not report it. */
   readonly poolUsage: (ipamDriver: string, poolId: PoolId) => PoolStatus | undefined;
   readonly facts: HostFacts;

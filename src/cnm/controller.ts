@@ -36,6 +36,7 @@ import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/r
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
 import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
 import { hostLock } from "./recovery/interrupted-removals.ts";
+import { applyFirewallChange } from "./recovery/other-firewalls.ts";
 import { repairHost } from "./recovery/repair-host.ts";
 import { restore } from "./recovery/restore.ts";
 import { type RepairCounters, SelfRepair } from "./recovery/self-repair.ts";
@@ -244,7 +245,10 @@ export class Controller {
    * KernelError.
    */
   async planHost(part: HostPart): Promise<void> {
-    await this.#run(() => this.#context.reconciler.change(driverPlans(this.#context, [part])));
+    await this.#run(async () => {
+      await this.#context.reconciler.change(driverPlans(this.#context, [part]));
+      if (part === "wireguard") await applyFirewallChange(this.#context); // a relay forwards packets
+    });
   }
 
   /** Moves the files by which container engines know the networks. Throws FILE_EXISTS; then the files stay where they are. */

@@ -360,10 +360,10 @@ export interface DriverTables {
 }
 
 /**
- * What a host needs for all networks of a driver: rules that keep strangers out, ports, and keys. weft changes each part alone, so
+ * What a host needs for all networks of a driver: rules that keep strangers out, WireGuard, ports, and keys. weft changes each part alone, so
  * that a taken port cannot keep the rules or the keys from changing.
  */
-export const hostParts = ["guard", "ports", "encryption"] as const;
+export const hostParts = ["guard", "wireguard", "ports", "encryption"] as const;
 
 /** One of {@link hostParts}. */
 export type HostPart = (typeof hostParts)[number];

@@ -40,5 +40,15 @@ export {
 } from "./overlay/options.ts";
 export { OverlayDriver } from "./overlay/overlay-driver.ts";
 export { tunnelName } from "./overlay/plan.ts";
+export {
+  directWay,
+  mostRelays,
+  mostWireguardNodes,
+  nodeBlock,
+  tunnelAddress,
+  type Way,
+  type Wireguard,
+  wayBlock,
+} from "./overlay/wireguard.ts";
 export type { ParentAnswer, ParentFacts, ParentUse, ParentUser } from "./parent/index.ts";
 export { RemoteDriver } from "./remote/remote-driver.ts";

@@ -7,6 +7,7 @@ export { diagnose } from "./doctor/doctor.ts";
 export { overlapWarnings } from "./doctor/overlap-findings.ts";
 export { quorumFinding } from "./doctor/quorum-finding.ts";
 export { checkTraffic } from "./doctor/traffic-findings.ts";
+export { wireguardFindings } from "./doctor/wireguard-findings.ts";
 export { clusterHistory } from "./events/cluster-changes.ts";
 export { EventLog, newRunId, reportControllerEvent } from "./events/event-log.ts";
 export { HostExplain } from "./host-explain.ts";

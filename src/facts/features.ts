@@ -26,6 +26,7 @@ export const featureNames = [
   "dummy",
   "vxlan",
   "ESP",
+  "WireGuard",
 ] as const;
 
 /** The name of a {@link Feature}. */
@@ -190,4 +191,9 @@ const probes: Readonly<Record<FeatureName, Probe>> = {
     attempt: link({ kind: "dummy" }),
   },
   ESP: { module: "esp4", neededFor: "encrypted overlay networks", attempt: espState },
+  WireGuard: {
+    module: "wireguard",
+    neededFor: "clusters with --wireguard",
+    attempt: link({ kind: "wireguard" }, undefined, { name: "probe-wg" }),
+  },
 };

@@ -7,7 +7,7 @@ import {
   lengthOf,
   type Prefix,
 } from "../core/index.ts";
-import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
+import { inNetns, isKernelError, isOwnLink, wireguardLink } from "../kernel/index.ts";
 import {
   MulticastSocket,
   NETLINK_ROUTE,
@@ -109,7 +109,7 @@ export class RouteFollower {
     });
   }
 
-  /** Returns the subnets on the host's links, except weft's own links. Throws KernelError. */
+  /** Returns the subnets on the host's links, except those of weft's networks. Throws KernelError. */
   subnets(): readonly HostSubnet[] {
     return this.#current()
       .filter(leadsToSubnet)
@@ -209,12 +209,14 @@ export class RouteFollower {
     this.#stale = false;
   }
 
-  /** A route on a link of weft counts only if a router follows, such as a container with a VPN. */
+  /** A route on a link of weft counts only if a router follows, such as a container with a VPN. WireGuard's link leads to other hosts. */
   #counts(route: Route): boolean {
     if (otherTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
     if (route.link === undefined) return true;
     const link = this.#links.get(route.link);
-    return link !== undefined && (!isOwnLink(link) || gatewaysOf(route).length > 0);
+    return (
+      link !== undefined && (!isOwnLink(link) || link.name === wireguardLink || gatewaysOf(route).length > 0)
+    );
   }
 }
 

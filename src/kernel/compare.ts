@@ -29,6 +29,9 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
   if (wanted.kind === "nft-table" && found.kind === "nft-table") {
     return sameTable(wanted.definition, found.definition) ? "none" : "rebuild";
   }
+  if (wanted.kind === "wireguard-device" && found.kind === "wireguard-device")
+    return wanted.port === found.port && wanted.publicKey === found.publicKey ? "none" : "in-place";
+  if (found.kind === "wireguard-peer" && found.endpoint === undefined) return "none";
   if (wanted.kind === "netns" || wanted.kind === "ipsec-state" || deepEqual(wanted, found)) return "none";
   switch (wanted.kind) {
     case "file":
@@ -38,6 +41,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
     case "fdb":
     case "neighbour":
     case "ipsec-policy":
+    case "wireguard-peer":
+    case "wireguard-route":
     case "accept-rule":
       return "in-place";
     default:

@@ -80,6 +80,7 @@ export function identityOf(object: KernelObject): Identity {
     case "port":
     case "up":
     case "bridge-netfilter":
+    case "wireguard-device":
       return identity(object.kind, object.netns, object.link);
     case "address":
       return identity("address", object.netns, object.link, object.address);
@@ -98,6 +99,10 @@ export function identityOf(object: KernelObject): Identity {
       return ipsecStateIdentity(object.netns, object);
     case "ipsec-policy":
       return ipsecPolicyIdentity(object.netns, object);
+    case "wireguard-peer":
+      return identity("wireguard-peer", object.netns, object.link, object.publicKey);
+    case "wireguard-route":
+      return identity("wireguard-route", object.netns, object.link, object.prefix);
     case "nft-table":
       return tableIdentity(object.netns, object.definition.family, object.definition.table);
     case "nft-element":
@@ -146,7 +151,11 @@ export function containersOf(object: KernelObject): readonly Identity[] {
     case "up":
     case "bridge-netfilter":
     case "route":
+    case "wireguard-device":
+    case "wireguard-peer":
       return onLink(object.netns, object.link);
+    case "wireguard-route":
+      return [identity("wireguard-peer", object.netns, object.link, object.peer)];
     case "fdb":
       return object.destination === undefined
         ? [linkIdentity(object.netns, object.link), identity("port", object.netns, object.link)]

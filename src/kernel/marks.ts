@@ -31,6 +31,10 @@ export const lanTableName = "weft-lan";
 /** Name of the host's table that only encrypted networks need. */
 export const encryptionTableName = "weft-encryption";
 
+/** Name of the link and of the table that only the nodes of a cluster with WireGuard have. */
+export const wireguardLink = "weft-wg";
+export const wireguardTableName = "weft-wireguard";
+
 /** Name of the host's tables that only networks with a policy need, and those whose flows somebody watches. */
 export const policyTableName = "weft-policy";
 
@@ -52,6 +56,7 @@ const ownTables = new Set([
   closedTableName,
   lanTableName,
   encryptionTableName,
+  wireguardTableName,
   policyTableName,
   serviceTableName,
   boundTableName,
@@ -96,3 +101,5 @@ export const encryptedMark = 0x8000000;
 export const bridgedMark = 0x10000000;
 /** Bit of the packet mark for packets that the policies have allowed. */
 export const allowedMark = 0x20000000;
+/** The packet mark of what WireGuard has encrypted. */
+export const wireguardMark = 0x40000000;

@@ -47,6 +47,7 @@ export type LinkSpec =
   | { readonly type: "bridge" }
   | { readonly type: "veth"; readonly peer: VethPeer }
   | { readonly type: "dummy" }
+  | { readonly type: "wireguard" }
   | VlanSpec
   | MacvlanSpec
   | IpvlanSpec
@@ -287,6 +288,47 @@ export interface IpsecPolicyObject {
   readonly spi: number;
 }
 
+/** The settings of a WireGuard link. Its encrypted packets carry {@link wireguardMark}. */
+export interface WireguardDeviceObject {
+  readonly kind: "wireguard-device";
+  readonly netns: NetnsRef;
+  readonly link: string;
+  /** The UDP port on all addresses of the host. */
+  readonly port: number;
+  /** 32 bytes in base64, as all of WireGuard's keys here. */
+  readonly publicKey: string;
+  /** Absent in an object that was found: the public key stands for it. A KeyObject shows nothing in logs, errors or JSON. */
+  readonly privateKey?: KeyObject | undefined;
+}
+
+/** A machine that may exchange packets with a WireGuard link. The link sends it a keepalive whenever it has sent nothing for 25 s. */
+export interface WireguardPeerObject {
+  readonly kind: "wireguard-peer";
+  readonly netns: NetnsRef;
+  readonly link: string;
+  readonly publicKey: string;
+  /**
+   * Where to look for the peer. The kernel then follows the source of the peer's packets, and a repair must not undo that. So an object that
+   * was found has no endpoint, and weft writes it only for a new peer, or when the plan changes it. Another `attempt` writes the same one again.
+   */
+  readonly endpoint?:
+    | { readonly address: IpAddress; readonly port: number; readonly attempt: number }
+    | undefined;
+}
+
+/**
+ * One of a peer's allowed IPs: the link sends packets for these addresses to the peer, and takes packets from them only from the peer.
+ * A change to another peer is one step.
+ */
+export interface WireguardRouteObject {
+  readonly kind: "wireguard-route";
+  readonly netns: NetnsRef;
+  readonly link: string;
+  readonly prefix: Prefix;
+  /** The peer's public key. */
+  readonly peer: string;
+}
+
 /** Families of nftables tables that see the packets which the host forwards. */
 export type ForwardFamily = "inet" | "ip" | "ip6";
 /** Families of nftables tables that weft creates. */
@@ -358,6 +400,9 @@ export type KernelObject =
   | NeighbourObject
   | IpsecStateObject
   | IpsecPolicyObject
+  | WireguardDeviceObject
+  | WireguardPeerObject
+  | WireguardRouteObject
   | NftTableObject
   | NftElementObject
   | AcceptRuleObject;

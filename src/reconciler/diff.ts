@@ -230,6 +230,7 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   file: 1,
   link: 2,
   "bridge-netfilter": 2.5,
+  "wireguard-device": 2.5,
   sysctl: 3,
   port: 4,
   address: 5,
@@ -243,6 +244,8 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   "ipsec-state": 11.3,
   "ipsec-policy": 11.4,
   fdb: 11.6,
+  "wireguard-peer": 11.7,
+  "wireguard-route": 11.8,
 };
 
 /**

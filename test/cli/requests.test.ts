@@ -325,6 +325,8 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ["cluster keys rotate", ["rotateKeys"]],
   ["cluster join-token --rotate manager", ["joinToken", "manager", { rotate: true }]],
   ["node ls -f role=worker", ["nodes", { role: ["worker"] }]],
+  ["node update --relay west", ["updateNode", "west", { Relay: true }]],
+  ["node update --no-relay west", ["updateNode", "west", { Relay: false }]],
   ["node inspect self east", ["node", "self"], ["node", "east"]],
   [
     "node update --availability pause --label-add a=b --label-add c --label-rm d --label-rm e east",
@@ -382,7 +384,7 @@ for (const [line, ...expected] of table) {
 
 test("weft cluster ca rotate says that it does not wait for the end", async () => {
   const { status, stderr, calls } = await weft(["cluster", "ca", "rotate"]);
-  assert.deepEqual([status, calls], [0, [["rotateCa"]]]);
+  assert.deepEqual([status, calls], [0, [["inspect"], ["rotateCa"]]]);
   assert.match(stderr, /goes on in the background/);
 });
 

@@ -88,6 +88,7 @@ function factsOf(
     encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
     hearOf: async () => {},
+    wireguard: () => undefined,
     whyAbsent: () => undefined,
     leaveNetwork: () => {},
   };

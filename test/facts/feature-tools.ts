@@ -20,6 +20,7 @@ const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   "802.1Q": ["ip", "link", "add", "x6", "link", "l0", "type", "vlan", "id", "7"],
   dummy: ["ip", "link", "add", "x7", "type", "dummy"],
   ESP: [...esp.split(" "), `0x${"00".repeat(20)}`, "64"],
+  WireGuard: ["ip", "link", "add", "x8", "type", "wireguard"],
 };
 
 /** What real tools can do in a namespace of this kernel. */

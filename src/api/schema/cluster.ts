@@ -11,10 +11,15 @@ export const AddressPool = z
 export type AddressPool = z.infer<typeof AddressPool>;
 
 const AdvertiseAddr = z.string().optional().meta({
-  description: "The address at which the other nodes reach this host, or the interface that has it.",
+  description:
+    "The address at which the other nodes reach this host, or the interface that has it. With WireGuard, it may be the address of a router that forwards the ports.",
 });
 const DataPathAddr = z.string().optional().meta({
   description: "The host's address for the packets of overlay networks. Default: AdvertiseAddr.",
+});
+
+const WireguardPort = z.number().int().min(1).max(65_535).optional().meta({
+  description: "This host's UDP port in a cluster with WireGuard. Default: 51820.",
 });
 
 const CertificateExpiry = z
@@ -51,6 +56,14 @@ export const ClusterInit = z
       .max(49_151)
       .default(7946)
       .meta({ description: "The TCP and UDP port by which the nodes talk to each other." }),
+    Wireguard: z
+      .boolean()
+      .optional()
+      .meta({ description: "Whether the nodes talk to each other by WireGuard." }),
+    WireguardPort,
+    WireguardSubnet: z.string().optional().meta({
+      description: "An IPv4 subnet of /16 for the nodes' addresses inside WireGuard. Default: 198.19.0.0/16.",
+    }),
     DefaultAddrPools: z.array(AddressPool).default([]).meta({
       description: "Default: subnets of /24 from 10.0.0.0/8, and IPv6 subnets of the cluster's own.",
     }),
@@ -65,7 +78,12 @@ export type ClusterInitInput = z.input<typeof ClusterInit>;
 export const mostBackupBytes = 256 * 1024 * 1024;
 
 /** The body of POST /v1/cluster/restore. The addresses are for a host that is in no cluster. */
-export const ClusterRestore = ClusterInit.pick({ AdvertiseAddr: true, ListenAddr: true, DataPathAddr: true })
+export const ClusterRestore = ClusterInit.pick({
+  AdvertiseAddr: true,
+  ListenAddr: true,
+  DataPathAddr: true,
+  WireguardPort: true,
+})
   .extend({ Backup: z.string().meta({ description: "The answer of GET /v1/cluster/backup, in base64." }) })
   .meta({ id: "ClusterRestore" });
 export type ClusterRestore = z.infer<typeof ClusterRestore>;
@@ -82,6 +100,7 @@ export const ClusterJoin = z
       .meta({ description: "A manager's address, with its port if it is not 2377: HOST or HOST:PORT." }),
     AdvertiseAddr,
     DataPathAddr,
+    WireguardPort,
   })
   .meta({ id: "ClusterJoin" });
 export type ClusterJoin = z.infer<typeof ClusterJoin>;
@@ -107,6 +126,10 @@ export const Cluster = z
     Id: z.string(),
     Created: Time,
     DataPathPort: z.number().int(),
+    WireguardSubnet: z
+      .string()
+      .optional()
+      .meta({ description: "Set if the nodes talk to each other by WireGuard." }),
     DefaultAddrPools: z.array(AddressPool),
     CertificateExpiry,
     HeartbeatTimeout,
@@ -190,6 +213,23 @@ export const Node = z
     }),
     Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
     DataAddress: z.string().meta({ description: "The address at which the node's tunnels end." }),
+    Wireguard: z
+      .strictObject({
+        PublicKey: z.string(),
+        Endpoint: z.string().meta({
+          description:
+            "The node's address and port outside the tunnel, as far as the node that answers knows.",
+        }),
+        Relay: z.boolean().meta({ description: "Whether the node passes on the packets of others." }),
+        Way: z.string().meta({
+          description:
+            "From the node that answers: direct, or relay NAME. (silent) follows if nothing arrives. Empty for that node itself.",
+        }),
+      })
+      .optional()
+      .meta({
+        description: "Set in a cluster with WireGuard. Address and DataAddress are inside the tunnel then.",
+      }),
     Machine: z
       .strictObject({ Architecture: z.string(), MemoryBytes: z.number().int(), Cpus: z.number().int() })
       .optional()
@@ -206,6 +246,9 @@ export const NodeUpdate = z
     Role: NodeRole.optional(),
     Hostname: z.string().optional().meta({ description: "A new name. A node cannot rename itself." }),
     Availability: Availability.optional(),
+    Relay: z.boolean().optional().meta({
+      description: "Whether a worker passes on the packets of other nodes. It can read and forge them.",
+    }),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
     ConfirmedAddress: z.string().optional().meta({

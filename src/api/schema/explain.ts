@@ -33,6 +33,10 @@ export const NodePing = z
       .int()
       .optional()
       .meta({ description: "The largest IP packet that travels whole between the hosts, in bytes." }),
+    Way: z
+      .string()
+      .optional()
+      .meta({ description: "With WireGuard: direct, or relay NAME. (silent) follows if nothing arrives." }),
     Problems: z.array(z.string()),
   })
   .meta({ id: "NodePing" });

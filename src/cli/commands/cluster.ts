@@ -29,6 +29,7 @@ import {
   commandPath,
   count,
   type FieldsOf,
+  flag,
   givenFields,
   type OptionsFor,
   text,
@@ -62,9 +63,15 @@ export function clusterCommand(command: Command, context: CliContext): void {
 
 function caCommand(command: Command, context: CliContext): void {
   const rotate = async () => {
+    const { WireguardSubnet } = await context.client.cluster();
     await context.client.rotateClusterCa();
     await context.printWarnings([
       "the replacement goes on in the background: weft doctor on a manager shows it. After a theft, follow the steps in SECURITY.md before you change secrets",
+      ...(WireguardSubnet === undefined
+        ? []
+        : [
+            "the nodes keep their keys of WireGuard: remove each node whose disk may have been copied, and let it join again",
+          ]),
     ]);
   };
   command
@@ -103,6 +110,16 @@ const initOptions = {
     help: "TCP and UDP port by which all hosts talk to each other (default: 7946)",
     parse: count,
   },
+  Wireguard: flag("--wireguard", "Let the hosts talk by WireGuard: encrypted, and also from behind a NAT"),
+  WireguardPort: {
+    flags: "--wireguard-port <port>",
+    help: "UDP port of WireGuard on this host (default: 51820)",
+    parse: count,
+  },
+  WireguardSubnet: text(
+    "--wireguard-subnet <cidr>",
+    "Subnet of /16 for the hosts inside WireGuard (default: 198.19.0.0/16)",
+  ),
   CertificateExpiry: {
     flags: "--cert-expiry <duration>",
     help: "Lifetime of the nodes' certificates (default: 2160h)",
@@ -133,6 +150,7 @@ const joinOptions = {
   Token: text("--token <token>", "Join token; - reads it from standard input, where no other user sees it"),
   AdvertiseAddr: initOptions.AdvertiseAddr,
   DataPathAddr: initOptions.DataPathAddr,
+  WireguardPort: initOptions.WireguardPort,
 } satisfies OptionsFor<Omit<ClusterJoin, "Manager">>;
 
 function joinCommand(command: Command, context: CliContext): void {
@@ -163,8 +181,8 @@ export async function warnOfQuorum(context: CliContext): Promise<void> {
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
-  const { AdvertiseAddr, ListenAddr, DataPathAddr } = initOptions;
-  const options = { AdvertiseAddr, ListenAddr, DataPathAddr };
+  const { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort } = initOptions;
+  const options = { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort };
   addFieldOptions(command, context.environment, "Options for a new host:", options)
     .description("Make this host the only manager of the cluster in a backup")
     .argument("<file>", "File from `weft cluster backup`")

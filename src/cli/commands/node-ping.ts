@@ -15,9 +15,11 @@ const listing: Listing<NodePing> = {
       value: ({ RoundTripMs }) => (RoundTripMs === undefined ? "--" : `${RoundTripMs.toFixed(1)} ms`),
     },
     { name: "MTU", header: "MTU", value: ({ MTU }) => String(MTU ?? "--") },
+    { name: "Way", header: "WAY", value: ({ Way }) => Way ?? "" },
     { name: "Problems", header: "PROBLEMS", value: ({ Problems }) => Problems.join("; ") },
   ],
-  shown: ["From", "To", "RoundTrip", "MTU", "Problems"],
+  shown: ["From", "To", "RoundTrip", "MTU", "Way", "Problems"],
+  shownIfFilled: ["Way"],
 };
 
 const help = `

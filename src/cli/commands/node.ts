@@ -16,6 +16,7 @@ import {
   addFieldOptions,
   commandPath,
   type FieldsOf,
+  flag,
   list,
   type OptionsFor,
   words,
@@ -45,13 +46,28 @@ const listing: Listing<Node> = {
     { name: "Availability", header: "AVAILABILITY", value: ({ Availability }) => Availability },
     { name: "Role", header: "ROLE", value: ({ Role }) => Role },
     { name: "Address", header: "ADDRESS", value: ({ Address }) => Address },
+    { name: "Endpoint", header: "ENDPOINT", value: ({ Wireguard }) => Wireguard?.Endpoint ?? "" },
+    { name: "Way", header: "WAY", value: ({ Wireguard }) => Wireguard?.Way ?? "" },
+    { name: "Relay", header: "RELAY", value: ({ Wireguard }) => (Wireguard ? String(Wireguard.Relay) : "") },
     { name: "Version", header: "VERSION", value: ({ Version }) => Version },
     { name: "Self", header: "SELF", value: ({ Self }) => String(Self) },
     { name: "Message", header: "MESSAGE", value: ({ Message }) => Message },
     { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
     { name: "JoinedAt", header: "JOINED AT", value: ({ Joined }) => Joined },
   ],
-  shown: ["ID", "Hostname", "Status", "Availability", "Role", "Address", "Self", "Message"],
+  shown: [
+    "ID",
+    "Hostname",
+    "Status",
+    "Availability",
+    "Role",
+    "Address",
+    "Endpoint",
+    "Way",
+    "Self",
+    "Message",
+  ],
+  shownIfFilled: ["Endpoint", "Way"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
@@ -108,6 +124,13 @@ const updateOptions = {
       throw new InvalidArgumentError("It should be worker or manager.");
     },
   },
+  Relay: [
+    flag(
+      "--relay",
+      "Let a worker pass on WireGuard's packets between other nodes; it can read and forge them",
+    ),
+    flag("--no-relay", "Take that back"),
+  ],
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   ConfirmedAddress: {

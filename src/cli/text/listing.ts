@@ -25,6 +25,8 @@ export interface Listing<Item> {
   readonly columns: readonly Column<Item>[];
   /** The names of the columns that a table has without `--format`, in their order. */
   readonly shown: readonly string[];
+  /** Those of `shown` that a table leaves out if all their cells are empty. */
+  readonly shownIfFilled?: readonly string[];
   /** Returns what `--quiet` prints. */
   readonly id?: (item: Item, context: CellContext) => string;
 }
@@ -96,13 +98,23 @@ export function listingRenderer<Item>(
   listing: Listing<Item>,
   { format = "", quiet, trunc }: ListingOptions,
 ): ListingRenderer<Item> {
-  const { id, columns, shown } = listing;
+  const { id, columns, shown, shownIfFilled = [] } = listing;
   const whole = trunc === false;
   if (quiet === true && id !== undefined) {
     return (items, now) => items.map((item) => `${printable(id(item, { whole, now }))}\n`).join("");
   }
   if (format === "json") return (items) => `${JSON.stringify(items)}\n`;
   const [, tableWord, template = ""] = /^(table(?:\s+|$))?(.*)$/s.exec(format) ?? [];
+  if (template === "" && shownIfFilled.length > 0)
+    return (items, now) => {
+      const empty = columns.filter(({ value }) => items.every((item) => value(item, { whole, now }) === ""));
+      const isLeftOut = (name: string) =>
+        shownIfFilled.includes(name) && empty.some((one) => one.name === name);
+      return listingRenderer({ columns, shown: shown.filter((name) => !isLeftOut(name)) }, { trunc })(
+        items,
+        now,
+      );
+    };
   const isTable = template === "" || tableWord !== undefined;
   const parts = parseTemplate(template === "" ? shown.map((name) => `{{.${name}}}`).join("\t") : template);
   checkFields(columns, parts);

@@ -8,6 +8,8 @@ export interface JoinToken {
   readonly caDigest: string;
   /** The cluster's data path port. A node checks that it is free before it joins. */
   readonly dataPort: number;
+  /** Whether the nodes talk by WireGuard. A node then joins with a public key. */
+  readonly usesWireguard: boolean;
   /** Proves to a manager that a node may join. */
   readonly secret: string;
 }
@@ -16,9 +18,9 @@ export interface JoinToken {
  * Returns a new token for joining the cluster of the CA's certificate (PEM). Like Docker's `SWMTKN-1-…-…`, it has
  * the certificate's digest and a secret.
  */
-export function createJoinToken(ca: string, dataPort: number, random: Random): string {
+export function createJoinToken(ca: string, dataPort: number, random: Random, usesWireguard = false): string {
   const port = String(dataPort).padStart(5, "0");
-  return `WEFT-1-${digestOf(ca)}-${port}-${base36(random.bytes(16), 25)}`;
+  return `WEFT-1-${digestOf(ca)}-${port}-${base36(random.bytes(16), 25)}${usesWireguard ? "-wg" : ""}`;
 }
 
 /** Parses a join token. Throws INVALID_JOIN_TOKEN, without the secret in the message. */
@@ -31,13 +33,14 @@ export function parseJoinToken(text: string): JoinToken {
       "INVALID_JOIN_TOKEN",
       `the join token has version ${version}: update weft on this node`,
     );
-  const [, caDigest, port, secret] = /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})$/.exec(rest) ?? [];
+  const [, caDigest, port, secret, suffix] =
+    /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})(-wg)?$/.exec(rest) ?? [];
   if (caDigest === undefined || secret === undefined)
     throw new WeftError(
       "INVALID_JOIN_TOKEN",
-      `invalid join token: it has ${text.length} characters instead of 89, or one is wrong: copy it again`,
+      `invalid join token: it has ${text.length} characters instead of ${text.endsWith("-wg") ? 92 : 89}, or one is wrong: copy it again`,
     );
-  return { caDigest, dataPort: Number(port), secret };
+  return { caDigest, dataPort: Number(port), usesWireguard: suffix !== undefined, secret };
 }
 
 /**

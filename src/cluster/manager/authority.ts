@@ -35,7 +35,7 @@ export class Authority {
 
   /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
   async rotateToken(role: Role): Promise<string> {
-    const token = newTokens(this.#cluster.cas, fabricIn(this.#store).dataPort, this.#random)[role];
+    const token = newTokens(this.#cluster.cas, fabricIn(this.#store), this.#random)[role];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       clusterTable.put(transaction, settingsKey, {

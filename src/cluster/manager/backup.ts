@@ -104,7 +104,14 @@ function* linesIn(bytes: Buffer): Iterable<Buffer> {
 export function removeNodesAt({ store, tables }: Manager, addresses: readonly string[]): Promise<void> {
   return store.transact((transaction) => {
     for (const { membership: _, ...node } of nodeTable.list(transaction)) {
-      if (!addresses.includes(node.address) && !addresses.includes(node.vtep)) continue;
+      // With WireGuard, a worker on another LAN may have the same private address.
+      const own =
+        node.wireguard === undefined
+          ? [node.address, node.vtep]
+          : node.role === "manager"
+            ? node.wireguard.addresses
+            : [];
+      if (!own.some((address) => addresses.includes(address))) continue;
       nodeTable.put(transaction, node.id, node); // a voter cannot be removed
       removeNode(transaction, tables, node.id);
     }

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { type Id, type Random, WeftError } from "../../core/index.ts";
-import { arrayOf, IdText, recordOf, type StoreReader } from "../../store/index.ts";
+import { arrayOf, IdText, PrefixText, recordOf, type StoreReader } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 import { CertificateAuthority } from "../identity/certificates.ts";
 import { keyringOf } from "./keyring.ts";
@@ -31,6 +31,8 @@ const FabricRecord = recordOf({
   dataPort: z.number(),
   /** The TCP and UDP port of the gossip between nodes. */
   gossipPort: z.number(),
+  /** Set if the nodes talk by WireGuard. Their addresses are in this subnet then. */
+  wireguardSubnet: PrefixText.optional(),
   /** Secrets of 32 bytes in base64, from which the nodes derive the keys of everything that they send to each other. */
   keyring: keyringOf(z.string()),
   /** The certificates of the CAs (PEM). The first one signs. */

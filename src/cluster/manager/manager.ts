@@ -1,4 +1,13 @@
-import { type Clock, compact, type Id, KeyedLock, newId, type Random, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  compact,
+  type Id,
+  KeyedLock,
+  newId,
+  type Prefix,
+  type Random,
+  WeftError,
+} from "../../core/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
@@ -50,6 +59,8 @@ export interface ClusterOptions {
   readonly pools: readonly AddressPoolConfig[];
   readonly dataPort: number;
   readonly gossipPort: number;
+  /** Set for a cluster whose nodes talk by WireGuard; see parseWireguardSubnet(). */
+  readonly wireguardSubnet?: Prefix | undefined;
 }
 
 /** What can be changed about a cluster. */
@@ -58,7 +69,7 @@ export type ClusterSettings = Pick<ClusterRecord, "pools" | "certificateExpiry">
 /** What users see of a cluster. */
 export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
   ClusterSettings &
-  Pick<FabricRecord, "dataPort" | "restored">;
+  Pick<FabricRecord, "dataPort" | "wireguardSubnet" | "restored">;
 
 /**
  * A manager of the cluster. It keeps the records of nodes and networks, and gives nodes their addresses. Everything is in its
@@ -99,13 +110,14 @@ export class Manager implements ManagerParts {
     pools,
     dataPort,
     gossipPort,
+    wireguardSubnet,
     certificateExpiry = defaultLifetime,
   }: ClusterOptions): Promise<void> {
     const settings = { pools, certificateExpiry };
     checkSettings(settings);
     const id = newId(this.random);
     const cas = newKeyring(await createCa(id, this.clock), this.clock.now());
-    const tokens = newTokens(cas, dataPort, this.random);
+    const tokens = newTokens(cas, { dataPort, wireguardSubnet }, this.random);
     const keyring = newKeyring(newSecret(this.random), this.clock.now());
     await this.store.transact((transaction) => {
       if (clusterTable.has(transaction, settingsKey))
@@ -116,6 +128,7 @@ export class Manager implements ManagerParts {
       fabricTable.put(transaction, settingsKey, {
         dataPort,
         gossipPort,
+        ...compact({ wireguardSubnet }),
         keyring,
         cas: certificatesOf(cas),
         times: defaultTimes,
@@ -131,8 +144,17 @@ export class Manager implements ManagerParts {
   /** Returns the cluster's settings. */
   info(): ClusterInfo {
     const { id, created, pools, certificateExpiry } = clusterIn(this.store);
-    const { dataPort, restored, times } = fabricIn(this.store);
-    return { id, created, pools, certificateExpiry, dataPort, ...times, restored };
+    const { dataPort, wireguardSubnet, restored, times } = fabricIn(this.store);
+    return {
+      id,
+      created,
+      pools,
+      certificateExpiry,
+      dataPort,
+      ...compact({ wireguardSubnet }),
+      ...times,
+      restored,
+    };
   }
 
   /**

@@ -7,7 +7,7 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 import { arrayOf, recordOf } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 import type { Peer } from "../identity/index.ts";
-import { type NodeRecord, nodeTable } from "./records.ts";
+import { advertisedAddressOf, type NodeRecord, nodeTable } from "./records.ts";
 
 /** A public key for which a node has got a certificate. */
 const CertifiedKey = recordOf({
@@ -65,7 +65,8 @@ function findKey(keys: readonly CertifiedKey[], key: string): CertifiedKey | und
  * Lets any key of a node count as its latest one, because a backup may not know that key. The node's address stays in the record, so a
  * thief who renews first is still told from the node.
  */
-export function openKeys(transaction: Transaction, { id, address }: NodeRecord): void {
+export function openKeys(transaction: Transaction, node: NodeRecord): void {
+  const [id, address] = [node.id, advertisedAddressOf(node)];
   const isManagers = keysOf(transaction, id).at(-1)?.source === "";
   changeLatest(
     transaction,

@@ -23,6 +23,7 @@ import type { Manager } from "./manager.ts";
 import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
+import { nodeTable } from "./records.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
 import { Turns } from "./turns.ts";
 
@@ -173,9 +174,11 @@ export class NodeSession {
   }
 
   renew(signingRequest: string): Promise<Renewed> {
-    const { source } = this.#connection;
     return this.#logged(() =>
-      this.#inTurn(() => this.manager.authority.renew(this.#peer, signingRequest, source)),
+      this.#inTurn(() => {
+        const peer = this.#peer;
+        return this.manager.authority.renew(peer, signingRequest, this.#sourceOf(peer));
+      }),
     );
   }
 
@@ -199,10 +202,11 @@ export class NodeSession {
   /** Throws NO_QUORUM, because this manager's records may be old. The node then turns to another manager. */
   async heartbeat(heartbeat: Heartbeat): Promise<void> {
     const { manager, quorum } = this.#parts;
-    const { id, key } = this.#peer;
+    const peer = this.#peer;
+    const { id, key } = peer;
     manager.watch.hear(id);
     if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    const speaker = this.#speaker;
+    const speaker = this.#speaker(peer);
     if (isNewSpeaker(manager.store, id, speaker))
       await manager.store.transact((transaction) => recordSpeaker(transaction, id, speaker));
     await manager.heartbeat(id, heartbeat, key);
@@ -317,7 +321,7 @@ export class NodeSession {
   /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
   #holder(peer: Peer): string {
     const { manager } = this.#parts;
-    const { source } = this.#connection;
+    const source = this.#sourceOf(peer);
     const homes = sourceOfKey(manager.store, peer) === source ? homesOf(manager.store, peer.id) : [];
     return holderAt(peer.id, source, homes);
   }
@@ -327,8 +331,16 @@ export class NodeSession {
     return `joiner at ${this.#connection.source}`;
   }
 
-  get #speaker(): Speaker {
-    return { id: isId(this.#token) ? this.#token : "", source: this.#connection.source };
+  #speaker(peer: Peer): Speaker {
+    return { id: isId(this.#token) ? this.#token : "", source: this.#sourceOf(peer) };
+  }
+
+  /** Returns from where a node speaks. WireGuard proves the machine that has joined, so its own address there is no second place. */
+  #sourceOf(peer: Peer): string {
+    const { store } = this.manager;
+    const { source } = this.#connection;
+    const node = nodeTable.get(store, peer.id);
+    return (node?.wireguard !== undefined && source === node.address && sourceOfKey(store, peer)) || source;
   }
 
   get #node(): Id {
@@ -339,7 +351,7 @@ export class NodeSession {
   async #provedPeer(): Promise<Peer> {
     const { manager } = this.#parts;
     const peer = this.#connection.peer(manager.authority.ca);
-    await manager.authority.noteKey(peer, this.#connection.source);
+    await manager.authority.noteKey(peer, this.#sourceOf(peer));
     return peer;
   }
 
@@ -360,7 +372,7 @@ export class NodeSession {
       const peer = this.#connection.peer(manager.authority.ca);
       nodeOf(manager.store, peer.id);
       if (!anyKey) checkKey(manager.store, peer, clock.now());
-      if (manager.watch.hears(peer.id)) refuseClone(manager.store, peer, this.#speaker);
+      if (manager.watch.hears(peer.id)) refuseClone(manager.store, peer, this.#speaker(peer));
       return undefined;
     } catch (error) {
       if (isWeftError(error)) return error;

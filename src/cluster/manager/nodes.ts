@@ -1,22 +1,22 @@
 import {
   type Clock,
-  contains,
   deepEqual,
-  familyOf,
   type Id,
   type IpAddress,
-  parseAddress,
-  parsePrefix,
+  type Prefix,
   shortId,
   unprintable,
   WeftError,
 } from "../../core/index.ts";
+import { mostRelays } from "../../drivers/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
 import { freeAll } from "./addresses.ts";
+import { checkedFacts, invalidFacts } from "./checked-facts.ts";
+import { fabricTable, settingsKey } from "./cluster-records.ts";
 import { confirmAddress, homesOf } from "./node-keys.ts";
 import { statusOf } from "./node-status.ts";
 import {
@@ -36,6 +36,8 @@ export interface NodeChange {
   readonly role?: Role;
   readonly hostname?: string;
   readonly availability?: Availability;
+  /** Whether the node passes on the packets of others, also as a worker. */
+  readonly isRelay?: boolean;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of labels to remove. */
@@ -77,7 +79,7 @@ export function addNode(
     availability: "active",
     labels: {},
     joined: clock.now(),
-    ...checkedFacts(facts, others),
+    ...checkedFacts(facts, { node: { number }, others, wireguardSubnet: wireguardSubnetIn(transaction) }),
   };
   refuseTaken(
     [node.address, node.vtep],
@@ -96,10 +98,15 @@ export function addNode(
 export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
   const node = nodeOf(transaction, id);
   const others = nodeTable.list(transaction).filter((other) => other.id !== id);
-  const changed = { ...node, ...checkedFacts(facts, others) };
+  const wireguardSubnet = wireguardSubnetIn(transaction);
+  const changed = { ...node, ...checkedFacts(facts, { node, others, wireguardSubnet }) };
   const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
   refuseTaken(added, others, (other) => other.address === source);
   if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
+}
+
+function wireguardSubnetIn(reader: StoreReader): Prefix | undefined {
+  return fabricTable.get(reader, settingsKey)?.wireguardSubnet;
 }
 
 /** Throws INVALID_REQUEST if another node has one of `addresses`. `isGone` says whether that node has given the address up. */
@@ -111,7 +118,7 @@ function refuseTaken(
   for (const address of addresses) {
     const holder = others.find((other) => [other.address, other.vtep].includes(address) && !isGone(other));
     if (holder !== undefined)
-      throw invalid(
+      throw invalidFacts(
         `node ${holder.hostname} has its address ${address}: choose another address, or remove that node`,
       );
   }
@@ -124,7 +131,7 @@ function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord
 }
 
 /**
- * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label or an address that it does not have.
+ * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label or an address that it does not have, or for a relay.
  * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager.
  */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
@@ -136,7 +143,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
   if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
-    ...withRole(transaction, node, change.role),
+    ...withRelay(transaction, withRole(transaction, node, change.role), change.isRelay),
     ...(change.hostname !== undefined &&
       named(
         change.hostname,
@@ -152,6 +159,26 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
   nodeTable.put(transaction, id, changed);
+}
+
+function withRelay(reader: StoreReader, node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
+  if (isRelay === undefined) return node;
+  const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
+  if (node.wireguard === undefined)
+    throw refusal("only a cluster that was created with --wireguard has relays");
+  if (!isRelay && node.role === "manager")
+    throw refusal(
+      `node ${node.hostname} is a manager, and so a relay: run weft node demote ${node.hostname} first`,
+    );
+  const others = nodeTable
+    .list(reader)
+    .filter((one) => one.id !== node.id && (one.isRelay || one.role === "manager"));
+  if (isRelay && others.length >= mostRelays)
+    throw refusal(
+      `the cluster has ${mostRelays} relays, which is the limit: run weft node update --no-relay for one of them`,
+    );
+  const { isRelay: _, ...unmarked } = node;
+  return isRelay ? { ...node, isRelay } : unmarked;
 }
 
 function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
@@ -207,61 +234,10 @@ export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
 /** The kernel's limit for a host name, in bytes: __NEW_UTS_LEN in include/uapi/linux/utsname.h. */
 const maxHostname = 64;
 
-/** Addresses by which no other machine reaches a node: RFC 6890, RFC 4291 §2.4. */
-const unreachable = [
-  "0.0.0.0/8",
-  "127.0.0.0/8",
-  "224.0.0.0/3",
-  "::/127",
-  "::ffff:0:0/96",
-  "fe80::/10",
-  "ff00::/8",
-].map(parsePrefix);
-
-function invalid(why: string): WeftError {
-  return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
-}
-
 function checkedName(name: string): string {
   if (name !== "" && Buffer.byteLength(name) <= maxHostname && !unprintable.test(name)) return name;
   throw new WeftError(
     "INVALID_REQUEST",
     `invalid host name ${JSON.stringify(name)}: it should be 1 to ${maxHostname} bytes of printable characters`,
   );
-}
-
-/** Returns a node's facts as its record has them. Throws if the `others` could not work with them. */
-export function checkedFacts(
-  { Version, Address, DataAddress, Subnets, Used, Mtu, HasEtcd, Machine }: NodeFacts,
-  others: readonly NodeRecord[],
-): Pick<NodeRecord, "version" | "address" | "vtep" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
-  if (unprintable.test(Version)) throw invalid("its version has unprintable characters");
-  const [address, vtep] = [parseAddress(Address), parseAddress(DataAddress)];
-  for (const one of [address, vtep])
-    if (unreachable.some((prefix) => contains(prefix, one)))
-      throw invalid(`other nodes cannot reach its address ${one}: choose another one`);
-  // A VXLAN link has remote hosts of one family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add), and so has gossip.
-  const [other] = others;
-  const pairs =
-    other === undefined
-      ? []
-      : ([
-          [address, other.address],
-          [vtep, other.vtep],
-        ] as const);
-  for (const [own, known] of pairs)
-    if (familyOf(own) !== familyOf(known))
-      throw invalid(
-        `its address ${own} should be an IPv${familyOf(known)} address, as those of the other nodes are`,
-      );
-  return {
-    version: Version,
-    address,
-    vtep,
-    subnets: Subnets.map(parsePrefix),
-    ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
-    mtu: Mtu,
-    hasEtcd: HasEtcd,
-    ...(Machine && { machine: Machine }),
-  };
 }

@@ -28,6 +28,18 @@ const Membership = z.discriminatedUnion("state", [
   recordOf({ state: z.literal("voter"), member: z.string() }),
 ]);
 
+/** How WireGuard reaches a node. */
+const NodeWireguard = recordOf({
+  /** The public key in base64. It never changes. */
+  key: z.string(),
+  /** The UDP port. */
+  port: z.number(),
+  /** The host's own address outside the tunnel. Behind different NATs, several nodes can have the same one. */
+  address: AddressText,
+  /** All addresses at which others may reach the host, the best one first. */
+  addresses: arrayOf(AddressText),
+});
+
 /** A node of the cluster. */
 export const NodeRecord = recordOf({
   id: IdText,
@@ -49,10 +61,14 @@ export const NodeRecord = recordOf({
   membership: Membership.optional(),
   availability: Availability,
   labels: mapOf(z.string()),
-  /** Where the other nodes reach the node. */
+  /** Where the other nodes reach the node. With WireGuard, this address and the VTEP are inside the tunnel. */
   address: AddressText,
   /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
   vtep: AddressText,
+  /** Set on all nodes of a cluster with WireGuard. */
+  wireguard: NodeWireguard.optional(),
+  /** Set if a user trusts the node to pass on the packets of others. */
+  isRelay: z.literal(true).optional(),
   /** The subnets that the node reaches without a router. A subnet that a user chooses must not overlap them. */
   subnets: arrayOf(PrefixText),
   /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `subnets`. */
@@ -81,6 +97,16 @@ export const removedManagerTable = new ClusterTable({
   schema: z.literal(true),
   audience: "all nodes",
 });
+
+/** Returns the address that a node has on its own link. */
+export function hostAddressOf({ address, wireguard }: NodeRecord): IpAddress {
+  return wireguard?.address ?? address;
+}
+
+/** Returns the address at which a machine without WireGuard reaches a node. */
+export function advertisedAddressOf({ address, wireguard }: NodeRecord): IpAddress {
+  return wireguard?.addresses[0] ?? address;
+}
 
 /** Returns etcd's id of a node. Undefined if the node is no member of etcd. */
 export function etcdMemberOf({ membership }: Pick<NodeRecord, "membership">): string | undefined {

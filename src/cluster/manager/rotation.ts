@@ -6,6 +6,7 @@ import {
   type ClusterRecord,
   clusterIn,
   clusterTable,
+  type FabricRecord,
   fabricIn,
   fabricTable,
   newSecret,
@@ -151,7 +152,7 @@ export class Rotation {
         ...cluster,
         cas: next,
         areKeysKnown: cluster.areKeysKnown || isSettled(next),
-        ...(isNew ? { tokens: newTokens(next, fabric.dataPort, this.#random) } : {}),
+        ...(isNew ? { tokens: newTokens(next, fabric, this.#random) } : {}),
       });
       fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
     });
@@ -174,13 +175,13 @@ export function believedHeartbeat(
   return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 
-/** Returns a new join token for each role. A token pins the CA that signs, and names the data path port. */
+/** Returns a new join token for each role. A token pins the CA that signs, and says what a host needs to join. */
 export function newTokens(
   { keys: [ca] }: Keyring<CertificateAuthority>,
-  dataPort: number,
+  { dataPort, wireguardSubnet }: Pick<FabricRecord, "dataPort" | "wireguardSubnet">,
   random: Random,
 ): ClusterRecord["tokens"] {
-  const token = () => createJoinToken(ca.certificate, dataPort, random);
+  const token = () => createJoinToken(ca.certificate, dataPort, random, wireguardSubnet !== undefined);
   return { manager: token(), worker: token() };
 }
 

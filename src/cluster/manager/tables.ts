@@ -2,6 +2,7 @@ import { WeftError } from "../../core/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { pluginTables } from "../plugins/records.ts";
 import { broadcastTable, questionTable } from "../questions/question.ts";
+import { seenTable } from "../wireguard/seen-table.ts";
 import { addressTables } from "./addresses.ts";
 import { speakerTable } from "./clones.ts";
 import { clusterTable, fabricTable, leaderTable } from "./cluster-records.ts";
@@ -11,7 +12,7 @@ import { networkTable, nodeTable, removedManagerTable, retiredTable } from "./re
 
 const ownTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable, leaderTable],
-  ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, ...statusTables],
+  ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, seenTable, ...statusTables],
   ...[networkTable, retiredTable, ...addressTables, ...pluginTables],
   ...[broadcastTable, questionTable],
 ];

@@ -14,13 +14,14 @@ import type { HostFacts } from "../../facts/index.ts";
 import { deleteInPieces, FolderStore, type Store, writeInPieces } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
-import { parseJoinToken, type Role } from "../identity/index.ts";
+import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { Goodbye } from "../protocol.ts";
 import { Questions } from "../questions/questions.ts";
+import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { ClusterNetworks } from "./cluster-networks.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
@@ -36,6 +37,7 @@ import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
 import { eraseOwnStores, ownStores } from "./own-stores.ts";
 import type { NodePath } from "./paths.ts";
+import { prepareHost } from "./prepare-host.ts";
 import {
   changeRole,
   type Quorum,
@@ -46,7 +48,7 @@ import {
 } from "./quorum.ts";
 import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
-import { refuseSharedPort, refuseTakenPorts } from "./tunnel-ports.ts";
+import { refuseSharedPort } from "./tunnel-ports.ts";
 
 /** The parts of a host that {@link ClusterNode} uses. */
 export interface ClusterNodeInit {
@@ -79,6 +81,7 @@ export class ClusterNode {
   /** What the controller needs for overlay networks. */
   readonly overlay: NodeOverlay;
   readonly networks: ClusterNetworks;
+  readonly wireguard: WireguardPeers;
   /** How this host asks other nodes, and answers the managers. */
   readonly questions: Questions;
   #controller: Controller | undefined;
@@ -99,6 +102,7 @@ export class ClusterNode {
       manager: () => this.manager,
       managers: () => this.managers,
     });
+    this.wireguard = new WireguardPeers({ ...init, records: this.#records, network: this.#network });
     this.overlay = new NodeOverlay({
       store,
       clock,
@@ -111,6 +115,7 @@ export class ClusterNode {
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
       etcdPeers: () => this.#session?.role.etcdPeers(),
+      wireguard: () => (this.#session?.removal === undefined ? this.wireguard.desired() : undefined),
       removal: () => this.#session?.removal,
       failureOf: (network) => this.#session?.networks.failureOf(network),
       onJoin: (network) => this.#session?.remotes.check(network),
@@ -146,6 +151,7 @@ export class ClusterNode {
       ...this.#init,
       network: this.#network,
       overlay: this.overlay,
+      wireguard: this.wireguard,
       records: this.#records,
       dropped: this.#dropped,
       controller,
@@ -207,21 +213,28 @@ export class ClusterNode {
   }
 
   /**
-   * Lets this host join a cluster, or lets a node find its own cluster again at another address. Throws IN_CLUSTER, INVALID_JOIN_TOKEN,
-   * PORT_IN_USE, and the errors of joinCluster().
+   * Lets this host join a cluster, or lets a node find its own cluster again at another address. Throws IN_CLUSTER,
+   * and the errors of {@link prepareHost} and of joinCluster().
    */
-  async join({ token, manager, advertise, dataPath }: JoinOptions): Promise<MemberRecord> {
-    if (this.#session !== undefined)
-      return rejoin(this.#init, this.#quorumParts, { token, manager, advertise, dataPath });
+  async join(options: JoinOptions): Promise<MemberRecord> {
+    if (this.#session !== undefined) return rejoin(this.#init, this.#quorumParts, options);
+    const { token, manager, advertise, dataPath } = options;
     if (token === undefined)
       throw new WeftError(
         "INVALID_JOIN_TOKEN",
         "--token is missing: on a manager, `weft cluster join-token worker` prints it",
       );
-    refuseTakenPorts(this.#init.facts, parseJoinToken(token).dataPort);
-    const facts = await nodeFacts(this.#init, { advertise, dataPath, manager });
+    const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
+    const facts = await nodeFacts(this.#init, { advertise, dataPath, manager, wireguard });
     const admission = await this.#network.join(manager, token, facts);
-    return this.#become({ ...admission, manager, advertise, dataPath, chosen: withChoice([], facts) });
+    return this.#become({
+      ...admission,
+      manager,
+      advertise,
+      dataPath,
+      wireguard,
+      chosen: withChoice([], facts),
+    });
   }
 
   /**

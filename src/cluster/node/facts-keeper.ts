@@ -1,7 +1,7 @@
 import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
 import { cloned } from "../manager/clones.ts";
 import { dropsNext } from "../manager/keyring.ts";
-import type { NodeRecord } from "../manager/records.ts";
+import { hostAddressOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { NodeFacts } from "../protocol.ts";
 import type { Managers } from "./managers.ts";
@@ -46,13 +46,14 @@ export class FactsKeeper {
     if (own === undefined || fabric === undefined) return;
     const { casRevision } = certificate;
     const hasToRestate = casRevision !== this.casRevision && dropsNext(fabric.cas);
-    if (await this.#isClonedManager(own)) return this.#init.onCloned(cloned(own.hostname, own.address));
+    if (await this.#isClonedManager(own))
+      return this.#init.onCloned(cloned(own.hostname, hostAddressOf(own)));
     const found = await this.#find();
     const now = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
     if (hasToRestate || !deepEqual(now, recordedFacts(own))) await managers.call(managerRoutes.update, now);
     this.casRevision = casRevision;
     // No answer arrives at the former address.
-    if (now.Address !== own.address) managers.reconnect();
+    if (now.Address !== hostAddressOf(own)) managers.reconnect();
     const chosen = withChoice(records.joined.chosen ?? [], now);
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
@@ -64,9 +65,10 @@ export class FactsKeeper {
   }
 
   /** No other manager can refuse the clone of a sole manager. But then a manager still answers at the address that this host lacks. */
-  async #isClonedManager({ membership, address }: NodeRecord): Promise<boolean> {
+  async #isClonedManager(own: NodeRecord): Promise<boolean> {
     const { facts, managers } = this.#init;
-    if (membership?.state !== "sole") return false;
+    if (own.membership?.state !== "sole") return false;
+    const address = hostAddressOf(own);
     return !facts.hostAddresses().some((one) => one.address === address) && managers.answersAt(address);
   }
 
@@ -88,12 +90,15 @@ export class FactsKeeper {
 }
 
 function recordedFacts(record: NodeRecord) {
-  const { hostname, version, address, vtep, subnets, used, mtu, hasEtcd, machine } = record;
+  const { hostname, version, address, vtep, wireguard, subnets, used, mtu, hasEtcd, machine } = record;
   return {
     Hostname: hostname,
     Version: version,
-    Address: address,
-    DataAddress: vtep,
+    Address: wireguard?.address ?? address,
+    DataAddress: wireguard?.address ?? vtep,
+    ...(wireguard && {
+      Wireguard: { Key: wireguard.key, Port: wireguard.port, Addresses: wireguard.addresses },
+    }),
     Subnets: subnets,
     Used: used,
     Mtu: mtu,

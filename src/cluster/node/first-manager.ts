@@ -3,7 +3,7 @@ import type { StoreEntry } from "../../store/index.ts";
 import { createSigningRequest, type Role } from "../identity/index.ts";
 import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
-import { nodeTable } from "../manager/records.ts";
+import { advertisedAddressOf, nodeTable } from "../manager/records.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { RecordChanges } from "../protocol.ts";
 import { localAddressFor } from "./managers.ts";
@@ -11,7 +11,7 @@ import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { usesSecondFolder } from "./own-stores.ts";
-import { refuseTakenPorts } from "./tunnel-ports.ts";
+import { prepareHost } from "./prepare-host.ts";
 
 /** The TCP port of managers, as in Docker's swarm. */
 export const managerPort = 2377;
@@ -22,20 +22,22 @@ export interface HostAddresses {
   /** An address of this host, or one of its interfaces. */
   readonly advertise?: string | undefined;
   readonly dataPath?: string | undefined;
+  readonly wireguardPort?: number | undefined;
 }
 
 /**
- * Records this host as a new node with `role` in the records that it will manage. Throws INVALID_OPTION, PORT_IN_USE and the errors
+ * Records this host as a new node with `role` in the records that it will manage. Throws the errors of {@link prepareHost} and
  * of Manager.authority.join().
  */
 export async function firstManager(
   host: FactSources,
   manager: Manager,
-  { listen, advertise, dataPath }: HostAddresses,
+  addresses: HostAddresses,
   role: Role,
 ): Promise<MemberRecord> {
-  refuseTakenPorts(host.facts, manager.info().dataPort);
-  const Node = await nodeFacts(host, { advertise, dataPath });
+  const { listen, advertise, dataPath } = addresses;
+  const wireguard = prepareHost(host.facts, manager.random, manager.authority.joinToken(role), addresses);
+  const Node = await nodeFacts(host, { advertise, dataPath, wireguard });
   const { key, request } = await createSigningRequest();
   const joined = await manager.authority.join(manager.authority.joinToken(role), {
     SigningRequest: request,
@@ -45,9 +47,10 @@ export async function firstManager(
     cluster: joined.Cluster,
     node: joined.Node,
     credentials: { certificate: joined.Certificate, key, ca: manager.authority.ca },
-    ...servedAt(listen ?? anyAddress(Node.Address, managerPort)),
+    ...servedAt(listen ?? anyAddress(Node.Wireguard?.Addresses[0] ?? Node.Address, managerPort)),
     advertise,
     dataPath,
+    wireguard,
     chosen: withChoice([], Node),
   };
 }
@@ -75,15 +78,17 @@ export async function restoredManager(
   const manager = new Manager(store, clock, random, features);
   const { ca } = manager.authority;
   if (former === undefined) {
-    const { Address, DataAddress } = await nodeFacts(host, addresses);
-    await removeNodesAt(manager, [Address, DataAddress]);
+    const wireguard = prepareHost(host.facts, random, manager.authority.joinToken("worker"), addresses);
+    const { Address, DataAddress, Wireguard } = await nodeFacts(host, { ...addresses, wireguard });
+    await removeNodesAt(manager, Wireguard?.Addresses ?? [Address, DataAddress]);
   } else checkRestore(manager, records, addresses);
 
   const node = former ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random);
   const { key, request } = await createSigningRequest();
   const { Certificate: certificate } = await manager.authority.renew({ id: node.node }, request);
-  const listen = node.management?.listen ?? anyAddress(own?.address ?? "0.0.0.0", node.manager.port);
+  const listen =
+    node.management?.listen ?? anyAddress(own ? advertisedAddressOf(own) : "0.0.0.0", node.manager.port);
   return {
     member: {
       ...node,

@@ -6,6 +6,8 @@ import type { LeaderJob } from "../feature.ts";
 import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
 import { pluginJob } from "../plugins/plugin-jobs.ts";
+import { endpointJobs } from "../wireguard/seen-endpoints.ts";
+import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { etcdOf } from "./member-record.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
@@ -16,6 +18,7 @@ export interface LeaderParts {
   readonly controller: Pick<Controller, "drivers">;
   readonly log: NodeLog;
   readonly etcd: Pick<EtcdProcess, "client">;
+  readonly wireguard: WireguardPeers;
   /** Whether gossip hears a node. */
   readonly isAlive: (node: Id) => boolean;
 }
@@ -34,7 +37,7 @@ export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
       .add("the leader's jobs")
       .retry({ pauseMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
   const plugins = pluginJob({ manager, drivers: parts.controller.drivers, log: parts.log }, jobs);
-  run(manager, [...ownJobs(manager, parts), plugins], jobs);
+  run(manager, [...ownJobs(manager, parts), plugins, ...endpointJobs(manager, parts.wireguard)], jobs);
 }
 
 function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): void {

@@ -7,7 +7,7 @@ import type { EtcdConfig } from "../etcd/etcd-process.ts";
 import { etcdPort, peerUrl } from "../etcd/members.ts";
 import { createSigningRequest, isSignedBy } from "../identity/certificates.ts";
 import type { Manager } from "../manager/manager.ts";
-import { etcdMemberOf, type NodeRecord } from "../manager/records.ts";
+import { advertisedAddressOf, etcdMemberOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { Goodbye } from "../protocol.ts";
 import { anyAddress } from "./first-manager.ts";
@@ -146,11 +146,11 @@ export class ManagerRole {
   /** Prepares the member of etcd that the leader has added for this host. */
   async #joinEtcd(): Promise<void> {
     const { records, etcd } = this.#init;
-    const { address, membership } = this.#own;
+    const own = this.#own;
     const certified = await this.#newCertificate();
     await etcd.erase();
-    const listen = anyAddress(address, records.joined.manager.port);
-    const member = etcdMemberOf({ membership }) ?? "";
+    const listen = anyAddress(advertisedAddressOf(own), records.joined.manager.port);
+    const member = etcdMemberOf(own) ?? "";
     await records.putMember({
       ...records.joined,
       management: { store: "etcd", listen, etcd: { member, ...certified } },
@@ -183,8 +183,8 @@ export class ManagerRole {
     await etcd.erase();
     await deleteInPieces(ownStores.used);
     const { node, manager } = records.joined;
-    const host =
-      records.nodes.find(({ id, role }) => role === "manager" && id !== node)?.address ?? manager.host;
+    const other = records.nodes.find(({ id, role }) => role === "manager" && id !== node);
+    const host = other === undefined ? manager.host : advertisedAddressOf(other);
     await records.putMember({ ...records.joined, manager: { ...manager, host }, management: undefined });
   }
 

@@ -1,7 +1,7 @@
 import { type Clock, type Id, isWeftError, newId, type Random, WeftError, within } from "../../core/index.ts";
 import { digestOf, withKnown } from "../known-records.ts";
 import { defaultTimes } from "../manager/node-status.ts";
-import type { NodeRecord } from "../manager/records.ts";
+import { advertisedAddressOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import { mostKnown, type RecordChanges } from "../protocol.ts";
@@ -116,7 +116,9 @@ export class Managers implements ManagerCaller {
 
   /** Turns away from a manager that gossip no longer hears, or hears at another address. The stream of records would take much longer to notice. */
   async check(): Promise<void> {
-    const isSilent = (node: NodeRecord) => this.#hostOf(node) === this.#current && !this.#isAlive(node);
+    const isSilent = (node: NodeRecord) =>
+      [this.#hostOf(node), this.#outerHostOf(node)].some((host) => host === this.#current) &&
+      !this.#isAlive(node);
     if (this.#nodes("manager").some(isSilent) || this.#movedHosts().length > 0) await this.#search();
   }
 
@@ -289,12 +291,16 @@ export class Managers implements ManagerCaller {
     const { manager, node: own } = this.#init.records.joined;
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
-    const known = managers.map((node) => this.#hostOf(node));
+    const known = managers.map((node) => this.#outerHostOf(node));
     // Any worker can claim an address, and the join address may be the only way to a manager. So only a former manager's claim counts.
     const wasDemoted = this.#nodes("worker").some(
-      ({ id, address }) => address === manager.host && this.#init.records.isRemoved(id),
+      (node) => advertisedAddressOf(node) === manager.host && this.#init.records.isRemoved(node.id),
     );
-    const hosts = [...known, ...(wasDemoted ? [] : [manager.host])];
+    const hosts = [
+      ...known,
+      ...(wasDemoted ? [] : [manager.host]),
+      ...managers.map((node) => this.#hostOf(node)),
+    ];
     return [...new Set([...hosts.filter((host) => host === this.#current), ...hosts])];
   }
 
@@ -302,6 +308,12 @@ export class Managers implements ManagerCaller {
     const { node, management } = this.#init.records.joined;
     if (id === node && management !== undefined) return localAddressFor(management.listen.host);
     return address;
+  }
+
+  /** A node asks outside WireGuard first. Only there can it hear that it was removed, and only there does a manager tell it from a clone. */
+  #outerHostOf(node: NodeRecord): string {
+    const host = this.#hostOf(node);
+    return host === node.address ? advertisedAddressOf(node) : host;
   }
 
   #nodes(role: NodeRecord["role"]): NodeRecord[] {

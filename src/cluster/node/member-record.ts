@@ -45,6 +45,8 @@ export const MemberRecord = recordOf({
    * change that.
    */
   chosen: arrayOf(ChosenAddresses).optional(),
+  /** Set in a cluster with WireGuard: this host's private key in base64, and its UDP port. */
+  wireguard: recordOf({ privateKey: z.string(), port: z.number() }).optional(),
   /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
   renewal: recordOf({ key: z.string(), request: z.string() }).optional(),
   /** Set while this host has the cluster's records; see role-state.ts. */

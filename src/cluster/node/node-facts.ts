@@ -1,6 +1,7 @@
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
+import { isIP } from "node:net";
 import { availableParallelism, totalmem } from "node:os";
 import { type Controller, namedMachines } from "../../cnm/index.ts";
 import {
@@ -19,7 +20,10 @@ import {
   weftVersion,
 } from "../../core/index.ts";
 import { addressPrefix, type HostFacts, usedPrefixes } from "../../facts/index.ts";
+import { wireguardLink } from "../../kernel/index.ts";
+import { isRoutable } from "../manager/checked-facts.ts";
 import { mostUsedPrefixes, type NodeFacts } from "../protocol.ts";
+import { publicKeyOf } from "../wireguard/keys.ts";
 import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
@@ -47,13 +51,18 @@ export interface FactSources {
  */
 export async function nodeFacts(
   sources: FactSources,
-  { advertise, dataPath, manager, management, chosen = [] }: Partial<MemberRecord>,
+  { advertise, dataPath, manager, management, wireguard, chosen = [] }: Partial<MemberRecord>,
 ): Promise<NodeFacts> {
   const { facts, network = socketNetwork } = sources;
   const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
   const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
   const other = management === undefined ? manager?.host : undefined; // a manager's own address says nothing
-  const Address = kept("Address") ?? (await chooseOwnAddress(facts, advertise, other));
+  // With WireGuard, the advertised address may be that of a router which forwards the port.
+  const ofRouter =
+    wireguard && advertise && isIP(advertise) && !own.has(parseAddress(advertise))
+      ? parseAddress(advertise)
+      : undefined;
+  const Address = kept("Address") ?? (await chooseOwnAddress(facts, ofRouter ? undefined : advertise, other));
   const DataAddress =
     kept("DataAddress") ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
   const Subnets = [...new Set(facts.hostSubnets().map(({ subnet }) => subnet))].sort();
@@ -64,10 +73,27 @@ export async function nodeFacts(
     DataAddress,
     Subnets,
     Used: usedOf(sources),
-    Mtu: linkMtuOf(facts, DataAddress),
+    Mtu: wireguard ? wireguardMtuOf(facts, Address) : linkMtuOf(facts, DataAddress),
+    ...(wireguard && {
+      Wireguard: {
+        Key: publicKeyOf(wireguard.privateKey),
+        Port: wireguard.port,
+        Addresses: outerAddresses(facts, Address, ofRouter),
+      },
+    }),
     HasEtcd: network.hasEtcd(),
     Machine: machine,
   };
+}
+
+/** Returns where other machines may reach this host. The address of the other family lets a node with only that one in. */
+function outerAddresses(facts: HostFacts, own: IpAddress, ofRouter: IpAddress | undefined): IpAddress[] {
+  const ofOtherFamily = facts.wayOut(isIpv4(own) ? 6 : 4)?.source;
+  return [
+    ...(ofRouter ? [ofRouter] : []),
+    own,
+    ...(ofOtherFamily && isRoutable(ofOtherFamily) ? [ofOtherFamily] : []),
+  ];
 }
 
 /**
@@ -140,6 +166,7 @@ async function chooseOwnAddress(
 /** Returns the addresses of the host's links to other machines. */
 function addressesToOthers(facts: HostFacts): readonly IpAddress[] {
   const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
+  links.delete(wireguardLink);
   return [...links]
     .flatMap((link) => facts.addressesOn(link).map(addressPart))
     .filter((one) => !isLinkLocal(one));
@@ -154,6 +181,13 @@ export function linkMtuOf(facts: HostFacts, address: IpAddress): number {
 }
 
 const ethernetMtu = 1500;
+/** The headers of IPv6, UDP and WireGuard, and its authentication tag, in bytes. Over IPv4, the 20 spare ones leave room for PPPoE. */
+const wireguardBytes = 40 + 8 + 16 + 16;
+
+/** Returns the MTU in bytes for WireGuard on the link with one of this host's addresses. On a very narrow link, the kernel sends fragments. */
+export function wireguardMtuOf(facts: HostFacts, address: IpAddress): number {
+  return Math.max(leastMtu.ipv6, linkMtuOf(facts, address) - wireguardBytes);
+}
 
 function readWanted(facts: HostFacts, wanted: string): IpAddress {
   const [first] = facts.addressesOn(wanted);

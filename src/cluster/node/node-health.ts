@@ -3,6 +3,7 @@ import type { UsedPrefixes } from "../../facts/index.ts";
 import { usedBy } from "../manager/beside-nodes.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
 import type { AwaitedNode } from "../manager/rotation.ts";
+import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import type { AbsentNetwork, ClusterNetworks } from "./cluster-networks.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
@@ -25,6 +26,8 @@ export interface NodeHealth {
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
+  /** How this node reaches the others by WireGuard. Empty without it. */
+  readonly wireguard: readonly PeerStatus[];
   /** What the other nodes have said that they use. */
   readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];
 }
@@ -32,7 +35,12 @@ export interface NodeHealth {
 /** Checks the tunnels' ports, the managers and the ways to the other nodes anew, which can take some seconds. */
 export async function healthOf(
   parts: QuorumParts,
-  host: { isAlive(node: Id): boolean; readonly droppedEntries: number; readonly networks: ClusterNetworks },
+  host: {
+    isAlive(node: Id): boolean;
+    readonly droppedEntries: number;
+    readonly networks: ClusterNetworks;
+    readonly wireguard: WireguardPeers;
+  },
 ): Promise<NodeHealth> {
   const { session, records } = parts;
   await session.tunnels.keepPorts({ again: true });
@@ -45,6 +53,7 @@ export async function healthOf(
     silent: records.nodes.filter(({ id }) => !host.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),
     awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
+    wireguard: host.wireguard.statuses(),
     droppedEntries: host.droppedEntries,
     paths: session.paths.all().filter(({ node }) => host.isAlive(node.id)),
   };

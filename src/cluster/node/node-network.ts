@@ -16,6 +16,7 @@ import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
 import { type NodeFacts, silenceMs } from "../protocol.ts";
+import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-network.ts";
 import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
 import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
@@ -23,7 +24,7 @@ import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts
 export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
 
 /** How a node reaches the others. Tests replace it by a network in memory. */
-export interface NodeNetwork {
+export interface NodeNetwork extends WireguardNetwork {
   readonly timers: Timers;
   openTransport(address: SocketAddress): Promise<Transport>;
   /** See {@link findPathMtu}. */
@@ -46,6 +47,7 @@ export interface NodeNetwork {
 
 /** The network of this machine. */
 export const socketNetwork: NodeNetwork = {
+  ...wireguardNetwork,
   timers: systemTimers,
   openTransport: (bind) =>
     openSocketTransport({ bind, sockets: { ...processSockets, tcp: listenForGossip } }),

@@ -19,6 +19,7 @@ import {
   type OverlayFacts,
   type OverlayNode,
   type TunnelEnds,
+  type Wireguard,
 } from "../../drivers/index.ts";
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
@@ -56,6 +57,7 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
   readonly etcdPeers: () => EtcdPeers | undefined;
+  readonly wireguard: () => Wireguard | undefined;
   /** Returns the error by which a manager refused this host because it was removed from the cluster. */
   readonly removal: () => unknown;
   /** Returns why this host lacks a network of the cluster. */
@@ -153,6 +155,10 @@ export class NodeOverlay implements OverlayFacts {
     if (own === undefined || fabric === undefined) return undefined;
     const { epoch, all: peers } = this.peers;
     return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keyring.keys, peers };
+  }
+
+  wireguard(): Wireguard | undefined {
+    return this.#init.wireguard();
   }
 
   /** Whether this host takes part in an overlay network. */

@@ -1,10 +1,11 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
-import { checkedFacts } from "../manager/nodes.ts";
+import { checkedFacts } from "../manager/checked-facts.ts";
 import { votersAmong } from "../manager/records.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import { inCluster } from "./node-records.ts";
 import type { QuorumParts } from "./quorum.ts";
+import { refuseTakenWireguardPort } from "./tunnel-ports.ts";
 
 /** What the user chose for a host that joins a cluster. */
 export interface JoinOptions {
@@ -13,6 +14,7 @@ export interface JoinOptions {
   readonly manager: ManagerAddress;
   readonly advertise?: string | undefined;
   readonly dataPath?: string | undefined;
+  readonly wireguardPort?: number | undefined;
 }
 
 /** How long the command waits for the manager's records, in ms. */
@@ -27,7 +29,7 @@ const recordsWithinMs = 5000;
 export async function rejoin(
   host: FactSources,
   { session, records }: QuorumParts,
-  { token, manager, advertise, dataPath }: JoinOptions,
+  { token, manager, advertise, dataPath, wireguardPort }: JoinOptions,
 ): Promise<MemberRecord> {
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
@@ -37,7 +39,16 @@ export async function rejoin(
     () => false,
     () => true, // the next call throws the reason, unless the user has named another address
   );
-  const wanted = compact({ advertise, dataPath });
+  const { wireguard } = records.joined;
+  if (wireguard === undefined ? wireguardPort !== undefined : dataPath !== undefined)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `this cluster uses ${wireguard ? "WireGuard: leave --data-path-addr" : "no WireGuard: leave --wireguard-port"} out`,
+    );
+  const moved = wireguard && wireguardPort !== undefined ? { ...wireguard, port: wireguardPort } : undefined;
+  if (moved !== undefined && moved.port !== wireguard?.port)
+    refuseTakenWireguardPort(host.facts, moved.port, "choose another one");
+  const wanted = compact({ advertise, dataPath, wireguard: moved });
   const isChosen = Object.keys(wanted).length > 0;
   if (!lacksManager && !lacksAddress) {
     if (token !== undefined) throw inCluster();
@@ -47,7 +58,11 @@ export async function rejoin(
   const chosen = isChosen ? [] : (records.joined.chosen ?? []);
   const facts = await nodeFacts(host, { ...records.joined, manager, ...wanted, chosen });
   const others = records.nodes.filter(({ id }) => id !== records.joined.node);
-  checkedFacts(facts, others);
+  checkedFacts(facts, {
+    node: records.own ?? { number: 0 },
+    others,
+    wireguardSubnet: records.fabric?.wireguardSubnet,
+  });
   try {
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {

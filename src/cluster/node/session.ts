@@ -6,6 +6,7 @@ import { HostProbes, probeEveryMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
 import { type Goodbye, type Heartbeat, longestMessage } from "../protocol.ts";
 import { forgetQuestions } from "../questions/questions.ts";
+import { WireguardKeeper } from "../wireguard/wireguard-keeper.ts";
 import { AddressKeeper } from "./address-keeper.ts";
 import { writeEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
@@ -31,7 +32,7 @@ const checkManagerEveryMs = 1000;
 /** The input of {@link Session}. */
 export interface SessionInit
   extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
-    Pick<ManagerTermInit, "ownStores" | "etcd" | "network" | "random" | "log"> {
+    Pick<ManagerTermInit, "ownStores" | "etcd" | "network" | "random" | "log" | "wireguard"> {
   /** The folder of the daemon's data. */
   readonly root: string;
   readonly facts: HostFacts;
@@ -53,6 +54,7 @@ export class Session {
   readonly managers: Managers;
   readonly role: ManagerRole;
   readonly tunnels: TunnelKeeper;
+  readonly #wireguard: WireguardKeeper;
   readonly networks: NetworkKeeper;
   /** The ways to the other nodes. */
   readonly paths: Paths;
@@ -89,6 +91,7 @@ export class Session {
       wake: () => void this.update(),
     });
     this.tunnels = new TunnelKeeper(parts);
+    this.#wireguard = new WireguardKeeper(parts);
     this.networks = new NetworkKeeper(parts);
     this.paths = new Paths(init);
     this.remotes = new RemoteEndpoints(parts);
@@ -126,9 +129,9 @@ export class Session {
     return this.#gossip.gossip;
   }
 
-  /** Why this host has no manager's server or no gossip. Undefined if it has what its role needs. */
+  /** Why this host has no WireGuard, no manager's server or no gossip. Undefined if it has what its role needs. */
   get startFailure(): unknown {
-    return this.#jobs.role.failure ?? this.#jobs.gossip.failure;
+    return this.#wireguard.failure ?? this.#jobs.role.failure ?? this.#jobs.gossip.failure;
   }
 
   /** The error by which a manager has said that this node was removed, or that this host is its clone. */
@@ -155,6 +158,7 @@ export class Session {
       return manager && leadership !== "no quorum" && forgetQuestions(manager, this.#init.records);
     });
     repeat("silent hosts", probeEveryMs, () => this.remotes.probe());
+    this.#wireguard.run();
     this.follower.run();
     this.addresses.run();
     this.#heartbeats.run();
@@ -170,6 +174,7 @@ export class Session {
       const isKnown = records.own !== undefined; // the records may arrive meanwhile
       await jobs.records.attempt(() => records.save());
       await this.tunnels.keepGuard();
+      await this.#wireguard.keep();
       await this.tunnels.keepPorts();
       await jobs.role.attempt(() => this.role.keep());
       await jobs.certificate.attempt(() => this.#certificate.keep());
@@ -252,6 +257,7 @@ export class Session {
     this.addresses.onRecords(news);
     if (!news.needsUpdate) return;
     await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
+    await this.#wireguard.keep(); // a removed node's key must not wait either
     void this.update(); // further changes may arrive before it begins
   }
 
@@ -262,6 +268,7 @@ export class Session {
     if (this.#init.records.isClone) this.managers.silenceClone(error);
     await this.#halt(false);
     await this.remotes.forgetAll();
+    await this.#wireguard.giveUp();
   }
 
   /** Tells network plugins of the cluster's hosts. Nothing waits for this, because a plugin can take long to answer. */

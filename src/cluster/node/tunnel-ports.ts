@@ -18,6 +18,20 @@ export function refuseTakenPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPor
   }
 }
 
+/** Throws PORT_IN_USE if anything has this UDP port, also weft's own link. `advice` names a second way out. */
+export function refuseTakenWireguardPort(
+  facts: Pick<HostFacts, "udpPortUsers">,
+  port: number,
+  advice: string,
+): void {
+  const users = facts.udpPortUsers(port);
+  if (users.length > 0)
+    throw new WeftError(
+      "PORT_IN_USE",
+      `WireGuard needs the UDP port ${port}, but it is in use by ${users.join(" and ")}: free the port, or ${advice}`,
+    );
+}
+
 /** Throws INVALID_OPTION if the gossip of a new cluster would need a port of its tunnels. */
 export function refuseSharedPort(dataPort: number, gossipPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);

@@ -84,9 +84,10 @@ export async function applyFirewallChange(context: CnmContext): Promise<void> {
   }
 }
 
-/** Whether there is a network whose traffic the host forwards. */
-function forwards({ tables, drivers }: CnmContext): boolean {
+/** Whether there is a network whose traffic the host forwards, or the host is a relay of WireGuard. */
+function forwards({ tables, drivers, cluster }: CnmContext): boolean {
   for (const { state, driver } of tables.networks.all())
     if (state !== "deleting" && drivers.get(driver)?.capabilities.forwards === true) return true;
-  return false;
+  const wireguard = cluster?.wireguard();
+  return wireguard?.relays.includes(wireguard.number) ?? false;
 }

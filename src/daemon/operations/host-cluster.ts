@@ -16,6 +16,7 @@ import type {
 } from "../../api/index.ts";
 import { filterBy, hasLabel, identityKeys, NodeRole, NodeState, wordKey } from "../../api/index.ts";
 import {
+  advertisedAddressOf,
   backupOf,
   type ClusterNode,
   findNode,
@@ -24,9 +25,11 @@ import {
   managerPort,
   type NodeRecord,
   narrowOverlays,
+  parseWireguardSubnet,
   tablesWith,
+  wayText,
 } from "../../cluster/index.ts";
-import { compact, KeyedLock, parseAddress, timeText, WeftError } from "../../core/index.ts";
+import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import {
   type Loss,
   lossFindings,
@@ -34,7 +37,9 @@ import {
   type NodeProber,
   quorumFinding,
   twoAddressesFinding,
+  wireguardFindings,
 } from "../../explain/index.ts";
+import { formatSocketAddress } from "../../ports/index.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
 export class HostCluster implements ClusterOperations {
@@ -54,6 +59,7 @@ export class HostCluster implements ClusterOperations {
       ...addressesOf(request),
       dataPort: DataPathPort,
       gossipPort: GossipPort,
+      wireguardSubnet: wireguardSubnetOf(request),
       certificateExpiry: CertificateExpiry && CertificateExpiry * 1000,
       pools: DefaultAddrPools.map(({ Base, Size }) => ({ base: Base, size: Size })),
     };
@@ -62,21 +68,36 @@ export class HostCluster implements ClusterOperations {
     return membership;
   }
 
-  async join({ Token, Manager, AdvertiseAddr, DataPathAddr }: ClusterJoin): Promise<ClusterMembership> {
+  async join({
+    Token,
+    Manager,
+    AdvertiseAddr,
+    DataPathAddr,
+    WireguardPort,
+  }: ClusterJoin): Promise<ClusterMembership> {
     const manager = parseManager(Manager);
     const options = {
       token: Token,
       manager,
       advertise: withoutPort(AdvertiseAddr, manager.port),
       dataPath: DataPathAddr,
+      wireguardPort: WireguardPort,
     };
     const membership = await this.#become(() => this.#node.join(options));
+    await this.#node.wireguard.untilConnected();
     await this.#prober?.probeNow();
     const isOwn = ({ from, to }: Loss) => from === membership.NodeId || to === membership.NodeId;
     const losses = lossFindings(this.#node.records, this.#prober?.losses().filter(isOwn) ?? []);
+    const problems = [
+      ...wireguardFindings(this.#node.wireguard.statuses()).filter(({ Level }) => Level !== "ok"),
+      ...losses,
+    ];
     return {
       ...membership,
-      Warnings: [...(membership.Warnings ?? []), ...losses.map(({ Found, Advice }) => `${Found}: ${Advice}`)],
+      Warnings: [
+        ...(membership.Warnings ?? []),
+        ...problems.map(({ Found, Advice }) => `${Found}: ${Advice}`),
+      ],
     };
   }
 
@@ -98,8 +119,16 @@ export class HostCluster implements ClusterOperations {
 
   async inspect(): Promise<Cluster> {
     const { manager } = this.#node;
-    const { id, created, dataPort, pools, certificateExpiry, heartbeatTimeout, restartGrace } =
-      manager.info();
+    const {
+      id,
+      created,
+      dataPort,
+      wireguardSubnet,
+      pools,
+      certificateExpiry,
+      heartbeatTimeout,
+      restartGrace,
+    } = manager.info();
     const nodes = manager.nodes();
     const quorum = await this.#node.quorum();
     const { voters, needed, silent, leadership } = quorum;
@@ -107,6 +136,7 @@ export class HostCluster implements ClusterOperations {
       Id: id,
       Created: timeText(created),
       DataPathPort: dataPort,
+      ...compact({ WireguardSubnet: wireguardSubnet }),
       DefaultAddrPools: pools.map(({ base, size }) => ({ Base: base, Size: size })),
       CertificateExpiry: certificateExpiry / 1000,
       HeartbeatTimeout: heartbeatTimeout / 1000,
@@ -146,7 +176,8 @@ export class HostCluster implements ClusterOperations {
     const { manager, member } = this.#node;
     const Token = rotate ? await manager.authority.rotateToken(role) : manager.authority.joinToken(role);
     const own = manager.nodes().find(({ id }) => id === member?.node);
-    const host = own?.address.includes(":") ? `[${own.address}]` : own?.address;
+    const address = own && advertisedAddressOf(own);
+    const host = address?.includes(":") ? `[${address}]` : address;
     return { Token, Manager: `${host}:${member?.manager.port ?? managerPort}` };
   }
 
@@ -193,11 +224,12 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    { Role, Hostname, Availability, Labels, RemovedLabels, ConfirmedAddress }: NodeUpdate,
+    { Role, Hostname, Availability, Relay, Labels, RemovedLabels, ConfirmedAddress }: NodeUpdate,
   ): Promise<void> {
     const change = {
       hostname: Hostname,
       availability: Availability,
+      isRelay: Relay,
       labels: Labels,
       removedLabels: RemovedLabels,
       confirmedAddress: ConfirmedAddress === undefined ? undefined : parseAddress(ConfirmedAddress),
@@ -246,7 +278,10 @@ export class HostCluster implements ClusterOperations {
       const { Found, Advice } = twoAddressesFinding(id, addresses);
       return `${Found}: ${Advice}`;
     }
-    const { reason } = manager.statusOf(id);
+    const { state, reason } = manager.statusOf(id);
+    const way = this.#node.wireguard.statusOf(id);
+    if (state === "ready" && way?.isUp === false)
+      return "this manager does not reach it by WireGuard: see weft doctor";
     // A closed port is usually in the firewall of the receiver. But a node that does not reach its manager has the trouble itself.
     const [loss, ...more] = losses.filter(
       ({ from, to, channel }) => (channel === "manager" ? from : to) === id,
@@ -270,6 +305,7 @@ export class HostCluster implements ClusterOperations {
       Message: this.#messageAbout(node, losses),
       Address: address,
       DataAddress: vtep,
+      ...compact({ Wireguard: this.#wireguardView(node) }),
       ...(machine && {
         Machine: { Architecture: machine.architecture, MemoryBytes: machine.memory, Cpus: machine.cpus },
       }),
@@ -277,13 +313,40 @@ export class HostCluster implements ClusterOperations {
       Self: id === this.#node.member?.node,
     };
   }
+
+  #wireguardView(node: NodeRecord): Node["Wireguard"] {
+    if (node.wireguard === undefined) return undefined;
+    const status = this.#node.wireguard.statusOf(node.id);
+    const { address = advertisedAddressOf(node), port = node.wireguard.port } = status?.heardFrom ?? {};
+    return {
+      PublicKey: node.wireguard.key,
+      Endpoint: formatSocketAddress(address, port),
+      Relay: this.#node.wireguard.relays.includes(node.number),
+      Way: status === undefined ? "" : wayText(status),
+    };
+  }
 }
 
-function addressesOf({ AdvertiseAddr, DataPathAddr, ListenAddr }: Omit<ClusterRestore, "Backup">) {
+/** This subnet is reserved for tests (RFC 2544), so no LAN, no provider and no other VPN should have it. */
+const defaultWireguardSubnet = "198.19.0.0/16";
+
+function wireguardSubnetOf({ Wireguard, WireguardSubnet }: ClusterInit): Prefix | undefined {
+  if (Wireguard) return parseWireguardSubnet(WireguardSubnet ?? defaultWireguardSubnet);
+  if (WireguardSubnet === undefined) return undefined;
+  throw new WeftError("INVALID_OPTION", "--wireguard-subnet needs --wireguard");
+}
+
+function addressesOf({
+  AdvertiseAddr,
+  DataPathAddr,
+  ListenAddr,
+  WireguardPort,
+}: Omit<ClusterRestore, "Backup">) {
   const listen = ListenAddr === undefined ? undefined : parseManager(ListenAddr);
   return {
     advertise: withoutPort(AdvertiseAddr, listen?.port ?? managerPort),
     dataPath: DataPathAddr,
+    wireguardPort: WireguardPort,
     listen,
   };
 }

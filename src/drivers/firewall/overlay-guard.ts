@@ -118,7 +118,7 @@ const isProbe = (header: "ip" | "ip6", family: Family) => [
 const probesPerSecond = 2000;
 
 /** Just before conntrack joins fragments (NF_IP_PRI_CONNTRACK_DEFRAG of linux/netfilter_ipv4.h). */
-const beforeReassembly = -401;
+export const beforeReassembly = -401;
 
 /** The chains that judge packets to the tunnels' ports. Only such packets meet their rules. */
 const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
@@ -207,7 +207,8 @@ function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDef
   };
 }
 
-function filterChain(
+/** Returns a base chain that accepts what its rules do not drop. */
+export function filterChain(
   hook: nftables.ChainHook["hook"],
   priority: number,
   clauses: readonly (readonly nftables.Clause[])[],

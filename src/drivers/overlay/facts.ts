@@ -6,6 +6,7 @@ import { BridgeAnswer } from "../bridge/facts.ts";
 import type { DriverNetwork } from "../contract.ts";
 import type { TunnelEnds } from "../firewall/overlay-guard.ts";
 import type { Encryption } from "./encryption.ts";
+import type { Wireguard } from "./wireguard.ts";
 
 /** What this host is in its cluster. */
 const OverlayNode = recordOf({
@@ -28,6 +29,8 @@ export interface OverlayFacts {
   tunnelEnds(): TunnelEnds | undefined;
   /** Returns what this host needs for encrypted networks now. Undefined if it is on none. */
   encryption(): Encryption | undefined;
+  /** Returns this host's WireGuard link as it should be now. Undefined unless its cluster uses WireGuard. */
+  wireguard(): Wireguard | undefined;
   /**
    * Called before an endpoint joins. Returns this host's own addresses in the network, one for each of its subnets. No other
    * host has them. When it resolves, this host has heard of the network's endpoints on other hosts.

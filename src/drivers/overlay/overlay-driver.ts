@@ -43,6 +43,7 @@ import { type OverlayAnswer, type OverlayFacts, overlayAnswerOf } from "./facts.
 import { checkOverlayOptions, isClosed, isEncrypted } from "./options.ts";
 import { asBridgeNetwork, planRemote, planTunnel } from "./plan.ts";
 import { planPortHolders } from "./port-holders.ts";
+import { planWireguard } from "./wireguard.ts";
 
 /**
  * The overlay driver. An overlay network is a bridge network that spans hosts: on each host, a bridge with a VXLAN link
@@ -187,6 +188,10 @@ export class OverlayDriver extends NativeDriver {
     if (part === "encryption") {
       const encryption = this.#facts.encryption();
       return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
+    }
+    if (part === "wireguard") {
+      const wireguard = this.#facts.wireguard();
+      return wireguard === undefined ? [] : planWireguard(wireguard).map((object) => ({ object }));
     }
     const ends = this.#facts.tunnelEnds();
     const plan = part === "guard" ? nodeGuardObjects : planPortHolders;

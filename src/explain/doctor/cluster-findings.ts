@@ -3,6 +3,7 @@ import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
 import { pathFindings } from "./path-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
+import { wireguardFindings } from "./wireguard-findings.ts";
 
 /** Checks this host's part in its cluster: the nodes, the quorum, the CA and the paths between the hosts. */
 export function clusterFindings({
@@ -14,6 +15,7 @@ export function clusterFindings({
   unequipped,
   awaitedByCa,
   droppedEntries,
+  wireguard,
 }: NodeHealth): readonly Finding[] {
   const Check = "cluster";
   const others = [
@@ -36,6 +38,7 @@ export function clusterFindings({
     ),
     ...caFindings(awaitedByCa),
     ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
+    ...wireguardFindings(wireguard),
     ...pathFindings(paths),
   ];
   if (silent.length === 0)

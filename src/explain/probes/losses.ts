@@ -1,6 +1,7 @@
 import type { Finding } from "../../api/index.ts";
 import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
+import { openLinkAdvice } from "../doctor/wireguard-findings.ts";
 import type { Channel, TroubleReport } from "./records.ts";
 
 /** Traffic between two nodes that does not arrive. */
@@ -80,6 +81,9 @@ export function lossFindings(names: Names, losses: readonly Loss[]): readonly Fi
     Check: lossCheck,
     Level: "problem",
     Found: lossText(names, loss),
-    Advice: lossAdvice[loss.channel],
+    Advice:
+      names.fabric?.wireguardSubnet === undefined
+        ? lossAdvice[loss.channel]
+        : lossAdvice[loss.channel].replace(open, openLinkAdvice),
   }));
 }

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import type { NodePing } from "../../api/index.ts";
-import { type ClusterNode, listOf, Message, question } from "../../cluster/index.ts";
+import { type ClusterNode, listOf, Message, question, wayText } from "../../cluster/index.ts";
 import { compact } from "../../core/index.ts";
 import { IdText } from "../../store/index.ts";
 import { lossText } from "./losses.ts";
@@ -15,6 +15,7 @@ const pingQuestion = question({
     isUp: z.boolean(),
     roundTripMs: z.number().optional(),
     mtu: z.int().optional(),
+    way: Message.optional(),
     lost: listOf(Message, 16),
   }),
 });
@@ -29,9 +30,11 @@ export function answerPings(node: ClusterNode, prober: NodeProber): void {
     await prober.probeNow();
     const losses = prober.losses();
     const isOwn = (id: string) => id === node.questions.own;
+    const ways = new Map(node.wireguard.statuses().map((status) => [status.node.id, wayText(status)]));
     return Array.from(prober.peers, ([peer, { isUp, roundTripMs }]) => ({
       ...{ peer, isUp, roundTripMs },
       mtu: paths.find((path) => path.node.id === peer)?.result?.mtu,
+      way: ways.get(peer),
       lost: losses
         .filter(({ from, to }) => (isOwn(from) && to === peer) || (isOwn(to) && from === peer))
         .map((loss) => lossText(node.records, loss)),
@@ -58,7 +61,9 @@ export async function pingNodes({
         if (id === node || (item === undefined && failure === undefined && !isAway)) return [];
         const silence = failure === undefined ? `${To} does not answer` : `${From} was not asked: ${failure}`;
         const Problems = item?.isUp && !isAway ? item.lost : [silence];
-        return [compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Problems })];
+        return [
+          compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Way: item?.way, Problems }),
+        ];
       }),
   );
 }

@@ -146,6 +146,8 @@ const Owner = z.object({
   network: Message.optional(),
   mac: MacText.optional(),
   vtep: AddressText.optional(),
+  /** Set for a node that this one reaches by WireGuard. `isUp` says whether the daemons' probes pass that way. */
+  wireguard: z.object({ relay: Message.optional(), isUp: z.boolean() }).optional(),
 });
 export type Owner = z.infer<typeof Owner>;
 

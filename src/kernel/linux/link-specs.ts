@@ -68,7 +68,8 @@ export function specOf(reading: NetnsReading, link: Link, readings: readonly Net
   if (!isOwnLink(link)) return { type: "adopted" };
   switch (link.kind?.kind) {
     case "dummy":
-      return { type: "dummy" };
+    case "wireguard":
+      return { type: link.kind.kind };
     case "veth":
       return peerOf(reading.netns, link, readings) ?? { type: "unknown" };
     case "vxlan": {

@@ -23,9 +23,10 @@ import { commitOperations, type NftOperation } from "./nft-changes.ts";
 import { readHost } from "./read.ts";
 import { netnsOfRequest, type RouteFamilyOperation, routeRequests } from "./route-requests.ts";
 import { closeSockets, closeSocketsSlowly, type NetnsSockets, Session } from "./session.ts";
+import { applyWireguard, type WireguardOperation } from "./wireguard.ts";
 
 /** The way in which an object is written. */
-type Channel = "rtnetlink" | "deleted links" | "nftables" | "xfrm" | "one by one";
+type Channel = "rtnetlink" | "deleted links" | "nftables" | "xfrm" | "wireguard" | "one by one";
 
 function channelOf({ op, object }: Operation): Channel {
   switch (object.kind) {
@@ -48,6 +49,10 @@ function channelOf({ op, object }: Operation): Channel {
     case "ipsec-state":
     case "ipsec-policy":
       return "xfrm";
+    case "wireguard-device":
+    case "wireguard-peer":
+    case "wireguard-route":
+      return "wireguard";
     case "netns":
     case "file":
     case "sysctl":
@@ -157,6 +162,8 @@ export class LinuxKernel implements Kernel {
         }
         case "xfrm":
           return applyIpsec(session.xfrm(placeOf(first)), run as readonly IpsecOperation[]); // guaranteed by channelOf()
+        case "wireguard":
+          return applyWireguard(session.generic(placeOf(first)), run as readonly WireguardOperation[]); // guaranteed by channelOf()
         case "deleted links":
           await this.#deleteLinks(
             session,

@@ -33,6 +33,7 @@ import { readFile, readSysctl } from "./files.ts";
 import { ipsecObjects } from "./ipsec.ts";
 import { isTunnel, type NetnsReading, portObject, specOf } from "./link-specs.ts";
 import type { Session } from "./session.ts";
+import { wireguardObjects } from "./wireguard.ts";
 
 /** Reads the objects that the query selects. Throws KernelError. */
 export async function readHost(session: Session, query: KernelQuery): Promise<Found[]> {
@@ -69,6 +70,9 @@ function objectsIn(session: Session, reading: NetnsReading, readings: readonly N
           ...remoteEntriesOf(session, reading),
           ...filteredBridgesOf(session, reading),
           ...ipsecObjectsOf(session),
+          ...reading.links
+            .filter((link) => link.kind?.kind === "wireguard" && isOwnLink(link))
+            .flatMap(({ name }) => wireguardObjects(session.generic(hostNetns), hostNetns, name)),
         ]
       : []),
     ...tablesOf(session, reading.netns),

@@ -140,6 +140,7 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
       return moveLink(session, object, spec.from);
     case "bridge":
     case "dummy":
+    case "wireguard":
     case "vxlan": {
       const index = session.newIndex(netns, name);
       const kind: LinkKind =

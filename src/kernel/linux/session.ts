@@ -1,7 +1,13 @@
 import { randomInt } from "node:crypto";
 import { KernelError } from "../kernel-error.ts";
 import { getLink, type Link } from "../netlink/rtnetlink/index.ts";
-import { NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM, NetlinkSocket } from "../netlink/socket.ts";
+import {
+  NETLINK_GENERIC,
+  NETLINK_NETFILTER,
+  NETLINK_ROUTE,
+  NETLINK_XFRM,
+  NetlinkSocket,
+} from "../netlink/socket.ts";
 import { inNetns, openNetns } from "../netns.ts";
 import { hostNetns, type NetnsRef } from "../objects.ts";
 import * as sys from "../syscalls.ts";
@@ -14,20 +20,23 @@ export interface NetnsSockets {
   route?: NetlinkSocket;
   netfilter?: NetlinkSocket;
   xfrm?: NetlinkSocket;
+  generic?: NetlinkSocket;
 }
 
 /** Closes the sockets, but not the namespace. */
-export function closeSockets({ route, netfilter, xfrm }: NetnsSockets): void {
+export function closeSockets({ route, netfilter, xfrm, generic }: NetnsSockets): void {
   route?.close();
   netfilter?.close();
   xfrm?.close();
+  generic?.close();
 }
 
 /** Like {@link closeSockets}, but does not wait for the kernel. */
-export function closeSocketsSlowly({ route, netfilter, xfrm }: NetnsSockets): void {
+export function closeSocketsSlowly({ route, netfilter, xfrm, generic }: NetnsSockets): void {
   void route?.closeSlowly();
   void netfilter?.closeSlowly();
   void xfrm?.closeSlowly();
+  void generic?.closeSlowly();
 }
 
 /**
@@ -74,6 +83,13 @@ export class Session {
     const sockets = this.#sockets(netns);
     sockets.xfrm ??= inNetns(sockets.fd, () => NetlinkSocket.open(NETLINK_XFRM));
     return sockets.xfrm;
+  }
+
+  /** Returns a generic netlink socket in the namespace. Throws KernelError. */
+  generic(netns: NetnsRef): NetlinkSocket {
+    const sockets = this.#sockets(netns);
+    sockets.generic ??= inNetns(sockets.fd, () => NetlinkSocket.open(NETLINK_GENERIC));
+    return sockets.generic;
   }
 
   /** Chooses the index of a link before it is created, so that later messages of the same datagram can refer to it. */

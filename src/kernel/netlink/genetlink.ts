@@ -4,7 +4,7 @@ import type { NetlinkSocket } from "./socket.ts";
 import { padding, struct, text, u8, u16, u32 } from "./wire.ts";
 
 /** struct genlmsghdr of include/uapi/linux/genetlink.h, the header of every generic netlink message. */
-const genlmsghdr = struct({ command: u8, version: u8, reserved: padding(2) });
+export const genlmsghdr = struct({ command: u8, version: u8, reserved: padding(2) });
 
 /** GENL_ID_CTRL of include/uapi/linux/genetlink.h: the message type of the family that describes all other families. */
 const controlFamily = 0x10;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { alignColumns } from "../../../src/cli/text/listing.ts";
+import { alignColumns, listingRenderer } from "../../../src/cli/text/listing.ts";
 
 const cell = fc.string({ unit: "grapheme-ascii" }).map((text) => text.replaceAll(/\s/g, "_"));
 
@@ -32,4 +32,19 @@ test("the cells of a column are aligned, and no line ends in a space", () => {
     }),
     { numRuns: 5 },
   );
+});
+
+test("a table leaves out a column that may be empty, unless one cell is filled or the user names it", () => {
+  const columns = [0, 1].map((i) => ({
+    name: `C${i}`,
+    header: `H${i}`,
+    value: (item: readonly string[]) => item[i] ?? "",
+  }));
+  const headers = (items: readonly string[][], format?: string) =>
+    listingRenderer({ columns, shown: ["C0", "C1"], shownIfFilled: ["C1"] }, { format })(items, 0).match(
+      /H\d/g,
+    );
+  assert.deepEqual(headers([[""]]), ["H0"]);
+  assert.deepEqual(headers([["a"], ["b", "c"]]), ["H0", "H1"]);
+  assert.deepEqual(headers([["a"]], "table {{.C1}}"), ["H1"]);
 });

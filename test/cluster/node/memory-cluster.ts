@@ -1,13 +1,14 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
 import type { ClusterFeature } from "../../../src/cluster/index.ts";
 import type { ControllerParts } from "../../../src/cnm/index.ts";
-import { Events, type IpAddress, type Random } from "../../../src/core/index.ts";
+import { Events, type IpAddress, parseAddress, type Random } from "../../../src/core/index.ts";
 import type { Path } from "../../../src/kernel/index.ts";
 import { policyFeature } from "../../../src/networks/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 import { MemoryNetwork } from "../../gossip/simulation/memory-network.ts";
 import { seededRandom as quickRandom } from "../../gossip/simulation/seeded-random.ts";
+import { isInTunnel, MemoryWireguard } from "../wireguard/memory-wireguard.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { MemoryHost } from "./memory-host.ts";
 
@@ -30,6 +31,7 @@ export class MemoryCluster {
   readonly random: Random;
   readonly network: MemoryNetwork;
   readonly hosts: MemoryHost[] = [];
+  readonly wireguard = new MemoryWireguard(this);
   /** Returns further drivers for a daemon that starts. */
   driversOf: (host: MemoryHost) => Partial<Pick<ControllerParts, "drivers" | "ipamDrivers">> = () => ({});
   /** What the nodes logged. */
@@ -84,7 +86,15 @@ export class MemoryCluster {
   }
 
   hostAt(address: string): MemoryHost | undefined {
-    return this.hosts.find((host) => host.address === address);
+    return this.hosts.find((host) =>
+      isInTunnel(address) ? this.wireguard.has(host, address) : host.address === address,
+    );
+  }
+
+  /** Returns the address from which a host sends to another one. */
+  sourceOf(host: MemoryHost, to: string): IpAddress {
+    if (!isInTunnel(to)) return host.address;
+    return (host.isUp ? host.node.records.own?.address : undefined) ?? host.address;
   }
 
   /** Whether packets between two hosts are dropped in at least one direction, so that no connection works. */
@@ -92,9 +102,12 @@ export class MemoryCluster {
     return this.#drops(one, other) || this.#drops(other, one);
   }
 
-  /** Whether a host can have a connection to the managers' port of another host, or to its own. */
-  canCall(from: MemoryHost, to: MemoryHost): boolean {
-    return !this.#blocked.has(from) && !this.isCut(from.address, to.address);
+  /** Whether a host can have a connection to the managers' port of another host at `address`, or to its own. */
+  canCall(from: MemoryHost, to: MemoryHost, address: string = to.address): boolean {
+    if (isInTunnel(address)) return !this.isCut(this.sourceOf(from, address), parseAddress(address));
+    return (
+      !this.#blocked.has(from) && !this.isCut(from.address, to.address) && this.wireguard.reaches(from, to)
+    );
   }
 
   /** Drops the packets between two hosts. With `oneWay`, datagrams from `other` to `one` still arrive. Connections fail either way. */
@@ -134,6 +147,10 @@ export class MemoryCluster {
   }
 
   #drops(from: IpAddress, to: IpAddress): boolean {
+    if (isInTunnel(to)) {
+      const sender = this.hostAt(from);
+      return sender === undefined || this.wireguard.carry(sender, from, to) === undefined;
+    }
     if (this.hostAt(from)?.isOn === false || this.hostAt(to)?.isOn === false) return true;
     return this.#cuts.size > 0 && this.#cuts.has(`${from} ${to}`);
   }

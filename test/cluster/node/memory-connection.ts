@@ -12,6 +12,7 @@ import type { Admission } from "../../../src/cluster/node/member-record.ts";
 import type { ManagerConnection } from "../../../src/cluster/node/node-network.ts";
 import type { Joined, NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
 import type { Id } from "../../../src/core/index.ts";
+import { isInTunnel } from "../wireguard/memory-wireguard.ts";
 import { type Caller, MemoryLine, timeoutMs, unreachable } from "./memory-line.ts";
 import type { MemoryServer } from "./memory-server.ts";
 
@@ -143,8 +144,14 @@ function shown<T>(
 }
 
 /** Returns the server's session for the caller. Throws NOT_A_MANAGER if the server's certificate is not that of a manager. */
-function shakeHands({ host, address, credentials, isRemoved }: Call, server: MemoryServer): NodeSession {
+function shakeHands(
+  { cluster, host, address, credentials, isRemoved }: Call,
+  server: MemoryServer,
+): NodeSession {
   const refusal = clientTls({ ca: "" }, isRemoved).checkServerIdentity?.(address, server.identity);
   if (refusal !== undefined) throw refusal;
-  return server.accept(host.address, credentials?.certificate);
+  const source = isInTunnel(address)
+    ? cluster.sourceOf(host, address)
+    : cluster.wireguard.outerAddressOf(host);
+  return server.accept(source, credentials?.certificate);
 }

@@ -241,6 +241,7 @@ export class MemoryHost {
     return {
       timers: life.timers,
       hostname: () => this.name,
+      ...this.#cluster.wireguard.networkOf(this, life),
       hasEtcd: () => true,
       etcd: () => this.etcd.processOf(life),
       openTransport: (address) => life.ifAlive(async () => this.#openTransport(address, life)),
@@ -250,7 +251,7 @@ export class MemoryHost {
       },
       probe: async ({ address }) => {
         await life.clock.sleep(2);
-        if (this.#cluster.isCut(this.address, address)) return "silent";
+        if (this.#cluster.isCut(this.#cluster.sourceOf(this, address), address)) return "silent";
         return this.#cluster.hostAt(address)?.isUp === true ? "accepted" : "refused";
       },
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),

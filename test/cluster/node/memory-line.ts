@@ -33,6 +33,7 @@ export class MemoryLine {
 
   private constructor(
     { cluster, host, life }: Caller,
+    address: string,
     target: MemoryHost,
     server: MemoryServer,
     hangUp: () => void,
@@ -46,7 +47,7 @@ export class MemoryLine {
     });
     this.#loss.catch(() => {}); // carry() throws it, but nothing may be under way at that moment
     this.#forget = cluster.onBreak(() => {
-      if (!life.isOver && target.server === server && cluster.canCall(host, target)) return;
+      if (!life.isOver && target.server === server && cluster.canCall(host, target, address)) return;
       this.#isBroken = true;
       this.#forget();
       hangUp();
@@ -61,8 +62,8 @@ export class MemoryLine {
     const { cluster, host, life } = caller;
     await life.clock.sleep(wayMs);
     const target = address === "127.0.0.1" ? host : cluster.hostAt(address);
-    if (target?.server !== undefined && cluster.canCall(host, target))
-      return new MemoryLine(caller, target, target.server, hangUp);
+    if (target?.server !== undefined && cluster.canCall(host, target, address))
+      return new MemoryLine(caller, address, target, target.server, hangUp);
     if (target?.isOn === false) await life.clock.sleep(timeoutMs);
     throw unreachable(address);
   }

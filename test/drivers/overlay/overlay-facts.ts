@@ -21,6 +21,7 @@ export function overlayFacts(more: Partial<OverlayNode> = {}): OverlayFacts {
     tunnelEnds: () => undefined,
     encryption: () => undefined,
     hearOf: async () => {},
+    wireguard: () => undefined,
     whyAbsent: () => undefined,
     leaveNetwork: () => {},
     joinNetwork: async ({ pools }) =>

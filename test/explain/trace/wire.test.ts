@@ -81,3 +81,29 @@ test("only a datagram that nothing answers may have met a server that is quiet",
     assert.equal(judge({ ...evidence, protocol, outcome }, false).Advice.includes("UDP servers"), isHinted);
   }
 });
+
+test("a trace names the way of WireGuard, and says whether the nodes' own probes pass there", () => {
+  const rows = [
+    [
+      { isUp: false },
+      /4789, directly by WireGuard$/m,
+      /from node1 to node2\. The nodes' own probes find no way either/,
+      /UDP port/,
+    ],
+    [
+      { isUp: true, relay: "node3" },
+      /by WireGuard and the relay node3$/m,
+      /by the relay node3\. The nodes' own probes pass/,
+      /forwarded packets on node3/,
+    ],
+  ] as const;
+  for (const [wireguard, hop, verdict, advice] of rows) {
+    const evidence = recordingOf("the underlay drops the tunnel");
+    for (const owner of evidence.nodes[0]?.report?.owners ?? [])
+      if (owner.address === two) owner.wireguard = wireguard;
+    const { Hops, Verdict, Advice } = judge(evidence, false);
+    assert.match(Hops.map(({ Text }) => Text).join("\n"), hop);
+    assert.match(Verdict, verdict);
+    assert.match(Advice, advice);
+  }
+});

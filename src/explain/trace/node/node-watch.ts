@@ -164,9 +164,13 @@ function ownersOf(
   sightings: readonly Sighting[],
 ): Owner[] {
   const macs = new Set(sightings.map(({ mac }) => mac));
-  const ofNodes = node.records.nodes.flatMap(({ address, vtep, hostname }) =>
-    [...new Set([address, vtep])].map((one): Owner => ({ address: one, kind: "node", name: hostname })),
-  );
+  const ofNodes = node.records.nodes.flatMap(({ id, address, vtep, hostname: name }) => {
+    const way = addresses.includes(address) ? node.wireguard.statusOf(id) : undefined;
+    const wireguard = way && compact({ relay: way.relay?.hostname, isUp: way.isUp });
+    return [...new Set([address, vtep])].map(
+      (one): Owner => compact({ address: one, kind: "node", name, wireguard } as const),
+    );
+  });
   const ofServices = controller
     .services()
     .flatMap(({ name, vips }) => vips.map((address): Owner => ({ address, kind: "service", name })));

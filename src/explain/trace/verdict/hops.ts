@@ -12,6 +12,7 @@ import {
   type SeenPlace,
   type Step,
   sourceText,
+  wireguardText,
 } from "./scene.ts";
 
 type Words = readonly [step: TraceHop["Step"], text: string];
@@ -60,7 +61,8 @@ function wordsFor(
   if (edge === "start" || step.isBridged) return translations;
   if (layer === "tunnel") {
     const [to, from] = [step.destination, step.source].map((address) => nameAt(scene, place, address));
-    if (isExit(step)) return [...translations, ["tunnel", `sent to ${to}, ${destinationText(step)}`]];
+    if (isExit(step))
+      return [...translations, ["tunnel", `sent to ${to}, ${destinationText(step)}${wireguardText(step)}`]];
     return hook === "input" ? [["tunnel", `received from ${from}`]] : translations;
   }
   const visit = before.slice(before.findLastIndex((one) => one.place !== place || one.layer !== layer) + 1);
@@ -72,7 +74,10 @@ function wordsFor(
   if (level === "ip" && isExit(step) && !isForwarded)
     return [
       ...translations,
-      ["sent", `${sourceText(step)} -> ${destinationText(step)} by ${step.out}, ${step.length} bytes`],
+      [
+        "sent",
+        `${sourceText(step)} -> ${destinationText(step)} by ${step.out}, ${step.length} bytes${wireguardText(step)}`,
+      ],
     ];
   if (level !== "bridge" || !(isExit(step) || hook === "input")) return translations;
   // A bridge that does not know a MAC address sends the frame to all its ports.

@@ -146,3 +146,10 @@ export function packetText({ way, layer }: Sighting): string {
 export function repairOn({ node }: SeenPlace): string {
   return `Run \`weft drift --repair\` on ${node.name}, and stop the program that changes this.`;
 }
+
+/** Returns how a place sends a step's packet to another node: `, by WireGuard`, with the relay. Empty for other packets. */
+export function wireguardText({ place, destination }: Step): string {
+  const way = ownerOf(place, destination)?.wireguard;
+  if (way === undefined || place.container !== "") return "";
+  return way.relay === undefined ? ", directly by WireGuard" : `, by WireGuard and the relay ${way.relay}`;
+}

@@ -1,3 +1,4 @@
+import type { Owner } from "../evidence.ts";
 import { byFirewall, dropAfter, missingIpsec } from "./drops.ts";
 import {
   destinationText,
@@ -97,6 +98,8 @@ function betweenHosts(scene: Scene, last: Step, receiver: SeenPlace): Failure {
       verdict: `The network ${between} loses packets of ${length} bytes. Small packets pass.`,
       advice: `Give the nodes' links the MTU of the narrowest part of that network. \`weft doctor\` on ${place.name} measures it.`,
     };
+  const way = ownerOf(place, destination)?.wireguard;
+  if (way !== undefined) return inWireguard(last, receiver, way);
   const port = `${layer === "tunnel" ? "UDP" : scene.protocol.toUpperCase()} port ${last.destinationPort}`;
   const traffic = isEncrypted ? "ESP" : last.destinationPort === undefined ? "ICMP" : port;
   return {
@@ -105,6 +108,27 @@ function betweenHosts(scene: Scene, last: Step, receiver: SeenPlace): Failure {
     advice: `Open it in what lies ${between}, such as a provider's firewall, a security group, or an XDP program on ${receiver.name}.`,
     detail: between,
   };
+}
+
+function inWireguard(
+  last: Step,
+  { name }: SeenPlace,
+  { relay, isUp }: NonNullable<Owner["wireguard"]>,
+): Failure {
+  const ends = `${last.place.name} and ${name}`;
+  const lost = {
+    cause: "underlay",
+    verdict: `WireGuard does not carry ${packetText(last)} from ${last.place.name} to ${name}${relay === undefined ? "" : ` by the relay ${relay}`}. The nodes' own probes ${isUp ? "pass" : "find no way either"}.`,
+    detail: `between ${ends}`,
+  } as const;
+  if (!isUp)
+    return {
+      ...lost,
+      advice: `${ends} have to reach each other, or the same relay, on WireGuard's UDP port. \`weft doctor\` on ${last.place.name} names the addresses that it tries.`,
+    };
+  const firewall =
+    relay === undefined ? "" : ` If it stays so, look at the rules for forwarded packets on ${relay}.`;
+  return { ...lost, advice: `Try again: the way may have changed a moment ago.${firewall}` };
 }
 
 /** Says that a packet went to a node that has not told what it has seen. */

@@ -30,6 +30,7 @@ export type LinkKind =
   | ({ readonly kind: "vrf" } & VrfOptions)
   | { readonly kind: "dummy" }
   | { readonly kind: "ifb" }
+  | { readonly kind: "wireguard" }
   /** A kind that is not declared here. The link is created with the kernel's defaults. */
   | { readonly kind: "other"; readonly name: string };
 
@@ -284,6 +285,7 @@ const dataCodecs: Readonly<Record<KnownKind, Codec<object>>> = {
   vrf: vrfOptions,
   dummy: nothing,
   ifb: nothing,
+  wireguard: nothing,
 };
 
 function isKnownKind(name: string): name is KnownKind {

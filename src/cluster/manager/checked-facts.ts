@@ -1,0 +1,125 @@
+import {
+  contains,
+  familyOf,
+  type IpAddress,
+  lengthOf,
+  overlaps,
+  type Prefix,
+  parseAddress,
+  parsePrefix,
+  unprintable,
+  WeftError,
+} from "../../core/index.ts";
+import { mostWireguardNodes, nodeBlock, tunnelAddress } from "../../drivers/index.ts";
+import type { NodeFacts } from "../protocol.ts";
+import type { NodeRecord } from "./records.ts";
+
+/** Addresses by which no other machine reaches a node: RFC 6890, RFC 4291 §2.4. */
+const unreachable = [
+  "0.0.0.0/8",
+  "127.0.0.0/8",
+  "224.0.0.0/3",
+  "::/127",
+  "::ffff:0:0/96",
+  "fe80::/10",
+  "ff00::/8",
+].map(parsePrefix);
+
+/** The cluster into which a node's facts have to fit. */
+export interface FactsContext {
+  /** The node's number, and what its record has said so far. */
+  readonly node: Pick<NodeRecord, "number" | "wireguard">;
+  readonly others: readonly NodeRecord[];
+  readonly wireguardSubnet: Prefix | undefined;
+}
+
+type Place = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
+
+/** Returns a node's facts as its record has them. Throws INVALID_REQUEST or CLUSTER_FULL if the other nodes could not work with them. */
+export function checkedFacts(
+  facts: NodeFacts,
+  context: FactsContext,
+): Place & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
+  const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = facts;
+  const { wireguardSubnet, others } = context;
+  if (unprintable.test(Version)) throw invalidFacts("its version has unprintable characters");
+  return {
+    version: Version,
+    ...(wireguardSubnet === undefined
+      ? plainPlace(facts, others)
+      : wireguardPlace(facts, wireguardSubnet, context)),
+    subnets: Subnets.map(parsePrefix),
+    ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
+    mtu: Mtu,
+    hasEtcd: HasEtcd,
+    ...(Machine && { machine: Machine }),
+  };
+}
+
+/** Returns the error for a node that has said something with which the cluster cannot work. */
+export function invalidFacts(why: string): WeftError {
+  return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
+}
+
+/** Whether one machine can reach another one by this address. */
+export function isRoutable(address: IpAddress): boolean {
+  return !unreachable.some((prefix) => contains(prefix, address));
+}
+
+/** Reads the subnet for the nodes of a cluster with WireGuard. Throws INVALID_PREFIX and INVALID_OPTION. */
+export function parseWireguardSubnet(text: string): Prefix {
+  const subnet = parsePrefix(text);
+  if (familyOf(subnet) === 4 && lengthOf(subnet) === 16 && !unreachable.some((one) => overlaps(one, subnet)))
+    return subnet;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid --wireguard-subnet ${text}: it should be a private IPv4 subnet of /16, such as 10.250.0.0/16`,
+  );
+}
+
+function routable(text: string): IpAddress {
+  const address = parseAddress(text);
+  if (isRoutable(address)) return address;
+  throw invalidFacts(`other nodes cannot reach its address ${address}: choose another one`);
+}
+
+function plainPlace({ Address, DataAddress }: NodeFacts, [other]: readonly NodeRecord[]): Place {
+  const place = { address: routable(Address), vtep: routable(DataAddress) };
+  // A VXLAN link has remote hosts of one family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add), and so has gossip.
+  for (const kind of ["address", "vtep"] as const)
+    if (other !== undefined && familyOf(place[kind]) !== familyOf(other[kind]))
+      throw invalidFacts(
+        `its address ${place[kind]} should be an IPv${familyOf(other[kind])} address, as those of the other nodes are`,
+      );
+  return place;
+}
+
+function wireguardPlace(
+  { Address, Wireguard, Subnets }: NodeFacts,
+  subnet: Prefix,
+  { node, others }: FactsContext,
+): Place {
+  if (Wireguard === undefined)
+    throw invalidFacts("the cluster uses WireGuard, and its join tokens end with -wg: copy the whole token");
+  if (node.number > mostWireguardNodes)
+    throw new WeftError(
+      "CLUSTER_FULL",
+      `the cluster has ${mostWireguardNodes} nodes, which is the limit with WireGuard`,
+    );
+  const { Key: key, Port: port, Addresses } = Wireguard;
+  // The key is the node inside the tunnel. With another node's key, a node would cut that one off.
+  if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
+    throw invalidFacts("its key of WireGuard is not its own: run weft cluster leave --force, and join again");
+  // Once the node has its link, the subnet is among its own.
+  const hidden =
+    node.wireguard === undefined && Subnets.map(parsePrefix).find((one) => overlaps(one, subnet));
+  if (hidden)
+    throw invalidFacts(
+      `its subnet ${hidden} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,
+    );
+  const [address, addresses] = [routable(Address), Addresses.map(routable)];
+  const inner = [address, ...addresses].find((one) => contains(subnet, one));
+  if (inner !== undefined) throw invalidFacts(`its address ${inner} is inside WireGuard: choose one outside`);
+  const own = tunnelAddress(subnet, nodeBlock, node.number);
+  return { address: own, vtep: own, wireguard: { key, port, address, addresses } };
+}

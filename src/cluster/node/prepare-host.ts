@@ -1,0 +1,51 @@
+import { type Random, WeftError } from "../../core/index.ts";
+import { tunnelPorts } from "../../drivers/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+import { parseJoinToken } from "../identity/index.ts";
+import { newPrivateKey } from "../wireguard/keys.ts";
+import type { ManagerAddress, MemberRecord } from "./member-record.ts";
+import { refuseTakenPorts, refuseTakenWireguardPort } from "./tunnel-ports.ts";
+
+/** WireGuard's usual port. */
+const defaultWireguardPort = 51_820;
+
+/** The choices of a user that depend on whether the cluster uses WireGuard. */
+interface HostChoices {
+  readonly listen?: ManagerAddress | undefined;
+  readonly dataPath?: string | undefined;
+  readonly wireguardPort?: number | undefined;
+}
+
+/**
+ * Checks that this host can be a node of the cluster of a join token. Returns a new key if the cluster uses WireGuard. Throws
+ * INVALID_JOIN_TOKEN, INVALID_OPTION, FEATURE_MISSING and PORT_IN_USE.
+ */
+export function prepareHost(
+  facts: Pick<HostFacts, "udpPortUsers" | "missingFeature">,
+  random: Random,
+  token: string,
+  { listen, dataPath, wireguardPort }: HostChoices,
+): MemberRecord["wireguard"] {
+  const { dataPort, usesWireguard } = parseJoinToken(token);
+  const refusal = (why: string) => new WeftError("INVALID_OPTION", why);
+  refuseTakenPorts(facts, dataPort);
+  if (!usesWireguard) {
+    if (wireguardPort === undefined) return undefined;
+    throw refusal("--wireguard-port is only for a cluster that is created with --wireguard: leave it out");
+  }
+  const port = wireguardPort ?? defaultWireguardPort;
+  if (dataPath !== undefined)
+    throw refusal("WireGuard carries all packets between the nodes: leave --data-path-addr out");
+  if (listen !== undefined && !["0.0.0.0", "::"].includes(listen.host))
+    throw refusal(`a manager has to listen inside WireGuard too: use --listen-addr 0.0.0.0:${listen.port}`);
+  if (Object.values(tunnelPorts(dataPort)).includes(port))
+    throw refusal(`overlay networks need the UDP port ${port}: choose another --wireguard-port`);
+  const missing = facts.missingFeature("WireGuard");
+  if (missing !== undefined)
+    throw new WeftError(
+      "FEATURE_MISSING",
+      `the cluster uses WireGuard, and this kernel has none: load the module ${missing.module}, or use Linux 5.6 or later with it`,
+    );
+  refuseTakenWireguardPort(facts, port, "choose another one with --wireguard-port");
+  return { privateKey: newPrivateKey(random), port };
+}

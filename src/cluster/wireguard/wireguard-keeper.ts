@@ -1,0 +1,145 @@
+import type { Controller } from "../../cnm/index.ts";
+import { type Clock, deepEqual, type IpAddress, type Job, type Jobs, KeyedLock } from "../../core/index.ts";
+import { directWay, tunnelAddress, type Way, type Wireguard, wayBlock } from "../../drivers/index.ts";
+import type { HostFacts } from "../../facts/index.ts";
+import { isKernelError } from "../../kernel/index.ts";
+import type { NodeRecords } from "../node/node-records.ts";
+import { refuseTakenWireguardPort } from "../node/tunnel-ports.ts";
+import { readProbe, writeProbe } from "./ways.ts";
+import type { ProbeSocket, WireguardNetwork } from "./wireguard-network.ts";
+import type { Peer, WireguardPeers } from "./wireguard-peers.ts";
+
+/** The parts of a node that {@link WireguardKeeper} uses. */
+export interface WireguardKeeperInit {
+  readonly records: Pick<NodeRecords, "member" | "fabric">;
+  readonly wireguard: WireguardPeers;
+  readonly controller: Pick<Controller, "planHost">;
+  readonly facts: Pick<HostFacts, "udpPortUsers">;
+  readonly network: Pick<WireguardNetwork, "openProbeSocket">;
+  readonly clock: Clock;
+  readonly jobs: Jobs;
+}
+
+/** The time between two rounds of probes, in ms. */
+const roundMs = 1000;
+
+/** Keeps this host's WireGuard link, and probes the ways to the other nodes. It does nothing in a cluster without WireGuard. */
+export class WireguardKeeper {
+  readonly #init: WireguardKeeperInit;
+  readonly #job: Job;
+  readonly #rounds: Job;
+  readonly #lock = new KeyedLock();
+  /** What the link was last made from. */
+  #planned: Wireguard | undefined;
+  /** This host's sockets for probes, by their addresses. */
+  readonly #sockets = new Map<IpAddress, ProbeSocket>();
+  /** Whose probes come from each address, and on which way. */
+  #senders = new Map<string, { readonly peer: Peer; readonly way: Way }>();
+
+  constructor(init: WireguardKeeperInit) {
+    this.#init = init;
+    this.#job = init.jobs.add("WireGuard");
+    this.#rounds = init.jobs.add("ways of WireGuard", { cause: this.#job });
+    init.jobs.signal.addEventListener("abort", () => this.#closeSocketsExcept([]));
+  }
+
+  /** Why this host lacks its link, or a part of it. */
+  get failure(): unknown {
+    return this.#job.failure;
+  }
+
+  /** Probes until the jobs end. */
+  run(): void {
+    if (this.#init.records.member?.wireguard === undefined) return;
+    void this.#rounds.repeat({ pauseMs: roundMs, longestPauseMs: roundMs }, () => this.#round());
+  }
+
+  /** Makes the link match the records and the chosen ways. Never rejects. */
+  async keep(): Promise<void> {
+    if (this.#init.records.member?.wireguard === undefined) return;
+    await this.#lock.run("link", () => this.#job.attempt(() => this.#keepLink()));
+  }
+
+  /** Removes the link of a host that was removed, or is a clone. With the same key, a clone would take the node's packets. Throws KernelError. */
+  async giveUp(): Promise<void> {
+    if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
+  }
+
+  async #round(): Promise<void> {
+    const { wireguard, clock } = this.#init;
+    wireguard.choose();
+    await this.keep();
+    // The probes come after the change, so that the other node follows at once.
+    for (const peer of wireguard.all.values())
+      for (const way of peer.ways.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
+        this.#probe(peer, way);
+  }
+
+  async #keepLink(): Promise<void> {
+    const { wireguard, controller, facts } = this.#init;
+    const desired = wireguard.desired();
+    if (desired === undefined || deepEqual(desired, this.#planned)) return;
+    try {
+      await controller.planHost("wireguard");
+    } catch (error) {
+      const advice = "run weft cluster join --wireguard-port PORT MANAGER";
+      if (isKernelError(error, "EADDRINUSE")) refuseTakenWireguardPort(facts, desired.port, advice);
+      throw error;
+    }
+    await this.#listen(desired);
+    if (!deepEqual(desired.relays, this.#planned?.relays)) this.#rounds.wake(); // the peers have to hear of new ways
+    this.#planned = desired;
+  }
+
+  /** Opens a socket for each way. They have the gossip's port, which is free on all addresses. */
+  async #listen({ subnet, number, relays }: Wireguard): Promise<void> {
+    const { wireguard, network, records, jobs } = this.#init;
+    const addressOn = (way: Way, node: number) => tunnelAddress(subnet, wayBlock(relays, way), node);
+    this.#senders = new Map(
+      [...wireguard.all.values()].flatMap((peer) =>
+        [directWay, ...wireguard.relaysTo(peer.node)].map((way) => [
+          addressOn(way, peer.node.number),
+          { peer, way },
+        ]),
+      ),
+    );
+    const own = [directWay, ...relays.filter((relay) => relay !== number)].map((way) =>
+      addressOn(way, number),
+    );
+    const hear = (from: string, datagram: Uint8Array) => this.#hear(from, datagram);
+    for (const address of own.filter((one) => !this.#sockets.has(one))) {
+      this.#sockets.set(
+        address,
+        await network.openProbeSocket(address, records.fabric?.gossipPort ?? 0, hear),
+      );
+      if (jobs.signal.aborted) break;
+    }
+    this.#closeSocketsExcept(jobs.signal.aborted ? [] : own);
+  }
+
+  #closeSocketsExcept(addresses: readonly IpAddress[]): void {
+    for (const [address, socket] of this.#sockets)
+      if (!addresses.includes(address) && this.#sockets.delete(address)) socket.close();
+  }
+
+  #probe({ node, ways }: Peer, way: Way): void {
+    if (this.#planned === undefined) return;
+    const { subnet, number, relays } = this.#planned;
+    if (way !== directWay && !relays.includes(way)) return; // the link does not have it yet
+    const block = wayBlock(relays, way);
+    const probe = writeProbe(ways.probeFor(way, this.#init.clock.monotonic()));
+    this.#sockets
+      .get(tunnelAddress(subnet, block, number))
+      ?.send(tunnelAddress(subnet, block, node.number), probe);
+  }
+
+  /** WireGuard has checked that the address belongs to the sender, or to the relay of this way. */
+  #hear(from: string, datagram: Uint8Array): void {
+    const sender = this.#senders.get(from);
+    if (sender === undefined) return;
+    const { peer, way } = sender;
+    const former = peer.ways.chosen;
+    if (peer.ways.hear(way, readProbe(datagram), this.#init.clock.monotonic())) this.#probe(peer, way);
+    if (peer.ways.chosen !== former) void this.keep();
+  }
+}

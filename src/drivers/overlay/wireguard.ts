@@ -1,0 +1,107 @@
+// A cluster with WireGuard has a subnet of /16, in 16 blocks of /20. A node has its number in each block that it uses.
+//
+// WireGuard takes packets from one address from one peer only. So a node's own address, in the first block, can use only one way to a
+// peer at a time: the direct one, or one relay. Each other block always uses the same way. So the nodes can probe all ways at all times.
+
+import type { KeyObject } from "node:crypto";
+import {
+  addToAddress,
+  firstAddress,
+  type IpAddress,
+  interfaceAddress,
+  type Prefix,
+  prefixOf,
+} from "../../core/index.ts";
+import { hostNetns, type KernelObject, type WireguardPeerObject, wireguardLink } from "../../kernel/index.ts";
+import { relayObjects, wireguardGuard } from "../firewall/wireguard-guard.ts";
+
+const blockLength = 20;
+const blockSize = 2 ** (32 - blockLength);
+/** The highest number of a node. The last block ends with the subnet's broadcast address. */
+export const mostWireguardNodes = blockSize - 2;
+/** Each relay needs a block. */
+export const mostRelays = 14;
+
+/** The block of the addresses that gossip, tunnels and etcd use. */
+export const nodeBlock = 0;
+
+/** A way between two nodes: {@link directWay}, or the number of the relay. */
+export type Way = number;
+/** No node has this number. */
+export const directWay: Way = 0;
+
+/** Returns the block for the probes of a way. */
+export function wayBlock(relays: readonly number[], way: Way): number {
+  return way === directWay ? 1 : 2 + relays.indexOf(way);
+}
+
+/** Returns the address in a block of the node with this number. */
+export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAddress {
+  return addToAddress(firstAddress(subnet), block * blockSize + node);
+}
+
+/** Another node. */
+interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "endpoint"> {
+  readonly number: number;
+  /** The way of the packets between this host and the node. */
+  readonly way: Way;
+}
+
+/** What a node's WireGuard link follows from. */
+export interface Wireguard {
+  readonly subnet: Prefix;
+  /** This node's number, its UDP port, and its keys. */
+  readonly number: number;
+  readonly port: number;
+  readonly publicKey: string;
+  readonly privateKey: KeyObject;
+  /** Of the link, in bytes. */
+  readonly mtu: number;
+  /** The numbers of the relays, in the same order on all nodes. This node may be among them. */
+  readonly relays: readonly number[];
+  readonly peers: readonly WireguardNode[];
+}
+
+const onLink = { netns: hostNetns, link: wireguardLink } as const;
+
+/** Returns the objects by which this host reaches the other nodes. */
+export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
+  const { subnet, number, port, publicKey, privateKey, mtu, relays, peers } = wireguard;
+  const own = tunnelAddress(subnet, nodeBlock, number);
+  const forProbes = [directWay, ...relays.filter((relay) => relay !== number)].map((way) =>
+    interfaceAddress(tunnelAddress(subnet, wayBlock(relays, way), number), 32),
+  );
+  return [
+    { kind: "link", netns: hostNetns, name: wireguardLink, spec: { type: "wireguard" }, mtu },
+    { kind: "wireguard-device", ...onLink, port, publicKey, privateKey },
+    // The link sets this when it comes up (wg_open() in drivers/net/wireguard/device.c). weft wants it too, so that it restores the former value.
+    { kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/send_redirects", value: "0" },
+    ...[interfaceAddress(own, 16), ...forProbes].map(
+      (address) => ({ kind: "address", ...onLink, address }) as const,
+    ),
+    { kind: "up", ...onLink },
+    wireguardGuard(subnet, prefixOf(own, blockLength), own),
+    ...(relays.includes(number) ? relayObjects : []),
+    ...peers.flatMap((peer) => planPeer(wireguard, peer)),
+  ];
+}
+
+function planPeer(
+  { subnet, number: own, relays, peers }: Wireguard,
+  node: WireguardNode,
+): readonly KernelObject[] {
+  const { number, publicKey, endpoint } = node;
+  const route = (block: number, length: number, peer: string): KernelObject => {
+    const prefix = prefixOf(tunnelAddress(subnet, block, number), length);
+    return { kind: "wireguard-route", ...onLink, prefix, peer };
+  };
+  const relay = peers.find((one) => one.number === node.way);
+  return [
+    { kind: "wireguard-peer", ...onLink, publicKey, endpoint },
+    route(nodeBlock, 32, relay?.publicKey ?? publicKey),
+    route(wayBlock(relays, directWay), 32, publicKey),
+    // A relay gets all probes of its block, and hands each to its node.
+    ...(relays.includes(number) ? [route(wayBlock(relays, number), blockLength, publicKey)] : []),
+    ...(relays.includes(own) ? [route(wayBlock(relays, own), 32, publicKey)] : []),
+  ];
+}

@@ -1,0 +1,40 @@
+import type { Finding } from "../../api/index.ts";
+import type { PeerStatus } from "../../cluster/index.ts";
+import { wireguardLink } from "../../kernel/index.ts";
+import { formatSocketAddress } from "../../ports/index.ts";
+
+const Check = "cluster: WireGuard";
+
+/** What to do about a firewall that drops packets after WireGuard has decrypted them. */
+export const openLinkAdvice = `let the firewalls of both nodes accept all that comes from the link ${wireguardLink}, for example by ufw allow in on ${wireguardLink}`;
+
+/** Says how this node reaches the others by WireGuard, and why it does not reach some. */
+export function wireguardFindings(peers: readonly PeerStatus[]): readonly Finding[] {
+  const reached = peers.filter(({ isUp }) => isUp);
+  const relayed = reached.flatMap(({ node, relay }) =>
+    relay ? `${node.hostname} by the relay ${relay.hostname}` : [],
+  );
+  const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
+  return [
+    ...(reached.length === 0 ? [] : [{ Check, Level: "ok", Found, Advice: "" } as const]),
+    ...peers.filter(({ isUp }) => !isUp).map(unreached),
+  ];
+}
+
+function unreached({ node, heardFrom, endpoints }: PeerStatus): Finding {
+  const { hostname } = node;
+  if (heardFrom !== undefined)
+    return {
+      Check,
+      Level: "warning",
+      Found: `the kernel of ${hostname} answers, but its daemon's probes do not arrive`,
+      Advice: `see whether weft runs there, and ${openLinkAdvice}`,
+    };
+  const tried = endpoints.map(({ address, port }) => formatSocketAddress(address, port)).join(" or ");
+  return {
+    Check,
+    Level: "warning",
+    Found: `nothing arrives from ${hostname}${tried && ` at ${tried}`}, neither directly nor by a relay`,
+    Advice: `see whether ${hostname} runs. One of both nodes, or a relay, has to accept WireGuard's UDP port from the other ones: open it in the firewalls, or forward it in the router`,
+  };
+}

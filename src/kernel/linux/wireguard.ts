@@ -1,0 +1,85 @@
+import { randomBytes } from "node:crypto";
+import type { Found, Operation, Outcome } from "../kernel.ts";
+import { isKernelError, KernelError } from "../kernel-error.ts";
+import { wireguardMark } from "../marks.ts";
+import type { NetlinkSocket } from "../netlink/socket.ts";
+import {
+  getWireguard,
+  setWireguard,
+  WGPEER_F_REMOVE_ME,
+  WGPEER_F_UPDATE_ONLY,
+  type WireguardChange,
+  wireguardFamily,
+} from "../netlink/wireguard.ts";
+import type {
+  NetnsRef,
+  WireguardDeviceObject,
+  WireguardPeerObject,
+  WireguardRouteObject,
+} from "../objects.ts";
+
+type WireguardObject = WireguardDeviceObject | WireguardPeerObject | WireguardRouteObject;
+
+/** An operation on an object that is written by WireGuard's netlink family. */
+export type WireguardOperation = Operation & { readonly object: WireguardObject };
+
+/** Many NATs forget a flow of UDP after 30 s. WireGuard's makers advise this time: https://www.wireguard.com/quickstart/. */
+const keepaliveSeconds = 25;
+const ENODEV = 19;
+
+/** Returns the objects of one of weft's WireGuard links. Throws KernelError. */
+export function wireguardObjects(socket: NetlinkSocket, netns: NetnsRef, link: string): readonly Found[] {
+  const { publicKey, port = 0, mark, peers = [] } = getWireguard(socket, link) ?? {};
+  const objects = peers.flatMap(({ publicKey: peer, allowedIps }): WireguardObject[] => [
+    { kind: "wireguard-peer", netns, link, publicKey: peer },
+    ...allowedIps.map((prefix) => ({ kind: "wireguard-route", netns, link, prefix, peer }) as const),
+  ]);
+  if (publicKey !== undefined && mark === wireguardMark)
+    objects.push({ kind: "wireguard-device", netns, link, port, publicKey });
+  return objects.map((object) => ({ object, marked: true }));
+}
+
+/** Sends all operations as one datagram and returns the result of each. Throws KernelError. */
+export function applyWireguard(
+  socket: NetlinkSocket,
+  run: readonly WireguardOperation[],
+): readonly Outcome[] {
+  const family = wireguardFamily(socket);
+  if (family === undefined)
+    throw new KernelError({ errno: ENODEV, call: "WG_CMD_SET_DEVICE", object: "WireGuard" });
+  const requests = run.map((one) => setWireguard(family, { name: one.object.link, ...changeOf(one) }));
+  return socket
+    .request(requests)
+    .map((refusal, i) => (run[i]?.op === "delete" && isKernelError(refusal, "ENODEV") ? undefined : refusal));
+}
+
+function changeOf({ op, object }: WireguardOperation): WireguardChange {
+  switch (object.kind) {
+    case "wireguard-device":
+      if (op === "delete") return { privateKey: new Uint8Array(32) }; // zeros erase the key
+      return { port: object.port, mark: wireguardMark, privateKey: object.privateKey?.export() };
+    case "wireguard-peer": {
+      const { publicKey, endpoint } = object;
+      return {
+        peers: [
+          op === "delete"
+            ? { publicKey, flags: WGPEER_F_REMOVE_ME }
+            : { publicKey, endpoint, keepaliveSeconds },
+        ],
+      };
+    }
+    case "wireguard-route": {
+      const allowedIps = [object.prefix];
+      if (op !== "delete")
+        return { peers: [{ publicKey: object.peer, flags: WGPEER_F_UPDATE_ONLY, allowedIps }] };
+      // Before Linux 6.16, no request removes one allowed IP. So a new peer takes it over, and is removed with it.
+      const publicKey = randomBytes(32).toString("base64");
+      return {
+        peers: [
+          { publicKey, allowedIps },
+          { publicKey, flags: WGPEER_F_REMOVE_ME },
+        ],
+      };
+    }
+  }
+}

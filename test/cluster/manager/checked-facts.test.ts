@@ -1,0 +1,122 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { removeNodesAt } from "../../../src/cluster/manager/backup.ts";
+import { checkedFacts, parseWireguardSubnet } from "../../../src/cluster/manager/checked-facts.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { addNode } from "../../../src/cluster/manager/nodes.ts";
+import { NodeFacts } from "../../../src/cluster/protocol.ts";
+import { type Id, newId, parsePrefix, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
+import { facts } from "./manager-fixture.ts";
+
+const wireguardSubnet = parsePrefix("198.19.0.0/16");
+const keyOf = (number: number) => Buffer.alloc(32, number).toString("base64");
+
+/** All these nodes are behind NATs, and have the same address there. */
+function hidden(number: number, fields: Partial<NodeFacts> = {}, Addresses = ["192.168.1.2"]): NodeFacts {
+  const Wireguard = { Key: keyOf(number), Port: 51820, Addresses };
+  return { ...facts(number), Address: "192.168.1.2", DataAddress: "192.168.1.2", Wireguard, ...fields };
+}
+
+/** Returns a manager with `count` nodes. The first one is the manager. */
+async function withNodes(count: number, usesWireguard = true) {
+  const manager = new Manager(new MemoryStore(), systemClock, systemRandom, []);
+  await manager.create({
+    pools: [],
+    dataPort: 4789,
+    gossipPort: 7946,
+    ...(usesWireguard && { wireguardSubnet }),
+  });
+  const ids: Id[] = [];
+  const add = async (said: NodeFacts) => {
+    const identity = { id: newId(systemRandom), role: ids.length === 0 ? "manager" : "worker" } as const;
+    await manager.store.transact((transaction) => addNode(transaction, identity, said, "", systemClock));
+    ids.push(identity.id);
+  };
+  for (let number = 1; number <= count; number++) await add(usesWireguard ? hidden(number) : facts(number));
+  const idOf = (number: number) => ids[number - 1] ?? assert.fail();
+  return {
+    manager,
+    add,
+    idOf,
+    node: (number: number) => manager.nodes().find(({ id }) => id === idOf(number)),
+  };
+}
+
+test("with WireGuard, a node's addresses follow from its number, and its own ones may be anybody's", async () => {
+  const { manager, add, node } = await withNodes(2);
+  await add(hidden(3, { Address: "2001:db8::3" }, ["2001:db8::3"]));
+  assert.deepEqual(
+    [1, 2, 3].map((number) => [node(number)?.address, node(number)?.vtep].join()),
+    [1, 2, 3].map((n) => `198.19.0.${n},198.19.0.${n}`),
+  );
+  assert.deepEqual(node(2)?.wireguard, {
+    key: keyOf(2),
+    port: 51820,
+    address: "192.168.1.2",
+    addresses: ["192.168.1.2"],
+  });
+  assert.match(manager.authority.joinToken("worker"), /-wg$/);
+  assert.match(await manager.authority.rotateToken("worker"), /-wg$/);
+});
+
+test("a node cannot take a key, hide the tunnel's subnet, or lead others to an address that is not outside", async () => {
+  const { manager, add, idOf } = await withNodes(2);
+  const rows: readonly (readonly [NodeFacts, RegExp])[] = [
+    [facts(3), /end with -wg: copy the whole token/],
+    [hidden(2), /key of WireGuard is not its own/],
+    [hidden(3, { Subnets: ["198.18.0.0/15"] }), /198.18.0.0\/15 overlaps 198.19.0.0\/16/],
+    [hidden(3, {}, ["198.19.0.1"]), /198.19.0.1 is inside WireGuard/],
+    [hidden(3, { Address: "198.19.16.1" }), /198.19.16.1 is inside WireGuard/],
+    [hidden(3, {}, ["127.0.0.1"]), /cannot reach its address 127.0.0.1/],
+    [hidden(3, {}, ["192.168.1.2", "ff02::1"]), /cannot reach its address ff02::1/],
+  ];
+  for (const [said, message] of rows) await assert.rejects(add(said), { code: "INVALID_REQUEST", message });
+  await assert.rejects(manager.updateFacts(idOf(2), hidden(9)), /key of WireGuard is not its own/);
+  await manager.updateFacts(idOf(2), hidden(2, { Subnets: [wireguardSubnet] }));
+  const asNumber = (number: number) =>
+    checkedFacts(hidden(3), { node: { number }, others: [], wireguardSubnet });
+  assert.equal(asNumber(4094).address, "198.19.15.254");
+  assert.throws(() => asNumber(4095), { code: "CLUSTER_FULL" });
+});
+
+test("a key has only one spelling", () => {
+  const withKey = (Key: string) =>
+    NodeFacts.safeParse({ ...facts(1), Wireguard: { Key, Port: 1, Addresses: [] } }).success;
+  assert.deepEqual(
+    [keyOf(0), keyOf(255), keyOf(0).replace("A=", "B="), keyOf(0).slice(0, -1), ""].map(withKey),
+    [true, true, false, false, false],
+  );
+});
+
+test("the tunnel's subnet is an IPv4 subnet of /16 that other machines can use", () => {
+  assert.equal(parseWireguardSubnet("10.250.0.0/16"), "10.250.0.0/16");
+  for (const text of ["10.0.0.0/8", "10.0.0.0/17", "fd00::/16", "127.0.0.0/16", "239.0.0.0/16"])
+    assert.throws(() => parseWireguardSubnet(text), { code: "INVALID_OPTION" });
+});
+
+test("a user marks up to 13 relays beside the manager, and only with WireGuard", async () => {
+  const { manager, idOf, node } = await withNodes(15);
+  const mark = (number: number, isRelay = true) => manager.updateNode(idOf(number), { isRelay });
+  for (let number = 2; number <= 14; number++) await mark(number);
+  await mark(14);
+  await assert.rejects(mark(15), /has 14 relays/);
+  await assert.rejects(mark(1, false), /is a manager, and so a relay/);
+  await mark(2, false);
+  await manager.updateNode(idOf(3), { availability: "pause" });
+  assert.deepEqual([node(2)?.isRelay, node(3)?.isRelay], [undefined, true]);
+  const plain = await withNodes(2, false);
+  await assert.rejects(
+    plain.manager.updateNode(plain.idOf(2), { isRelay: true }),
+    /created with --wireguard/,
+  );
+});
+
+test("a restore on a new host replaces the manager with its address, and no worker behind another NAT", async () => {
+  const { manager } = await withNodes(2);
+  await removeNodesAt(manager, ["192.168.1.2"]);
+  assert.deepEqual(
+    manager.nodes().map(({ hostname }) => hostname),
+    ["host2"],
+  );
+});

@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { prepareHost } from "../../../src/cluster/node/prepare-host.ts";
+import { systemRandom } from "../../../src/core/index.ts";
+
+const plain = `WEFT-1-${"a".repeat(50)}-04789-${"b".repeat(25)}`;
+const token = `${plain}-wg`;
+const facts = {
+  udpPortUsers: (port: number) => (port === 5000 ? ["the program vpn"] : []),
+  missingFeature: () => undefined,
+};
+
+test("a host gets a key of its own if the token asks for WireGuard", () => {
+  const prepared = [token, token, plain].map((one) => prepareHost(facts, systemRandom, one, {}));
+  assert.deepEqual(
+    prepared.map((one) => one?.port),
+    [51820, 51820, undefined],
+  );
+  assert.notEqual(prepared[0]?.privateKey, prepared[1]?.privateKey);
+  for (const host of ["0.0.0.0", "::"])
+    assert.equal(
+      prepareHost(facts, systemRandom, token, { wireguardPort: 443, listen: { host, port: 1 } })?.port,
+      443,
+    );
+});
+
+test("what cannot work with WireGuard is refused, with a way out", () => {
+  const rows = [
+    [plain, { wireguardPort: 1 }, /only for a cluster that is created with --wireguard/],
+    [token, { dataPath: "eth1" }, /leave --data-path-addr out/],
+    [token, { listen: { host: "192.0.2.1", port: 3000 } }, /use --listen-addr 0.0.0.0:3000/],
+    [token, { wireguardPort: 4790 }, /choose another --wireguard-port/],
+    [token, { wireguardPort: 5000 }, /in use by the program vpn: free the port, or choose another one/],
+    [`${token}x`, {}, /invalid join token/],
+  ] as const;
+  for (const [text, choices, message] of rows)
+    assert.throws(() => prepareHost(facts, systemRandom, text, choices), message);
+  const missingFeature = () =>
+    ({ name: "WireGuard", available: false, module: "wireguard", neededFor: "" }) as const;
+  assert.throws(
+    () => prepareHost({ ...facts, missingFeature }, systemRandom, token, {}),
+    /load the module wireguard/,
+  );
+});

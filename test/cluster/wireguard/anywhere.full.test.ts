@@ -1,0 +1,299 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { after, before, type TestContext, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
+import { until } from "../../e2e/until.ts";
+import { TestLab } from "../../lab/test-lab.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { makeBusyboxRoot } from "../../runtime/busybox-root.ts";
+import { joinWorker, type TestContainer, TestNode, TestPlace } from "../test-cluster.ts";
+import { Nat } from "./nat.ts";
+
+needsKernel("vxlan", "nftables bridge", "WireGuard");
+
+// node1 is the manager, and node2 a marked relay. Both are public. node3 and node5 share a LAN behind one NAT.
+// node4 is behind another NAT, and has the same private address as node3. The tests build on each other.
+
+const lab = new TestLab();
+const internet = new TestPlace(join(lab.folder, "run/netns/switch"));
+const nats: Nat[] = [];
+const nodes: TestNode[] = [];
+const containers: TestContainer[] = [];
+const node = (number: number) => nodes[number - 1] ?? assert.fail("the lab is not up");
+const container = (number: number) => containers[number - 1] ?? assert.fail("the containers do not run");
+/** What the Internet has seen besides WireGuard and the managers' port. */
+const strangePackets: string[] = [];
+
+before(async () => {
+  await lab.ok("up", "--nodes", "5", "--no-cluster");
+  nodes.push(...lab.nodes.map((one) => new TestNode(lab, one)));
+  for (const { name } of nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+  const home = await Nat.create(lab, "home", "198.18.0.101");
+  const office = await Nat.create(lab, "office", "198.18.0.102", { randomPorts: true });
+  nats.push(home, office);
+  await home.hide(node(3), "192.168.1.3");
+  await home.hide(node(5), "192.168.1.5");
+  await office.hide(node(4), "192.168.1.3");
+  // Docker's firewall drops forwarded packets.
+  await node(2).exec(
+    "nft",
+    "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }",
+  );
+  await capture();
+});
+
+after(async () => {
+  for (const place of [...containers, ...nodes, internet]) await place.end();
+  for (const nat of nats) nat.remove();
+  await lab.remove();
+});
+
+async function capture(): Promise<void> {
+  const wireguard = "udp and udp[8] >= 1 and udp[8] <= 4 and udp[8:4] & 0xffffff = 0";
+  // Hosts report closed ports by ICMP. ARP, neighbour discovery and IGMP stay on the link.
+  const filter = `(ip or (ip6 and (tcp or udp))) and not (${wireguard}) and not tcp port 2377 and not igmp and not icmp[0] = 3`;
+  const ofIpv6 = "ip6 and udp and ip6[48] >= 1 and ip6[48] <= 4 and ip6[48:4] & 0xffffff = 0";
+  const { stdout, stderr } = internet.start(
+    "tcpdump",
+    ["-nl", "-Z", "root", "-i", "switch", `(${filter}) and not (${ofIpv6})`],
+    { stdio: "pipe" },
+  );
+  assert.ok(stdout !== null && stderr !== null);
+  createInterface({ input: stdout }).on("line", (line) => strangePackets.push(line));
+  for await (const line of createInterface({ input: stderr })) if (line.includes("listening on")) return;
+  assert.fail("tcpdump has ended");
+}
+
+/** Runs one of the tests, and prints the nodes' logs if it fails. */
+function step(name: string, work: (context: TestContext) => Promise<void>): void {
+  test(name, (context) =>
+    work(context).catch((error: unknown) => {
+      for (const one of nodes) console.error(one.lastWords());
+      throw error;
+    }),
+  );
+}
+
+/** Pings another container five times a second. Collects the numbers of the answers, and when they came. */
+function pinging(from: number, to: number) {
+  const child = container(from).start("busybox", ["ping", "-i", "0.2", container(to).address("ipv4")], {
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  const answers: { readonly number: number; readonly time: number }[] = [];
+  assert.ok(child.stdout !== null);
+  createInterface({ input: child.stdout }).on("line", (line) => {
+    const [, number] = /seq=(\d+)/.exec(line) ?? [];
+    if (number !== undefined) answers.push({ number: Number(number), time: performance.now() });
+  });
+  return {
+    answers,
+    /** Waits for some further answers. */
+    async more(count: number): Promise<void> {
+      const wanted = answers.length + count;
+      await until(`container ${to} answers container ${from}`, () => answers.length >= wanted);
+    },
+    longestGapMs: () => Math.max(...answers.slice(1).map(({ time }, i) => time - (answers[i]?.time ?? time))),
+    async end(): Promise<void> {
+      child.kill();
+      await once(child, "exit");
+    },
+  };
+}
+
+/** Returns the ways from a node to the others, by their names. */
+async function waysFrom(number: number): Promise<Readonly<Record<string, string | undefined>>> {
+  const { name, client } = node(number);
+  return Object.fromEntries(
+    (await client.pingNodes()).filter(({ From }) => From === name).map(({ To, Way }) => [To, Way]),
+  );
+}
+
+step(
+  "hosts behind NATs join a cluster with WireGuard, and containers on all of them reach each other by name",
+  async () => {
+    await node(1).ok("cluster", "init", "--wireguard");
+    const token = await node(1).ok("cluster", "join-token", "-q", "worker");
+    for (const one of nodes.slice(1)) {
+      const { status, stderr } = await one.weft("cluster", "join", "--token", token, node(1).ipv4);
+      assert.deepEqual([status, stderr.match(/weft: .*/g)], [0, null], one.name);
+    }
+    await node(1).ok("node", "update", "--relay", "node2");
+    await node(1).ok("network", "create", "-d", "overlay", "--ipv6", "app");
+    for (const one of nodes) containers.push(await one.run(`on-${one.name}`, "--network", "app"));
+    const agents = await Promise.all(containers.map(({ agent }) => agent));
+    for (const [i, agent] of agents.entries())
+      for (const other of containers.toSpliced(i, 1)) {
+        await until(`${other.name} has a name`, async () => (await agent.name(other.name)).data.length > 0);
+        assert.deepEqual((await agent.name(other.name)).data, [other.address("ipv4")]);
+        for (const family of ["ipv4", "ipv6"] as const)
+          assert.equal(await agent.reach(other.address(family)), container(i + 1).address(family));
+      }
+    for (const one of containers) await one.end();
+    assert.match(await container(4).exec("ip", "link", "show", "eth0"), / mtu 1370 /);
+    await container(4).exec("busybox", "ping", "-c", "1", "-s", "1342", container(3).address("ipv4"));
+  },
+);
+
+step(
+  "the hosts on one LAN talk directly, and node ls, node ping, trace and doctor show the ways",
+  async (context) => {
+    assert.deepEqual(await waysFrom(3), {
+      node1: "direct",
+      node2: "direct",
+      node4: "relay node1",
+      node5: "direct",
+    });
+    assert.match(await node(3).exec("wg", "show", "weft-wg", "endpoints"), /\t192\.168\.1\.5:51820$/m);
+    const list = await node(1).ok("node", "ls");
+    assert.match(list, /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +false$/m);
+    const trace = await node(1).ok("trace", "on-node3", "on-node4");
+    assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, by WireGuard and the relay node1/);
+    const findings = await node(4).client.doctor();
+    assert.deepEqual(
+      findings
+        .filter(({ Check, Level }) => Check === "cluster: WireGuard" || Level === "problem")
+        .map(({ Found }) => Found.split(", ").sort()),
+      [["node3 by the relay node1", "node5 by the relay node1", "this node reaches 2 directly"]],
+    );
+    for (const text of [list, trace, await node(1).ok("node", "ping")]) context.diagnostic(`\n${text}`);
+  },
+);
+
+step("a restart of a node's daemon, or of its relay's, loses no packet", async () => {
+  const ping = pinging(3, 4);
+  await ping.more(3);
+  for (const { name } of [node(3), node(4), node(1)]) {
+    await lab.ok("kill", name);
+    await ping.more(35); // longer than a way takes to count as lost
+    await lab.ok("start", name);
+    await ping.more(20);
+  }
+  await ping.end();
+  assert.deepEqual(
+    ping.answers.map(({ number }) => number),
+    [...ping.answers.keys()],
+  );
+});
+
+step("a link that somebody has deleted comes back", async () => {
+  await node(4).exec("ip", "link", "delete", "weft-wg");
+  const ping = pinging(3, 4);
+  await ping.more(3);
+  await ping.end();
+});
+
+step("traffic comes back after a NAT has got another address", async (context) => {
+  const pings = [pinging(4, 3), pinging(2, 3)];
+  for (const ping of pings) await ping.more(3);
+  await nats[0]?.moveTo("198.18.0.111");
+  for (const ping of pings) await ping.more(10);
+  for (const ping of pings) await ping.end();
+  context.diagnostic(
+    `without an answer for ${pings.map((ping) => Math.round(ping.longestGapMs())).join(" and ")} ms`,
+  );
+  await until(
+    "all nodes are ready",
+    async () =>
+      (await node(1).client.nodes()).every(({ Status, Message }) => Status === "ready" && Message === "") ||
+      delay(500, false),
+  );
+});
+
+step("another relay takes over from one that dies, also without a manager", async (context) => {
+  const ping = pinging(3, 4);
+  await ping.more(3);
+  await internet.exec("ip", "link", "set", "node1", "down");
+  await ping.more(10);
+  await ping.end();
+  context.diagnostic(`without an answer for ${Math.round(ping.longestGapMs())} ms`);
+  assert.equal((await waysFrom(4)).node3, "relay node2");
+  await internet.exec("ip", "link", "set", "node1", "up");
+  await until(
+    "all nodes are ready",
+    async () => (await node(1).client.nodes()).every(({ Status }) => Status === "ready") || delay(500, false),
+  );
+});
+
+step("the Internet has seen only WireGuard, and TLS to the managers' port", async () => {
+  await node(2).exec("busybox", "ping", "-c", "1", node(1).ipv4); // it proves that the capture works
+  await until("the capture has the ping", () => strangePackets.length >= 2);
+  assert.deepEqual(
+    strangePackets.filter((line) => !line.includes("ICMP echo")),
+    [],
+  );
+  assert.equal(strangePackets.length, 2);
+});
+
+step(
+  "a node reaches nothing behind another one, and a machine outside cannot use an address of the tunnel",
+  async () => {
+    const reaches = (from: TestPlace, ...args: readonly string[]) =>
+      from.exec("busybox", "ping", "-c", "1", "-W", "1", ...args).then(
+        () => true,
+        () => false,
+      );
+    const { PublicKey = "" } = (await node(1).client.node("node3")).Wireguard ?? {};
+    const allowed = (await node(2).exec("wg", "show", "weft-wg", "allowed-ips"))
+      .split("\n")
+      .find((line) => line.startsWith(PublicKey));
+    await node(2).exec(
+      "wg",
+      "set",
+      "weft-wg",
+      "peer",
+      PublicKey,
+      "allowed-ips",
+      [...(allowed ?? "").split(/\s/).slice(1), "192.168.1.0/24"].join(),
+    );
+    await node(2).exec("ip", "route", "add", "192.168.1.0/24", "dev", "weft-wg");
+    await node(3).exec(
+      "nft",
+      "table ip seen { chain in { type filter hook prerouting priority 0; iifname weft-wg ip daddr 192.168.1.0/24 counter; }; }",
+    );
+    assert.deepEqual(
+      [
+        await reaches(node(2), "192.168.1.3"),
+        await reaches(node(2), "192.168.1.1"),
+        await reaches(node(2), "198.19.0.3"),
+      ],
+      [false, false, true],
+    );
+    assert.match(await node(3).exec("nft", "list table ip seen"), /packets 0 /);
+    await internet.exec("ip", "route", "add", "198.19.0.0/16", "via", node(2).ipv4);
+    assert.deepEqual(
+      [await reaches(internet, "198.19.0.2"), await reaches(internet, node(2).ipv4)],
+      [false, true],
+    );
+    assert.ok(await reaches(container(4), "198.19.0.3"), "a container reaches the nodes");
+    await node(2).ok("drift", "--repair");
+    assert.doesNotMatch(await node(2).exec("wg", "show", "weft-wg", "allowed-ips"), /192\.168/);
+  },
+);
+
+step(
+  "all nodes forget the key of a removed node, and a host that leaves keeps nothing of WireGuard",
+  async () => {
+    const { PublicKey = "none" } = (await node(1).client.node("node5")).Wireguard ?? {};
+    const knows = async (one: TestNode) =>
+      (await one.exec("wg", "show", "weft-wg", "peers")).includes(PublicKey);
+    assert.ok(await knows(node(3)));
+    await node(1).ok("node", "rm", "--force", "node5");
+    for (const one of nodes.slice(0, 4))
+      await until(`${one.name} has dropped the key`, async () => !(await knows(one)));
+    await node(5).ok("cluster", "leave", "--force");
+    assert.doesNotMatch(
+      `${await node(5).exec("ip", "link")} ${await node(5).exec("nft", "list tables")}`,
+      /weft-wg|weft-wireguard/,
+    );
+    assert.equal(await node(5).exec("cat", "/proc/sys/net/ipv4/conf/all/send_redirects"), "1");
+    await joinWorker(node(1), node(5));
+    assert.deepEqual(await waysFrom(5), {
+      node1: "direct",
+      node2: "direct",
+      node3: "direct",
+      node4: "relay node1",
+    });
+  },
+);

@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeRecord } from "../../../src/cluster/index.ts";
+import { EndpointSearch, endpointsOf } from "../../../src/cluster/wireguard/endpoint-search.ts";
+import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
+
+const at = (address: string, port = 51820) => ({ address: parseAddress(address), port });
+
+function nodeAt(...texts: readonly [string, ...string[]]): NodeRecord {
+  const wireguard = {
+    key: "",
+    port: 51820,
+    address: parseAddress(texts[0]),
+    addresses: texts.map(parseAddress),
+  };
+  return { subnets: [parsePrefix("192.168.1.0/24")], wireguard } as unknown as NodeRecord; // endpointsOf() reads nothing else
+}
+
+test("a node looks on its own LAN first, then where the leader has seen the other one, and then where that one says", () => {
+  const own = nodeAt("192.168.1.2");
+  const seen = at("203.0.113.1", 1024);
+  const rows = [
+    [nodeAt("198.51.100.1", "192.168.1.3"), seen, [at("192.168.1.3"), seen, at("198.51.100.1")]],
+    [nodeAt("10.0.0.3"), seen, [seen, at("10.0.0.3")]],
+    [nodeAt("203.0.113.1"), at("203.0.113.1"), [at("203.0.113.1")]],
+    [nodeAt("192.168.1.2"), seen, [seen]],
+    [nodeAt("2001:db8::1", "10.0.0.3"), undefined, [at("10.0.0.3")]],
+  ] as const;
+  for (const [other, leaders, endpoints] of rows)
+    assert.deepEqual(endpointsOf(other, leaders, own), endpoints);
+  assert.deepEqual(endpointsOf(nodeAt("2001:db8::1"), undefined, nodeAt("10.0.0.1", "2001:db8::2")), [
+    at("2001:db8::1"),
+  ]);
+});
+
+const endpoints = [at("192.0.2.1"), at("192.0.2.2")];
+const roamed = at("192.0.2.9");
+const peer = (receivedBytes: number) => ({ publicKey: "", endpoint: roamed, receivedBytes, allowedIps: [] });
+
+/** Returns `SECOND: ADDRESS` for each endpoint that gets into the plan in 40 s. */
+function attempts(bytesAt: (second: number) => number): readonly string[] {
+  const search = new EndpointSearch(endpoints, peer(bytesAt(0)), 0);
+  const planned = new Map<number | undefined, string>();
+  for (let second = 0; second < 40; second++) {
+    search.follow(() => endpoints, peer(bytesAt(second)), second * 1000);
+    if (!planned.has(search.planned?.attempt))
+      planned.set(search.planned?.attempt, `${second}: ${search.planned?.address.at(-1)}`);
+  }
+  return [...planned.values()];
+}
+
+test("each endpoint gets the time of one handshake, and none is written while the kernel hears the peer", () => {
+  assert.deepEqual(attempts(() => 0).slice(0, 4), ["0: 1", "6: 2", "12: 1", "18: 2"]);
+  assert.deepEqual(
+    attempts((second) => 1 + Math.floor(second / 11)),
+    ["0: 1"],
+    "keepalives of a kernel without its daemon",
+  );
+  assert.deepEqual(
+    attempts((second) => Math.min(second, 20)),
+    ["0: 1", "32: 1", "38: 2"],
+    "after a silence, the best one comes first",
+  );
+  assert.deepEqual(attempts(() => 500).slice(0, 2), ["0: 1", "12: 2"], "after the daemon's start");
+  assert.deepEqual(
+    attempts((second) => (second < 5 ? second : 0)).slice(0, 2),
+    ["0: 1", "16: 1"],
+    "a new link has heard nothing",
+  );
+});
+
+test("an endpoint counts as the peer's only while packets come from there", () => {
+  const search = new EndpointSearch(endpoints, peer(5), 0);
+  search.follow(() => [], peer(5), 1000);
+  assert.equal(search.heardFrom(1000), undefined);
+  search.follow(() => [], peer(6), 2000);
+  assert.deepEqual([search.heardFrom(13_999), search.heardFrom(14_000)], [roamed, undefined]);
+});

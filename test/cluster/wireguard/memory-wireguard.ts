@@ -1,0 +1,182 @@
+import type { WireguardNetwork } from "../../../src/cluster/wireguard/wireguard-network.ts";
+import { addressPart, contains, type IpAddress, lengthOf, parseAddress } from "../../../src/core/index.ts";
+import { type KernelObject, wireguardLink } from "../../../src/kernel/index.ts";
+import type { WireguardEndpoint } from "../../../src/kernel/netlink/index.ts";
+import type { DaemonLife } from "../node/daemon-life.ts";
+import type { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
+
+/** A router before some hosts. It gives each flow another port, and lets in only answers. With `forwardsTo`, that host gets all the rest. */
+export interface MemoryNat {
+  address: IpAddress;
+  readonly forwardsTo?: MemoryHost;
+}
+
+/** What a kernel learns about a peer by itself. */
+interface Learnt {
+  endpoint: WireguardEndpoint | undefined;
+  receivedBytes: number;
+}
+
+/** One host's link: its objects, and what it has learnt by its peers' keys. */
+interface Link {
+  objects: readonly KernelObject[];
+  readonly peers: Map<string, Learnt>;
+  /** How many of the kernel's operations this state has taken. */
+  operations: number;
+}
+
+/** Whether an address is in the default subnet of WireGuard. */
+export const isInTunnel = (address: string) => address.startsWith("198.19.");
+
+/** WireGuard between hosts in memory. It obeys the objects in their kernels: keys, allowed IPs, endpoints and forwarding. */
+export class MemoryWireguard {
+  readonly nats = new Map<MemoryHost, MemoryNat>();
+  /** The directions in which a firewall drops UDP, each as "FROM TO" with the hosts' names. */
+  readonly blocked = new Set<string>();
+  /** How many probes the daemons have sent. */
+  probes = 0;
+  readonly #cluster: MemoryCluster;
+  readonly #links = new Map<MemoryHost, Link>();
+  readonly #sockets = new Map<string, (from: string, datagram: Uint8Array) => void>();
+
+  constructor(cluster: MemoryCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Returns what a daemon uses. */
+  networkOf(host: MemoryHost, life: DaemonLife): WireguardNetwork {
+    return {
+      wireguardPeers: () =>
+        this.#objects(host, "wireguard-peer").map(({ publicKey }) => ({
+          publicKey,
+          ...this.#learnt(host, publicKey),
+          allowedIps: this.#objects(host, "wireguard-route").flatMap(({ peer, prefix }) =>
+            peer === publicKey ? prefix : [],
+          ),
+        })),
+      openProbeSocket: async (address, _port, hear) => {
+        if (!this.has(host, address)) throw new Error(`${host.name} cannot bind ${address}`);
+        const key = `${host.name} ${address}`;
+        const close = () => void (this.#sockets.get(key) === hear && this.#sockets.delete(key));
+        this.#sockets.set(key, hear);
+        life.atEnd(close);
+        const send = (to: IpAddress, datagram: Uint8Array) => {
+          this.probes++;
+          const receiver = this.carry(host, address, to);
+          life.timers.after(1, () => this.#sockets.get(`${receiver?.name} ${to}`)?.(address, datagram));
+        };
+        return { send, close };
+      },
+    };
+  }
+
+  /** Whether a host's link has an address. */
+  has(host: MemoryHost, address: string): boolean {
+    return this.#objects(host, "address").some((one) => addressPart(one.address) === address);
+  }
+
+  /** Sends a packet into a host's link. Returns the host that gets it in the end, or undefined if it is lost. */
+  carry(host: MemoryHost, source: IpAddress, destination: IpAddress, hops = 2): MemoryHost | undefined {
+    if (this.has(host, destination)) return host;
+    const receiver = this.#send(host, this.#peerFor(host, destination));
+    if (receiver === undefined || this.#peerFor(receiver, source) !== this.#device(host)?.publicKey)
+      return undefined;
+    if (this.has(receiver, destination)) return receiver;
+    const forwards = this.#objects(receiver, "sysctl").some(
+      ({ key, value }) => key.endsWith("/forwarding") && value === "1",
+    );
+    return forwards && hops > 1 ? this.carry(receiver, source, destination, hops - 1) : undefined;
+  }
+
+  /** Returns the address from which a host's connections to a machine outside its LAN come. */
+  outerAddressOf(host: MemoryHost): IpAddress {
+    return this.nats.get(host)?.address ?? host.address;
+  }
+
+  /** Whether a host can begin a flow to another one, outside the tunnel. */
+  reaches(from: MemoryHost, to: MemoryHost): boolean {
+    const nat = this.nats.get(to);
+    return nat === undefined || nat === this.nats.get(from) || nat.forwardsTo === to;
+  }
+
+  /** Sends an encrypted packet. It counts only if the answer would pass too, because the handshake needs that. */
+  #send(host: MemoryHost, key: string | undefined): MemoryHost | undefined {
+    const own = this.#device(host)?.publicKey;
+    if (key === undefined || own === undefined) return undefined;
+    const { endpoint } = this.#learnt(host, key);
+    const receiver = this.#cluster.hosts.find(
+      (one) => this.#device(one)?.publicKey === key && this.#isAt(one, host, endpoint),
+    );
+    if (receiver === undefined || this.#cluster.isCut(host.address, receiver.address)) return undefined;
+    if (
+      this.blocked.has(`${host.name} ${receiver.name}`) ||
+      this.blocked.has(`${receiver.name} ${host.name}`)
+    )
+      return undefined;
+    if (!this.#objects(receiver, "wireguard-peer").some(({ publicKey }) => publicKey === own))
+      return undefined;
+    const there = this.#learnt(receiver, own);
+    there.endpoint = this.#sourceOf(host, receiver);
+    there.receivedBytes++;
+    this.#learnt(host, key).receivedBytes++;
+    return receiver;
+  }
+
+  #isAt(host: MemoryHost, seenFrom: MemoryHost, endpoint: WireguardEndpoint | undefined): boolean {
+    const { address, port } = this.#sourceOf(host, seenFrom);
+    return endpoint?.address === address && endpoint.port === port;
+  }
+
+  #sourceOf(host: MemoryHost, receiver: MemoryHost): WireguardEndpoint {
+    const [nat, port = 0] = [this.nats.get(host), this.#device(host)?.port];
+    if (nat === undefined || nat === this.nats.get(receiver)) return { address: host.address, port };
+    const { hosts } = this.#cluster;
+    return {
+      address: nat.address,
+      port: nat.forwardsTo === host ? port : 1000 + 100 * hosts.indexOf(host) + hosts.indexOf(receiver),
+    };
+  }
+
+  #peerFor(host: MemoryHost, address: IpAddress): string | undefined {
+    const routes = this.#objects(host, "wireguard-route").filter(({ prefix }) => contains(prefix, address));
+    return routes.sort((a, b) => lengthOf(b.prefix) - lengthOf(a.prefix))[0]?.peer;
+  }
+
+  #device(host: MemoryHost) {
+    return this.#objects(host, "wireguard-device")[0];
+  }
+
+  #learnt(host: MemoryHost, key: string): Learnt {
+    return this.#link(host).peers.get(key) ?? { endpoint: undefined, receivedBytes: 0 };
+  }
+
+  #objects<Kind extends KernelObject["kind"]>(host: MemoryHost, kind: Kind) {
+    const objects = host.isOn ? this.#link(host).objects : [];
+    return objects.filter((one): one is Extract<KernelObject, { kind: Kind }> => one.kind === kind);
+  }
+
+  #link(host: MemoryHost): Link {
+    const { operations } = host.kernel;
+    const link = this.#links.get(host) ?? { objects: [], peers: new Map<string, Learnt>(), operations: 0 };
+    this.#links.set(host, link);
+    if (link.operations === operations.length) return link;
+    for (const { op, object } of operations.slice(link.operations)) {
+      if (object.kind !== "wireguard-peer") continue;
+      const former = op === "change" ? link.peers.get(object.publicKey) : undefined;
+      const endpoint = object.endpoint
+        ? { address: object.endpoint.address, port: object.endpoint.port }
+        : former?.endpoint;
+      link.peers.set(object.publicKey, { endpoint, receivedBytes: former?.receivedBytes ?? 0 });
+    }
+    link.operations = operations.length;
+    link.objects = host.kernel
+      .all()
+      .flatMap(({ object }) => ("link" in object && object.link === wireguardLink ? object : []));
+    return link;
+  }
+}
+
+/** Returns a router with the public address 203.0.113.NUMBER. */
+export function natAt(number: number): MemoryNat {
+  return { address: parseAddress(`203.0.113.${number}`) };
+}

@@ -1,0 +1,225 @@
+// Clusters with WireGuard in memory. anywhere.full.test.ts has real kernels and real NATs.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import type { Role } from "../../../src/cluster/identity/index.ts";
+import { wayText } from "../../../src/cluster/index.ts";
+import { twoAddressesOf } from "../../../src/cluster/manager/node-keys.ts";
+import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
+import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
+import { identityOf } from "../../../src/kernel/index.ts";
+import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
+import { type MemoryNat, natAt } from "./memory-wireguard.ts";
+
+/** A cluster with WireGuard, whose first manager is public. */
+class Scene {
+  readonly cluster = new MemoryCluster("wireguard", []);
+
+  /** `nat` returns the router before the new host. */
+  async add(
+    nat?: (host: MemoryHost) => MemoryNat,
+    { role = "worker", ...options }: HostAddresses & { role?: Role } = {},
+  ) {
+    const { cluster } = this;
+    const host = new MemoryHost(cluster, cluster.hosts.length + 1);
+    if (nat !== undefined) cluster.wireguard.nats.set(host, nat(host));
+    const [first] = cluster.hosts;
+    cluster.hosts.push(host);
+    await cluster.during(host.start());
+    const wireguardSubnet = parsePrefix("198.19.0.0/16");
+    const token = first?.node.manager.authority.joinToken(role);
+    await cluster.during(
+      first === undefined
+        ? host.node.create({ pools: [], dataPort: 4789, gossipPort: 7946, wireguardSubnet, ...options })
+        : host.node.join({
+            token,
+            manager: { host: first.address, port: 2377 },
+            advertise: host.address,
+            ...options,
+          }),
+    );
+    await cluster.during(host.node.wireguard.untilConnected());
+    return host;
+  }
+
+  /** Whether packets pass between the own addresses of two nodes, in both directions. */
+  connects(one: MemoryHost, other: MemoryHost): boolean {
+    return !this.cluster.isCut(this.#addressOf(one), this.#addressOf(other));
+  }
+
+  /** Lets time pass until two nodes are connected. Returns how long that has taken, in s. */
+  async secondsUntilConnected(one: MemoryHost, other: MemoryHost): Promise<number> {
+    let seconds = 0;
+    for (; seconds < 60 && !this.connects(one, other); seconds++) await this.cluster.time.run(1000);
+    return seconds;
+  }
+
+  async mark(relay: MemoryHost, isRelay = true): Promise<void> {
+    const { manager } = this.cluster.hosts[0]?.node ?? assert.fail();
+    await this.cluster.during(manager.updateNode(idOf(relay), { isRelay }));
+    await this.cluster.time.run(100);
+  }
+
+  #addressOf(host: MemoryHost) {
+    return parseAddress(`198.19.0.${this.cluster.hosts.indexOf(host) + 1}`);
+  }
+}
+
+function scene(name: string, work: (scene: Scene, cluster: MemoryCluster) => Promise<void>): void {
+  test(name, async () => {
+    const one = new Scene();
+    await work(one, one.cluster);
+    for (const host of one.cluster.hosts) if (host.isUp) await host.kill();
+  });
+}
+
+const idOf = (host: MemoryHost) => host.node.records.joined.node;
+const waysOf = (host: MemoryHost) =>
+  Object.fromEntries(host.node.wireguard.statuses().map((status) => [status.node.hostname, wayText(status)]));
+const ofWireguard = (host: MemoryHost) =>
+  host.kernel
+    .all()
+    .map(({ object }) => identityOf(object))
+    .filter((one) => /weft-wg|wireguard/.test(one));
+
+scene(
+  "nodes talk directly if one reaches the other, and else by a relay that a user trusts",
+  async (s, cluster) => {
+    const [home, office] = [natAt(1), natAt(2)];
+    const [manager, open] = [await s.add(), await s.add()];
+    const [three, four, five] = [await s.add(() => home), await s.add(() => office), await s.add(() => home)];
+    assert.deepEqual(waysOf(three), {
+      host1: "direct",
+      host2: "direct",
+      host4: "relay host1",
+      host5: "direct",
+    });
+    assert.deepEqual(waysOf(four), {
+      host1: "direct",
+      host2: "direct",
+      host3: "relay host1",
+      host5: "relay host1",
+    });
+    for (const one of cluster.hosts) for (const other of cluster.hosts) assert.ok(s.connects(one, other));
+    assert.deepEqual(
+      cluster.hosts.flatMap((host) => host.failingJobs()),
+      [],
+    );
+
+    await s.mark(open);
+    const blockManager = () => cluster.wireguard.blocked.add(`${manager.name} ${four.name}`);
+    blockManager();
+    assert.ok((await s.secondsUntilConnected(three, four)) <= 7);
+    await cluster.time.run(2000);
+    assert.equal(waysOf(four).host5, "relay host2");
+    cluster.wireguard.blocked.clear();
+    await cluster.time.run(4000);
+    assert.equal(waysOf(four).host3, "relay host2", "a way that works stays");
+    await s.mark(open, false);
+    assert.equal(waysOf(five).host4, "relay host1");
+    blockManager();
+    await cluster.time.run(8000);
+    assert.ok(!s.connects(three, four), "a worker without the mark passes nothing on");
+    assert.equal(waysOf(three).host4, "relay host1 (silent)");
+  },
+);
+
+scene("both ends leave a direct way that breaks, and return when it works again", async (s, cluster) => {
+  const [, two, three] = [await s.add(), await s.add(), await s.add()];
+  const probes = cluster.wireguard.probes;
+  await cluster.time.run(2000);
+  assert.equal(cluster.wireguard.probes - probes, 2 * 6, "no relay is probed while the direct ways work");
+  cluster.wireguard.blocked.add("host3 host2");
+  assert.ok((await s.secondsUntilConnected(two, three)) <= 8);
+  assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["relay host1", "relay host1"]);
+  cluster.wireguard.blocked.clear();
+  await cluster.time.run(4000);
+  assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["direct", "direct"]);
+  assert.ok(s.connects(two, three));
+});
+
+scene(
+  "a daemon that starts takes over the ways and the endpoints, and writes nothing",
+  async (s, cluster) => {
+    const office = natAt(2);
+    const hosts = [await s.add(), await s.add(() => natAt(1)), await s.add(() => office)] as const;
+    for (const host of hosts) {
+      await host.kill();
+      await cluster.time.run(6000);
+      const written = host.kernel.operations.length;
+      await cluster.during(host.start());
+      await cluster.time.run(4000);
+      const operations = host.kernel.operations.slice(written);
+      assert.deepEqual(
+        operations.filter(({ object }) => object.kind.startsWith("wireguard")),
+        [],
+      );
+      assert.ok(s.connects(hosts[1], hosts[2]));
+    }
+    office.address = natAt(9).address;
+    assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 1);
+    await hosts[0].powerOff();
+    await cluster.during(hosts[0].start());
+    assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 2, "after a reboot of the relay");
+  },
+);
+
+scene(
+  "a node behind a forwarded port is found where the leader sees it, or where it says",
+  async (s, cluster) => {
+    const forwarding = (number: number) => (host: MemoryHost) => ({ ...natAt(number), forwardsTo: host });
+    const [, seen] = [await s.add(), await s.add(forwarding(1))];
+    const said = await s.add(forwarding(2), { advertise: "203.0.113.2", wireguardPort: 4000 });
+    const hidden = await s.add(() => natAt(3));
+    await cluster.time.run(10_000);
+    assert.deepEqual(waysOf(hidden), { host1: "direct", host2: "direct", host3: "direct" });
+    assert.equal(said.node.records.own?.wireguard?.addresses[0], "203.0.113.2");
+    assert.deepEqual(hidden.node.wireguard.statusOf(idOf(seen))?.heardFrom, {
+      address: "203.0.113.1",
+      port: 51820,
+    });
+    assert.equal(seen.node.records.own?.mtu, 1420);
+  },
+);
+
+scene(
+  "a removed node's key is gone at once, and its own host keeps nothing of WireGuard",
+  async (s, cluster) => {
+    const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
+    const key = three.node.records.own?.wireguard?.key ?? "none";
+    assert.ok(ofWireguard(two).some((one) => one.includes(key)));
+    await cluster.during(manager.node.manager.removeNode(idOf(three)));
+    await cluster.time.run(20);
+    assert.ok(![manager, two].flatMap(ofWireguard).some((one) => one.includes(key)));
+    await cluster.time.run(3000);
+    assert.deepEqual(ofWireguard(three), []);
+    await cluster.during(two.node.leave({ force: false }));
+    assert.deepEqual(ofWireguard(two), []);
+  },
+);
+
+scene(
+  "a node that reaches its manager only inside the tunnel is not taken for a thief",
+  async (s, cluster) => {
+    const [manager, worker] = [await s.add(), await s.add(() => natAt(1))];
+    cluster.block(worker);
+    await cluster.time.run(10_000);
+    const { store, sources } = manager.node.manager;
+    assert.equal(sources.get(idOf(worker)), "198.19.0.2");
+    assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
+    assert.equal(twoAddressesOf(store, idOf(worker)), undefined);
+  },
+);
+
+scene("no private key gets into the cluster's records or into a log", async (s, cluster) => {
+  const answers: unknown[] = [];
+  cluster.exchanges.subscribe(({ body, answer }) => answers.push(body, answer));
+  const hosts = [await s.add(), await s.add()] as const;
+  const everything = [answers, cluster.log, [...hosts[0].managerStore.range("")], hosts[1].kernel.all()];
+  const shared = inspect(everything, { depth: null, maxArrayLength: null });
+  for (const { node } of hosts) {
+    assert.ok(shared.includes(node.records.own?.wireguard?.key ?? "none"));
+    assert.ok(!shared.includes(node.records.joined.wireguard?.privateKey ?? ""));
+  }
+});

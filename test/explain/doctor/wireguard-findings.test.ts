@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type PeerStatus, wayText } from "../../../src/cluster/index.ts";
+import { newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
+import { wireguardFindings } from "../../../src/explain/index.ts";
+import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
+
+const named = (hostname: string) => nodeRecord(newId(systemRandom), { hostname });
+const endpoint = { address: parseAddress("2001:db8::1"), port: 51820 };
+const peer = (hostname: string, fields: Partial<PeerStatus>): PeerStatus => ({
+  node: named(hostname),
+  ...{ relay: undefined, isUp: true, heardFrom: undefined, endpoints: [endpoint], ...fields },
+});
+const peers = [
+  peer("a", {}),
+  peer("b", { relay: named("a") }),
+  peer("c", { isUp: false, heardFrom: endpoint }),
+  peer("d", { isUp: false }),
+];
+
+test("the doctor names each relay, and tells a silent daemon from a silent host", () => {
+  assert.deepEqual(wireguardFindings([]), []);
+  assert.deepEqual(
+    wireguardFindings(peers).map(({ Level, Found }) => `${Level}: ${Found}`),
+    [
+      "ok: this node reaches 1 directly, b by the relay a",
+      "warning: the kernel of c answers, but its daemon's probes do not arrive",
+      "warning: nothing arrives from d at [2001:db8::1]:51820, neither directly nor by a relay",
+    ],
+  );
+});
+
+test("a way is silent only if neither the probes nor the kernel show that it works", () => {
+  const byRelay = peer("e", { relay: named("a"), isUp: false, heardFrom: endpoint });
+  assert.deepEqual([...peers, byRelay].map(wayText), [
+    "direct",
+    "relay a",
+    "direct",
+    "direct (silent)",
+    "relay a (silent)",
+  ]);
+});
