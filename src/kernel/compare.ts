@@ -31,7 +31,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
   }
   if (wanted.kind === "wireguard-device" && found.kind === "wireguard-device")
     return wanted.port === found.port && wanted.publicKey === found.publicKey ? "none" : "in-place";
-  if (found.kind === "wireguard-peer" && found.endpoint === undefined) return "none";
+  if (found.kind === "wireguard-peer" && found.search === undefined) return "none";
   if (wanted.kind === "netns" || wanted.kind === "ipsec-state" || deepEqual(wanted, found)) return "none";
   switch (wanted.kind) {
     case "file":

@@ -309,10 +309,13 @@ export interface WireguardPeerObject {
   readonly publicKey: string;
   /**
    * Where to look for the peer. The kernel then follows the source of the peer's packets, and a repair must not undo that. So an object that
-   * was found has no endpoint, and weft writes it only for a new peer, or when the plan changes it. Another `attempt` writes the same one again.
+   * was found has no `search`, and weft writes the endpoint only for a new peer, or when the plan changes it. Another `attempt` writes the same one again.
    */
-  readonly endpoint?:
-    | { readonly address: IpAddress; readonly port: number; readonly attempt: number }
+  readonly search?:
+    | {
+        readonly endpoint: { readonly address: IpAddress; readonly port: number } | undefined;
+        readonly attempt: number;
+      }
     | undefined;
 }
 

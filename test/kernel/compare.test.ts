@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseMac } from "../../src/core/index.ts";
+import { parseAddress, parseMac } from "../../src/core/index.ts";
 import { compare, hostNetns, type KernelObject, type LinkObject } from "../../src/kernel/index.ts";
 import {
   address,
@@ -103,4 +103,26 @@ test("compare() tells how to change the found object into the wanted one", () =>
   ];
   for (const [expected, wanted, found] of rows)
     assert.equal(compare(wanted, found), expected, `${JSON.stringify(wanted)} ${JSON.stringify(found)}`);
+});
+
+test("a peer's endpoint is written when the plan changes it, and never because of what the kernel has", () => {
+  const found = { kind: "wireguard-peer", netns: hostNetns, link: "wg", publicKey: "" } as const;
+  const endpoint = { address: parseAddress("192.0.2.1"), port: 1 };
+  const planned = (attempt: number) => ({
+    ...found,
+    search: { endpoint: attempt === 0 ? undefined : endpoint, attempt },
+  });
+  assert.deepEqual(
+    [found, planned(0), planned(1), planned(2)].map((former) => compare(planned(2), former)),
+    ["none", "in-place", "in-place", "none"],
+  );
+});
+
+test("a WireGuard link is known by its port and its public key", () => {
+  const found = { kind: "wireguard-device", netns: hostNetns, link: "wg", port: 1, publicKey: "a" } as const;
+  const wanted = { ...found, privateKey: ipsecState().key };
+  assert.deepEqual(
+    [found, { ...found, port: 2 }, { ...found, publicKey: "b" }].map((one) => compare(wanted, one)),
+    ["none", "in-place", "in-place"],
+  );
 });

@@ -29,22 +29,24 @@ export function endpointsOf(
   return all.filter((one, i) => all.findIndex((other) => deepEqual(one, other)) === i);
 }
 
+type Planned = NonNullable<WireguardPeerObject["search"]>;
+
 /** Tries the endpoints of one peer in turn, while the kernel hears nothing of it. All times are in ms of the monotonic clock. */
 export class EndpointSearch {
-  #planned: WireguardPeerObject["endpoint"];
+  #planned: Planned;
   #receivedBytes: number;
   #heard: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
   #nextAttempt: number;
 
   /** `known` is what the kernel has of the peer from before this daemon's start. */
   constructor([first]: readonly WireguardEndpoint[], known: WireguardPeer | undefined, now: number) {
-    this.#planned = first && { ...first, attempt: 0 };
+    this.#planned = { endpoint: first, attempt: 0 };
     this.#receivedBytes = known?.receivedBytes ?? 0;
     this.#nextAttempt = now + (this.#receivedBytes > 0 ? silentAfterMs : attemptMs);
   }
 
   /** The endpoint for the plan. */
-  get planned(): WireguardPeerObject["endpoint"] {
+  get planned(): Planned {
     return this.#planned;
   }
 
@@ -66,10 +68,10 @@ export class EndpointSearch {
     if (now < this.#nextAttempt) return;
     const all = endpoints();
     // The search begins with the best endpoint. After a success, the last one that it has tried says nothing.
-    const { attempt = 0, ...tried } = this.#planned ?? {};
+    const { attempt, endpoint: tried } = this.#planned;
     const last = this.#heard === undefined ? all.findIndex((one) => deepEqual(one, tried)) : -1;
     const next = all[(last + 1) % all.length];
-    if (next !== undefined) this.#planned = { ...next, attempt: attempt + 1 };
+    if (next !== undefined) this.#planned = { endpoint: next, attempt: attempt + 1 };
     this.#heard = undefined;
     this.#nextAttempt = now + attemptMs;
   }

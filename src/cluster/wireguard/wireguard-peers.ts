@@ -116,7 +116,7 @@ export class WireguardPeers {
       peers: Array.from(this.all.values(), ({ node, ways, search }) => ({
         number: node.number,
         publicKey: node.wireguard?.key ?? "",
-        endpoint: search.planned,
+        search: search.planned,
         way: ways.chosen,
       })),
     };

@@ -41,7 +41,7 @@ export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAd
 }
 
 /** Another node. */
-interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "endpoint"> {
+interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "search"> {
   readonly number: number;
   /** The way of the packets between this host and the node. */
   readonly way: Way;
@@ -90,14 +90,14 @@ function planPeer(
   { subnet, number: own, relays, peers }: Wireguard,
   node: WireguardNode,
 ): readonly KernelObject[] {
-  const { number, publicKey, endpoint } = node;
+  const { number, publicKey, search } = node;
   const route = (block: number, length: number, peer: string): KernelObject => {
     const prefix = prefixOf(tunnelAddress(subnet, block, number), length);
     return { kind: "wireguard-route", ...onLink, prefix, peer };
   };
   const relay = peers.find((one) => one.number === node.way);
   return [
-    { kind: "wireguard-peer", ...onLink, publicKey, endpoint },
+    { kind: "wireguard-peer", ...onLink, publicKey, search },
     route(nodeBlock, 32, relay?.publicKey ?? publicKey),
     route(wayBlock(relays, directWay), 32, publicKey),
     // A relay gets all probes of its block, and hands each to its node.

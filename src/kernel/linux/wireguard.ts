@@ -59,7 +59,8 @@ function changeOf({ op, object }: WireguardOperation): WireguardChange {
       if (op === "delete") return { privateKey: new Uint8Array(32) }; // zeros erase the key
       return { port: object.port, mark: wireguardMark, privateKey: object.privateKey?.export() };
     case "wireguard-peer": {
-      const { publicKey, endpoint } = object;
+      const { publicKey } = object;
+      const endpoint = object.search?.endpoint;
       return {
         peers: [
           op === "delete"

@@ -176,7 +176,7 @@ export class MemoryKernel implements Kernel {
     if (object.kind === "address" && this.#found.has(identity)) return;
     if (object.kind === "nft-table") this.#putTable(object);
     else if (object.kind === "wireguard-peer")
-      this.#hold({ object: { ...object, endpoint: undefined }, marked: true }); // as it is read
+      this.#hold({ object: { ...object, search: undefined }, marked: true }); // as it is read
     else this.#hold({ object, marked: this.#isMarkedWhenMade(object) });
     if (object.kind === "netns" && object.from !== undefined) this.#rename(object.from, object.netns);
     if (object.kind === "link" && object.spec.type === "ipvlan") this.#shareMode(object.spec);

@@ -40,11 +40,11 @@ const peer = (receivedBytes: number) => ({ publicKey: "", endpoint: roamed, rece
 /** Returns `SECOND: ADDRESS` for each endpoint that gets into the plan in 40 s. */
 function attempts(bytesAt: (second: number) => number): readonly string[] {
   const search = new EndpointSearch(endpoints, peer(bytesAt(0)), 0);
-  const planned = new Map<number | undefined, string>();
+  const planned = new Map<number, string>();
   for (let second = 0; second < 40; second++) {
     search.follow(() => endpoints, peer(bytesAt(second)), second * 1000);
-    if (!planned.has(search.planned?.attempt))
-      planned.set(search.planned?.attempt, `${second}: ${search.planned?.address.at(-1)}`);
+    if (!planned.has(search.planned.attempt))
+      planned.set(search.planned.attempt, `${second}: ${search.planned.endpoint?.address.at(-1)}`);
   }
   return [...planned.values()];
 }

@@ -163,9 +163,7 @@ export class MemoryWireguard {
     for (const { op, object } of operations.slice(link.operations)) {
       if (object.kind !== "wireguard-peer") continue;
       const former = op === "change" ? link.peers.get(object.publicKey) : undefined;
-      const endpoint = object.endpoint
-        ? { address: object.endpoint.address, port: object.endpoint.port }
-        : former?.endpoint;
+      const endpoint = object.search?.endpoint ?? former?.endpoint;
       link.peers.set(object.publicKey, { endpoint, receivedBytes: former?.receivedBytes ?? 0 });
     }
     link.operations = operations.length;

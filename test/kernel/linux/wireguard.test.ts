@@ -31,7 +31,7 @@ const peer = (fill: number, address: string): KernelObject => ({
   kind: "wireguard-peer",
   ...on,
   publicKey: keyOf(fill),
-  endpoint: { address: parseAddress(address), port: 5000, attempt: 0 },
+  search: { endpoint: { address: parseAddress(address), port: 5000 }, attempt: 0 },
 });
 const route = (prefix: string, fill: number): KernelObject => ({
   kind: "wireguard-route",

@@ -1,0 +1,96 @@
+import assert from "node:assert/strict";
+import { until } from "../../e2e/until.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { clusterTests, type TestNode } from "../test-cluster.ts";
+import { fetched, settled, webServer } from "../test-services.ts";
+
+needsKernel("vxlan", "nftables bridge", "WireGuard", "ESP");
+
+const clusterTest = clusterTests({ joined: false });
+
+/** Gives a node a firewall that lets in only answers, WireGuard's link, and these rules' packets. */
+const close = (node: TestNode, rules: string) =>
+  node.exec(
+    "nft",
+    `table inet own; delete table inet own; table inet own { chain input { type filter hook input priority 0; policy drop;
+      ct state established,related accept; iifname { lo, weft-wg } accept; iifname != eth0 accept; meta l4proto icmpv6 accept; ${rules} }; }`,
+  );
+
+clusterTest(
+  "a host that joins hears that the manager's port of WireGuard is closed",
+  async ({ nodes: [one, two, three] }) => {
+    for (const node of [two, three]) await close(node, "");
+    await close(one, "tcp dport 2377 accept; udp dport 4000 drop;");
+    await one.exec(
+      "nft",
+      "table inet closed { chain in { type filter hook prerouting priority 0; udp dport 4000 drop; }; }",
+    );
+    await one.ok(
+      "cluster",
+      "init",
+      "--wireguard",
+      "--wireguard-port",
+      "4000",
+      "--wireguard-subnet",
+      "10.250.0.0/16",
+    );
+    const token = await one.ok("cluster", "join-token", "-q", "worker");
+    const { stderr } = await two.weft("cluster", "join", "--token", token, one.ipv4);
+    assert.match(stderr, /warning: nothing arrives from node1 at 198\.18\.0\.1:4000/);
+    assert.match((await one.client.node("node2")).Message, /does not reach it by WireGuard/);
+    await one.exec("nft", "delete table inet closed");
+    await close(one, "tcp dport 2377 accept; udp dport 4000 accept;");
+    await three.ok("cluster", "join", "--token", token, one.ipv4);
+    for (const driver of ["bridge", "overlay"])
+      assert.match(
+        await one.refusal("network", "create", "-d", driver, "--subnet", "10.250.7.0/24", "x"),
+        /10\.250\.0\.0\/16/,
+      );
+  },
+);
+
+clusterTest(
+  "etcd, the routing mesh and an encrypted network work inside WireGuard",
+  async ({ nodes, outside }) => {
+    const [one, two, three] = nodes;
+    await one.ok("node", "promote", "node2");
+    await until("both managers answer", () =>
+      two.client.cluster().then(
+        ({ Quorum }) => Quorum.Reached && Quorum.Needed === 2,
+        () => false,
+      ),
+    );
+    const ofEtcd = await one.exec("ss", "-Htn", "state", "established", "sport = :2378 or dport = :2378");
+    assert.match(ofEtcd, /10\.250\.0\.2/);
+    assert.doesNotMatch(ofEtcd, /198\.18\./);
+
+    await two.ok("network", "create", "-d", "overlay", "-o", "encrypted", "app");
+    await two.ok(
+      "service",
+      "create",
+      "-d",
+      "--name",
+      "web",
+      "--network",
+      "app",
+      "-p",
+      "8080:80",
+      "--constraint",
+      "node.hostname==node3",
+      ...webServer,
+    );
+    const [task] = await settled(one, "web");
+    const requests = [
+      [outside, `${two.ipv4}:8080`],
+      [one, "10.250.0.2:8080"],
+      [three, "10.250.0.1:8080"],
+    ] as const;
+    for (const [place, address] of requests)
+      await until(
+        `${address} answers`,
+        async () => (await fetched(place, `http://${address}/`)) === task?.Name,
+      );
+    const wget = ["--rootfs", "/var/lib/rootfs", "wget", "-qO-", "http://web/"];
+    assert.equal(await two.ok("run", "--rm", "--network", "app", ...wget), task?.Name);
+  },
+);
