@@ -57,7 +57,12 @@ export class FormerValues {
   async record(creations: readonly Step[]): Promise<void> {
     // Links that the same steps create belong to weft too, although they do not exist yet.
     const newLinks = new Set<string>();
-    for (const { object } of creations) if (isOwnHostLink(object)) newLinks.add(object.name);
+    for (const { object } of creations) {
+      if (!isOwnHostLink(object)) continue;
+      const { name, spec } = object;
+      newLinks.add(name);
+      if (spec.type === "veth" && spec.peer.netns === hostNetns) newLinks.add(spec.peer.name);
+    }
     const isOwn = (link: string) => newLinks.has(link) || this.#isOwnLink(link);
     const unrecorded: JournalObject[] = [];
     for (const { object, identity } of creations)

@@ -86,7 +86,7 @@ export function specOf(reading: NetnsReading, link: Link, readings: readonly Net
 
 function peerOf(netns: NetnsRef, link: Link, readings: readonly NetnsReading[]): LinkSpec | undefined {
   for (const other of readings) {
-    if (other.netns === netns) continue;
+    if ((other.netns === netns) !== (link.lowerNetnsId === undefined)) continue; // only a peer in another namespace has this id
     const end = other.links.find(
       ({ index, lower, kind }) => index === link.lower && lower === link.index && kind?.kind === "veth",
     );
