@@ -5,6 +5,7 @@
 export { askServer, harmlessQuery, type ServerReply } from "./ask-server.ts";
 export type { DnsStats } from "./dns-host.ts";
 export { askingAddress, type UpstreamServer } from "./forward/upstream-server.ts";
+export { nameKey } from "./name.ts";
 export type { NameLookup, NameRules } from "./name-filter.ts";
 export type { ViewConfig } from "./name-view.ts";
 export { ttlSeconds } from "./resolver.ts";

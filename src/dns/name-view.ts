@@ -1,5 +1,5 @@
 import type { Family, Id, IpAddress } from "../core/index.ts";
-import { type NameKey, nameKey } from "./name.ts";
+import { belowWeftDomain, type NameKey, nameKey } from "./name.ts";
 import { type Addresses, addressesByFamily, type NameTable, ownNames } from "./name-table.ts";
 
 /** A network that a sandbox is attached to. */
@@ -71,6 +71,8 @@ interface ScopedNetwork {
  * `net` before it is `web` in the network `my.net`. In each of these steps, the first network with an address of the
  * wanted family wins. If networks know the name but have no such address, the search ends without an address.
  *
+ * A full name, `<name>.<network>.weft.internal`, takes only the second step. So no container of another network can have it.
+ *
  * Each step looks at `links` before the names of the networks. An alias therefore hides the same name in a network, as
  * long as the link's target exists. The target of a link is never another link. An alias for an address comes first, as
  * in C libraries, which read /etc/hosts before they ask a name server.
@@ -90,8 +92,11 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
   );
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
-  const search = (lookUp: LookUp, name: NameKey, family: Family) =>
-    lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
+  const search = (lookUp: LookUp, name: NameKey, family: Family) => {
+    const scoped = belowWeftDomain(name);
+    if (scoped !== undefined) return scopedAddresses(lookUp, scopes, scoped, family);
+    return lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
+  };
   const searchServices = (name: NameKey, family: Family) => {
     const ofAll = search(services, name, family);
     if (ofAll === undefined) return undefined;

@@ -1,3 +1,5 @@
+import { weftDomain } from "../core/index.ts";
+
 const dot = 0x2e;
 const backslash = 0x5c;
 const largestLabel = 63;
@@ -75,4 +77,11 @@ export function encodeName(text: string): Buffer | undefined {
 export function nameKey(text: string): NameKey | undefined {
   const wire = encodeName(text);
   return wire === undefined ? undefined : readName(wire, 0)?.key;
+}
+
+const domainSuffix = `.${weftDomain}`;
+
+/** Returns NAME.NETWORK for NAME.NETWORK.weft.internal, and undefined for a name that is not below weft's domain. */
+export function belowWeftDomain(name: NameKey): NameKey | undefined {
+  return name.endsWith(domainSuffix) ? name.slice(0, -domainSuffix.length) : undefined;
 }

@@ -1,4 +1,5 @@
-import { encodeName, type NameKey } from "./name.ts";
+import { weftDomain } from "../core/index.ts";
+import { belowWeftDomain, encodeName, type NameKey } from "./name.ts";
 import type { NameView } from "./name-view.ts";
 import { type Rcode, rcode, recordType } from "./protocol.ts";
 import type { Question } from "./query.ts";
@@ -41,6 +42,8 @@ const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authorita
  * Answers a question from the sandbox's view. A and AAAA answers contain all addresses in random order, PTR answers one
  * name. The answer has no records if the name exists but has no address of the wanted family or no record of the wanted
  * type, and for SRV queries below an existing name.
+ *
+ * No name of weft's domain is left to upstream servers. The host's server may know the names of networks that the sandbox is not on.
  */
 export function resolve(question: Question, view: NameView, random: RandomBelow): Resolution {
   const { name, type } = question;
@@ -48,7 +51,9 @@ export function resolve(question: Question, view: NameView, random: RandomBelow)
   const addresses = view.addresses(name, family);
   if (addresses !== undefined) return addressAnswer(addresses, type, random);
   if (name.endsWith(".arpa")) return resolvePointer(name, type, view);
-  return type === recordType.SRV && isServiceOfKnownName(name, view) ? noData : unknown;
+  if (type === recordType.SRV && isServiceOfKnownName(name, view)) return noData;
+  if (name === weftDomain) return noData;
+  return belowWeftDomain(name) === undefined ? unknown : noSuchName;
 }
 
 /**

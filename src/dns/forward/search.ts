@@ -1,5 +1,5 @@
 import { answerRecords } from "../answer-records.ts";
-import { encodeName, readName } from "../name.ts";
+import { belowWeftDomain, encodeName, readName } from "../name.ts";
 import { rcode } from "../protocol.ts";
 import { copyQuery } from "../query.ts";
 import { asksForBareName } from "../resolver.ts";
@@ -42,6 +42,7 @@ async function searched(
     const bytes = Buffer.concat([label, domain, fixed]);
     const name = readName(bytes, 0);
     if (name === undefined) continue; // too long
+    if (belowWeftDomain(name.key) !== undefined) continue; // the host's server may know the names of other networks
     const question = { name: name.key, type, bytes };
     const found = await forward({ query: { ...query, question }, transport: "tcp" }); // so that it is not truncated
     if (found === undefined) return undefined;

@@ -7,6 +7,7 @@ import { aRecords, asking, type ResponseParts, responseTo } from "./upstream-sam
 
 /** The answers of an upstream server, by name. All other names do not exist. */
 const zone: Readonly<Record<string, ResponseParts>> = {
+  "db.other.weft.internal": { answers: aRecords("db.other.weft.internal", 5, "10.9.0.2") },
   "kafka0.company": { answers: aRecords("kafka0.company", 60, "10.0.0.70") },
   "kafka0.example.org": { answers: aRecords("kafka0.example.org", 60, "10.0.0.71") },
   "later.example.org": { answers: aRecords("later.example.org", 60, "10.0.0.72") },
@@ -32,7 +33,7 @@ async function search(name: string, type: RecordType = "A", asked: string[] = []
       const parts = zone[key] ?? { rcode: 3 };
       return responseTo(whole, wanted === 1 ? parts : { rcode: parts.rcode ?? 0 });
     },
-    ["company", ".", "example.org"],
+    ["company", ".", "other.weft.internal", "example.org"],
   );
   return decodeResponse(await forward({ query: asking(queryFor(name, type)), transport: "udp" }));
 }
@@ -45,6 +46,7 @@ test("a name without a dot is looked up in the search domains if it has no addre
     ["refused", "NOERROR", ["10.0.0.75", "refused.company"], 2],
     ["printer", "NOERROR", ["192.168.1.9"], 1],
     ["nobody", "NXDOMAIN", [], 3],
+    ["db", "NXDOMAIN", [], 3], // the host's server is never asked for a name of weft's domain
     ["nobody.company", "NXDOMAIN", [], 1],
   ];
   for (const [name, rcode, data, count] of cases) {
