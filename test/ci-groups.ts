@@ -6,6 +6,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** Several daemons in a lab. */
   cluster: [
     "test/cluster/examples.full.test.ts",
+    "test/cluster/expose.full.test.ts",
     "test/cluster/faults.full.test.ts",
     "test/cluster/life.full.test.ts",
     "test/cluster/macvlan.full.test.ts",

@@ -16,6 +16,7 @@ import type {
   Event,
   ExecCall,
   ExecCreate,
+  Exposure,
   Filters,
   Finding,
   FlowReport,
@@ -150,6 +151,9 @@ export interface NetworkOperations {
   pruneNetworks(filters: Filters): Promise<PruneReport>;
   connect(network: string, request: NetworkConnect): Promise<void>;
   disconnect(network: string, request: NetworkDisconnect): Promise<void>;
+  /** Gives the programs of this host the network's names and VIPs. */
+  exposeNetwork(reference: string): Promise<Exposure>;
+  unexposeNetwork(reference: string): Promise<void>;
 }
 
 /** The operations on network policies. Those of an overlay network need a manager. */

@@ -2,23 +2,35 @@ import { type Family, familyOf, type IpAddress } from "../core/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 import { slotsByKey, slotsInTurn } from "./slots.ts";
-import { type BalancerTable, boundTables, byClient, chainFor, meshTables, vipTables } from "./tables.ts";
+import {
+  type BalancerTable,
+  boundTables,
+  byClient,
+  chainFor,
+  exposedTables,
+  meshTables,
+  vipTables,
+} from "./tables.ts";
 import type { OpenMeshPort, Target, VirtualService } from "./virtual-service.ts";
 
-/** Returns the objects that lead the connections of the sandbox at `netns` from a VIP to the targets of the VIP's family. */
+/**
+ * Returns the objects that lead the connections of the sandbox at `netns`, or those of the host's programs, from a VIP to the targets
+ * of the VIP's family. `client` tells this namespace from all others in the cluster.
+ */
 export function planVip(
   netns: NetnsRef,
   vip: IpAddress,
   balance: VirtualService["balance"],
   targets: readonly Target[],
+  client: string = netns,
 ): readonly KernelObject[] {
   const family = familyOf(vip);
   const own = targets.filter(({ address }) => familyOf(address) === family);
   // The sandbox counts as one client, also if it forwards for others. So a single slot keeps the sandbox with the same task.
-  const slots = balance === "client" ? slotsByKey([netns], own) : slotsInTurn(own);
+  const slots = balance === "client" ? slotsByKey([client], own) : slotsInTurn(own);
   return serviceObjects(
     netns,
-    vipTables[family],
+    netns === hostNetns ? exposedTables[family] : vipTables[family],
     [vip],
     chainFor(slots.length),
     slots.map((address) => [address]),

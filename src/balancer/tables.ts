@@ -1,5 +1,5 @@
 import type { Family } from "../core/index.ts";
-import { boundTableName, type NftTableObject, serviceTableName } from "../kernel/index.ts";
+import { boundTableName, exposedTableName, type NftTableObject, serviceTableName } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
 import { slotCountFor, slotCounts } from "./slots.ts";
 
@@ -56,7 +56,16 @@ const slotType = { integer: 32, order: "host" } as const;
 const slotField = { numgen: "inc", modulus: 1 } as const;
 
 /** The tables that translate VIPs in a client's namespace. They translate all protocols and ports, also in forwarded packets. */
-export const vipTables: Readonly<Record<Family, BalancerTable>> = { 4: vipTable("ip"), 6: vipTable("ip6") };
+export const vipTables: Readonly<Record<Family, BalancerTable>> = {
+  4: vipTable("ip", { isHosts: false }),
+  6: vipTable("ip6", { isHosts: false }),
+};
+
+/** Like {@link vipTables}, for the host's own programs. They leave forwarded packets alone, so nobody else gets into a network. */
+export const exposedTables: Readonly<Record<Family, BalancerTable>> = {
+  4: vipTable("ip", { isHosts: true }),
+  6: vipTable("ip6", { isHosts: true }),
+};
 
 /** The tables that lead a host's ports of the routing mesh to tasks. The client's address stays. */
 export const meshTables: Readonly<Record<Family, BalancerTable>> = {
@@ -70,13 +79,13 @@ export const boundTables: Readonly<Record<Family, BalancerTable>> = {
   6: meshTable("ip6", { isBound: true }),
 };
 
-function vipTable(family: TableFamily): BalancerTable {
+function vipTable(family: TableFamily, { isHosts }: { readonly isHosts: boolean }): BalancerTable {
   const [address, field] = [addressType[family], `${family} daddr` as const];
   const vip = payload(field);
   const entry = rules(family, [[verdictMap(vip, "services")]]);
   return {
     family,
-    table: serviceTableName,
+    table: isHosts ? exposedTableName : serviceTableName,
     sets: {
       services: { key: [address], data: "verdict" },
       slots: {
@@ -86,7 +95,7 @@ function vipTable(family: TableFamily): BalancerTable {
       },
     },
     chains: {
-      prerouting: { hook: natHook("prerouting"), rules: entry },
+      ...(!isHosts && { prerouting: { hook: natHook("prerouting"), rules: entry } }),
       output: { hook: natHook("output"), rules: entry },
       ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
     },

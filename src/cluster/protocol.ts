@@ -200,6 +200,8 @@ export const AddressesRequest = z.object({
   Recall: z.boolean(),
   /** The revision of the last answer that the node knows. 0 if it knows none. */
   Revision: z.int().min(0).default(0),
+  /** Set if the node has exposed the network to its own programs. It then keeps its own address, also without endpoints. */
+  Exposed: z.literal(true).optional(),
 });
 export type AddressesRequest = z.infer<typeof AddressesRequest>;
 

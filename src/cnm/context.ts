@@ -260,7 +260,7 @@ export function awaitsNetns({ handover, externalIdentity }: SandboxRecord): bool
   return handover === true && externalIdentity === undefined;
 }
 
-/** Whether a sandbox of this host is connected to the network, or the host itself for the routing mesh. */
+/** Whether a sandbox of this host is connected to the network, or the host itself: for the routing mesh, or for its own programs. */
 export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): boolean {
   if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {

@@ -1,15 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmdirSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { isAbsolute } from "node:path";
-import {
-  parseAddress,
-  parseIpv4,
-  resolverAddress,
-  runAll,
-  systemClock,
-  systemRandom,
-  WeftError,
-} from "../core/index.ts";
+import { parseAddress, runAll, systemClock, systemRandom, WeftError } from "../core/index.ts";
 import { RestartingResolver } from "../dns/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
 import {
@@ -94,7 +86,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       held: [
         ...nameHandlers(
           dns,
-          ({ netns, port }) => openUdpAndTcp(pathOf(netns), parseIpv4(resolverAddress), port),
+          ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port),
           pathOf,
         ),
         resolverTableHandler(),

@@ -82,6 +82,14 @@ export const errorCatalogue = {
   NETWORK_EXISTS: entry("Conflict", "A network with this name already exists."),
   NETWORK_HAS_ENDPOINTS: entry("Forbidden", "The network still has endpoints. Delete them first."),
   NETWORK_FULL: entry("Forbidden", "The network already has as many endpoints as its driver supports."),
+  NETWORK_UNREACHABLE: entry(
+    "Forbidden",
+    "The host has no way into the network, so it cannot expose the network to its programs.",
+  ),
+  RESOLVED: entry(
+    "Unavailable",
+    "systemd-resolved has not taken weft's domain. The message has the words of resolvectl.",
+  ),
   NETWORK_PREDEFINED: entry(
     "Forbidden",
     "The network is predefined, such as bridge, host and none, or its driver allows only one network. It cannot be created again or removed.",

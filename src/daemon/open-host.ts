@@ -33,7 +33,7 @@ import {
   reportControllerEvent,
 } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
-import { HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
+import { HostNames, HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
 import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
 import {
@@ -223,7 +223,9 @@ async function open(
     undo,
   );
 
+  const names = new HostNames({ controller, clock, jobs: jobs.group(ending.signal, "exposed networks") });
   const networks = new HostNetworks({
+    names,
     controller,
     registry,
     manager,
@@ -247,6 +249,7 @@ async function open(
     controller,
     cluster: node,
     checkTraffic: () => checkTraffic({ node, prober, controller, registry }),
+    checkNames: () => names.findings(),
     jobs,
     facts,
     registry,
@@ -295,6 +298,7 @@ async function open(
   if (options.purges !== true) {
     await engines.restore();
     agent.start();
+    names.keepRegistered();
     const labels = jobs.group(ending.signal, "podman").add("labels of containers");
     void labels.repeat({ pauseMs: askForLabelsEveryMs }, () => engines.askForLabels());
   }

@@ -5,6 +5,7 @@ import {
   isIpv4,
   isLinkLocal,
   isLoopback,
+  resolverLink,
   sizeOf,
   subnetOfSelector,
 } from "../core/index.ts";
@@ -23,6 +24,7 @@ export function selectedAddresses(
   const chosen = facts
     .hostAddresses()
     .map(({ address }) => address)
+    .filter((address) => address !== resolverLink.address) // no client reaches the host there
     .filter((address) => contains(subnet, address) && (isIpv4(address) || !isLinkLocal(address)));
   return [...new Set(chosen)].sort();
 }

@@ -1,6 +1,6 @@
 import { deepEqual } from "../core/index.ts";
 import { normalValueOf } from "./identities.ts";
-import { boundTableName, policyTableName, serviceTableName } from "./marks.ts";
+import { boundTableName, exposedTableName, policyTableName, serviceTableName } from "./marks.ts";
 import type { TableDefinition } from "./netlink/nftables/index.ts";
 import type { KernelObject, LinkObject, LinkSpec } from "./objects.ts";
 
@@ -22,7 +22,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
       return "none";
     // A service changes in many namespaces at once. Its elements must not be missing between all deletions and all creations.
     // A container would be open while it lacks its element of the policies.
-    return [serviceTableName, boundTableName, policyTableName].includes(wanted.table)
+    return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
       ? "in-place"
       : "recreate";
   }

@@ -42,6 +42,8 @@ export const policyTableName = "weft-policy";
 export const serviceTableName = "weft-services";
 /** Name of the host's tables that do the same for ports that are open at one address. */
 export const boundTableName = "weft-services-bound";
+/** Name of the host's tables that lead its own programs from the VIPs of exposed networks to tasks. */
+export const exposedTableName = "weft-exposed";
 /** Name of the tables by which a task answers the clients of the routing mesh. */
 export const meshTableName = "weft-mesh";
 /** Name of the host's table that exists only while another program has taken a published port. */
@@ -60,6 +62,7 @@ const ownTables = new Set([
   policyTableName,
   serviceTableName,
   boundTableName,
+  exposedTableName,
   meshTableName,
   takenPortsTableName,
 ]);

@@ -1,5 +1,6 @@
 import type {
   Created,
+  Exposure,
   Filters,
   NetworkConnect,
   NetworkCreate,
@@ -13,7 +14,8 @@ import { type FilterKeys, filterBy, hasLabel, identityKeys, parseFlag, parseWord
 import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../cluster/index.ts";
 import type { Controller, Network, NetworkOptions, NetworkRecord } from "../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HandoverOptions } from "../containers/index.ts";
-import { type Clock, isWeftError, parseTime, refuseShortId, WeftError } from "../core/index.ts";
+import { type Clock, isWeftError, parseTime, refuseShortId, WeftError, weftDomain } from "../core/index.ts";
+import type { HostNames } from "./host-names.ts";
 import { absentView, clusterView, containersView, networkView, parentView } from "./network-view.ts";
 
 /** Networks that exist on every host and cannot be removed. */
@@ -32,6 +34,8 @@ export interface HostNetworksInit {
   readonly emit: (event: NewEvent) => void;
   /** Returns what the subnets of a new network hide. */
   readonly overlapsOf?: (network: Network) => readonly string[];
+  /** Absent in a dry run, which must not change the host's name server. */
+  readonly names?: Pick<HostNames, "afterExposure">;
 }
 
 /** The operations on a host's networks. */
@@ -181,6 +185,23 @@ export class HostNetworks implements NetworkOperations {
     }
     const network = controller.networks().find((one) => one.name === name);
     if (network !== undefined) this.#emit("disconnect", network, { sandbox });
+  }
+
+  async exposeNetwork(reference: string): Promise<Exposure> {
+    const { controller, names } = this.#init;
+    const network = controller.network(reference);
+    const wasExposed = network.info().exposed === true;
+    await network.expose();
+    if (!wasExposed) this.#emit("expose", network);
+    const warnings = (await names?.afterExposure(network.info())) ?? [];
+    return { Domain: `${network.name}.${weftDomain}`, Warnings: [...warnings] };
+  }
+
+  async unexposeNetwork(reference: string): Promise<void> {
+    const network = this.#init.controller.network(reference);
+    const wasExposed = network.info().exposed === true;
+    await network.unexpose();
+    if (wasExposed) this.#emit("unexpose", network);
   }
 
   /** Whether the managers have to create a network. Throws NETWORK_SCOPE, DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE. */

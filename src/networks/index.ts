@@ -2,6 +2,7 @@
 // Start with host-networks.ts, then policies/host-policies.ts.
 // May import: containers, cluster, api, cnm, policy, balancer, store, core.
 
+export { HostNames } from "./host-names.ts";
 export { clusterRequest, HostNetworks, type HostNetworksInit, networkOptions } from "./host-networks.ts";
 export { checkChange, networksOf, refuseAll, refuseByOptions } from "./policies/check-change.ts";
 export {

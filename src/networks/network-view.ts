@@ -31,6 +31,7 @@ export function networkView(record: NetworkRecord, shared?: ClusterNetwork): Net
     ...(obstacle && { NoPolicy: `${obstacle.text}: ${obstacle.advice}` }),
     Labels: { ...record.labels },
     Containers: {},
+    ...(record.exposed && { Exposed: true }),
   };
 }
 

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addressForProxy, planMeshPort } from "../../src/balancer/index.ts";
+import { addressForProxy, planMeshPort, planVip } from "../../src/balancer/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
+import { hostNetns } from "../../src/kernel/index.ts";
 
 test("only the host's own packets are translated at a loopback address", () => {
   const port = { protocol: "tcp", hostAddress: parseAddress("127.0.0.1"), hostPort: 80, port: 80 } as const;
@@ -16,4 +17,16 @@ test("the proxy has another loopback address for each IPv6 address", () => {
   const [one, other] = ["::1", "fd00::1"].map((text) => addressForProxy(parseAddress(text)));
   assert.match(`${one} ${other}`, /^127\.1\d\d\.\S+ 127\.1\d\d\./);
   assert.notEqual(one, other);
+});
+
+test("the host translates a VIP only for its own programs, and each host is a client of its own", () => {
+  const targets = ["10.0.0.3", "10.0.0.4"].map((text) => ({ address: parseAddress(text), weight: 1 }));
+  const planFor = (client: string) => planVip(hostNetns, parseAddress("10.0.0.2"), "client", targets, client);
+  const [table] = planFor("one");
+  assert.ok(table?.kind === "nft-table");
+  assert.deepEqual(
+    Object.values(table.definition.chains).flatMap(({ hook }) => hook?.hook ?? []),
+    ["output"],
+  );
+  assert.equal(new Set([..."abcdefgh"].map((client) => JSON.stringify(planFor(client)))).size, 2);
 });

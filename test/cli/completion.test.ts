@@ -13,7 +13,7 @@ const service = {
 const table: readonly (readonly [typed: string, offered: string, shellWords?: string])[] = [
   ["net", "network"],
   ["st", "start stop stack status stats store"],
-  ["network ", "create ls inspect connect disconnect rm prune help"],
+  ["network ", "create ls inspect connect disconnect expose unexpose rm prune help"],
   ["network c", "create connect"],
   ["help net", "network"],
   ["help network cr", "create"],

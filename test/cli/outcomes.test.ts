@@ -327,3 +327,21 @@ for (const subnets of ["0.0.0.0/24 0.0.0.0/24", "0.0.0.0/0 10.7.0.0/24", "fd07::
     const { status, stderr } = await weft(["network", "create", ...options, "web"]);
     assert.equal(status, 0, stderr);
   });
+
+test("network expose prints each domain, and each warning once", async () => {
+  const exposeNetwork = async (name: string) => ({
+    Domain: `${name}.weft.internal`,
+    Warnings: ["no dnsmasq"],
+  });
+  const { stdout, stderr } = await weft(["network", "expose", "one", "two"], { service: { exposeNetwork } });
+  assert.deepEqual(
+    [stdout, stderr],
+    ["one.weft.internal\ntwo.weft.internal\n", "weft: warning: no dnsmasq\n"],
+  );
+});
+
+test("network ls has the column EXPOSED if some network is exposed", async () => {
+  const networks = () => [sampleNetwork, { ...sampleNetwork, Exposed: true as const }];
+  const { stdout } = await weft(["network", "ls"], { service: { networks } });
+  assert.match(stdout, / EXPOSED\n.* false\n.* true\n$/);
+});

@@ -102,6 +102,8 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
       },
     ],
   ],
+  ["network expose web", ["exposeNetwork", "web"]],
+  ["network unexpose web", ["unexposeNetwork", "web"]],
   ["network disconnect web db", ["disconnect", "web", { Sandbox: "db", Force: false }]],
   ["network disconnect -f web db", ["disconnect", "web", { Sandbox: "db", Force: true }]],
 

@@ -9,7 +9,7 @@ import { nameHandlers } from "../../src/cnm/names/resolver.ts";
 import { portHandler } from "../../src/cnm/published-ports/port-holder.ts";
 import { RootPaths } from "../../src/cnm/records/root-folder.ts";
 import { schema } from "../../src/cnm/records/schema.ts";
-import { parseIpv4, runAll } from "../../src/core/index.ts";
+import { runAll } from "../../src/core/index.ts";
 import { type NameLookup, RestartingResolver } from "../../src/dns/index.ts";
 import { type HostFacts, LinuxFacts } from "../../src/facts/index.ts";
 import {
@@ -315,11 +315,7 @@ async function openLinux(
     store,
     facts,
     held: [
-      ...nameHandlers(
-        dns,
-        ({ netns, port }) => openUdpAndTcp(pathOf(netns), parseIpv4("127.0.0.11"), port),
-        pathOf,
-      ),
+      ...nameHandlers(dns, ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port), pathOf),
       resolverTableHandler(),
       portHandler(hostPorts, proxies),
     ],

@@ -102,6 +102,12 @@ export class WeftClient extends BaseClient {
   /** Disconnects a sandbox from a network. */
   readonly disconnect = (network: string, body: z.input<typeof api.NetworkDisconnect>): Promise<void> =>
     this.json("POST", "/v1/networks/{network}/disconnect", { reference: network, body });
+  /** Gives the programs of this host the names and VIPs of a network. */
+  readonly exposeNetwork = (network: string): Promise<api.Exposure> =>
+    this.json("POST", "/v1/networks/{network}/expose", { reference: network });
+  /** Takes the names and VIPs of a network from the programs of this host. */
+  readonly unexposeNetwork = (network: string): Promise<void> =>
+    this.json("POST", "/v1/networks/{network}/unexpose", { reference: network });
   /** Creates or replaces policies. Answers when every node that answers enforces them. */
   readonly applyPolicies = (body: z.input<typeof api.PolicyApply>): Promise<api.PolicyReport> =>
     this.json("POST", "/v1/policies", { body });

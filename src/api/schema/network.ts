@@ -58,6 +58,17 @@ export const Created = z
   .meta({ id: "Created" });
 export type Created = z.infer<typeof Created>;
 
+/** The answer to the request to expose a network. */
+export const Exposure = z
+  .strictObject({
+    Domain: z.string().meta({ description: "The domain of the network's names, such as app.weft.internal." }),
+    Warnings: z.array(z.string()).meta({
+      description: "What keeps the host's programs from the names or the containers, and what to do.",
+    }),
+  })
+  .meta({ id: "Exposure" });
+export type Exposure = z.infer<typeof Exposure>;
+
 /** An endpoint in the description of its network. */
 const NetworkEndpoint = z
   .strictObject({
@@ -152,6 +163,10 @@ export const Network = z
     Containers: z
       .record(z.string(), NetworkEndpoint)
       .meta({ description: "The endpoints by the ids of their sandboxes. Empty in lists." }),
+    Exposed: z
+      .literal(true)
+      .optional()
+      .meta({ description: "Present if the programs of this host get the network's names and VIPs." }),
     Absent: z.string().optional().meta({ description: "Why this node lacks a network of the cluster." }),
     Parent: NetworkParent.optional().meta({
       description: "Present if the network is built on a link of the host. Absent in lists.",

@@ -23,6 +23,8 @@ export function networkCommand(command: Command, context: CliContext): void {
   inspectCommand(command.command("inspect"), context);
   connectCommand(command.command("connect"), context);
   disconnectCommand(command.command("disconnect"), context);
+  exposeCommand(command.command("expose"), context);
+  unexposeCommand(command.command("unexpose"), context);
   removeCommand(command.command("rm").alias("remove"), context);
   pruneCommand(command.command("prune"), context);
 }
@@ -40,6 +42,7 @@ const listing: Listing<Network> = {
     { name: "IPv4", header: "IPV4", value: ({ EnableIPv4 }) => String(EnableIPv4) },
     { name: "IPv6", header: "IPV6", value: ({ EnableIPv6 }) => String(EnableIPv6) },
     { name: "Internal", header: "INTERNAL", value: ({ Internal }) => String(Internal) },
+    { name: "Exposed", header: "EXPOSED", value: ({ Exposed = false }) => String(Exposed) },
     { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
     { name: "CreatedAt", header: "CREATED AT", value: ({ Created }) => Created },
   ],
@@ -51,8 +54,10 @@ function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "name, id, driver, type, label, scope or dangling")
     .description("List networks")
     .action(async (options: ListingOptions) => {
-      const render = listingRenderer(listing, options);
+      const plain = listingRenderer(listing, options);
+      const wide = listingRenderer({ ...listing, shown: [...listing.shown, "Exposed"] }, options);
       const networks = await context.client.networks({ filters: options.filter });
+      const render = networks.some(({ Exposed }) => Exposed) ? wide : plain; // other hosts keep Docker's columns
       await context.print(render(networks, context.environment.now()));
     });
 }
@@ -93,6 +98,41 @@ function disconnectCommand(command: Command, context: CliContext): void {
     .option("-f, --force", "Do not fail if the sandbox does not exist")
     .action(async (network: string, sandbox: string, { force = false }: { readonly force?: boolean }) => {
       await context.client.disconnect(network, { Sandbox: sandbox, Force: force });
+    });
+}
+
+function exposeCommand(command: Command, context: CliContext): void {
+  markPlannable(command)
+    .description("Give this host's programs the names and VIPs of networks")
+    .argument("<network...>", "Names or IDs")
+    .addHelpText("after", exposeHelp)
+    .action(async (names: readonly string[]) => {
+      const said = new Set<string>();
+      await context.forEach(names, async (name) => {
+        const { Domain, Warnings } = await context.client.exposeNetwork(name);
+        await context.printWarnings(Warnings.filter((warning) => !said.has(warning)));
+        for (const warning of Warnings) said.add(warning);
+        await context.print(`${Domain}\n`);
+      });
+    });
+}
+
+const exposeHelp = `
+Containers and services then have the name NAME.NETWORK.weft.internal on this host.
+weft tells systemd-resolved of the domain, or prints the line for dnsmasq.
+
+Example:
+  weft network expose app && curl http://web.app.weft.internal/`;
+
+function unexposeCommand(command: Command, context: CliContext): void {
+  markPlannable(command)
+    .description("Take the names and VIPs of networks from this host's programs")
+    .argument("<network...>", "Names or IDs")
+    .action(async (names: readonly string[]) => {
+      await context.forEach(names, async (name) => {
+        await context.client.unexposeNetwork(name);
+        await context.print(`${name}\n`);
+      });
     });
 }
 

@@ -53,6 +53,8 @@ const AssignedAddresses = recordOf({
   /** Grows with each change. */
   revision: z.number(),
   addresses: arrayOf(AddressText),
+  /** Set if the node has said in its last request that it has exposed the network. */
+  exposed: z.literal(true).optional(),
 });
 export type AssignedAddresses = z.infer<typeof AssignedAddresses>;
 
@@ -246,6 +248,25 @@ export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, num
   for (const { holder, addresses } of assignedTable.list(reader, `${network}/`))
     if (addresses.length > 0) counts.set(holder, (counts.get(holder) ?? 0) + addresses.length);
   return counts;
+}
+
+/** Records whether a node has exposed a network. `assigned` are its present addresses in `subnet`. */
+export function noteExposure(
+  transaction: Transaction,
+  subnet: Prefix,
+  assigned: AssignedAddresses,
+  exposed: true | undefined,
+): void {
+  const { network, holder } = assigned;
+  if (assigned.exposed !== exposed)
+    assignedTable.put(transaction, `${network}/${holder}/${subnet}`, { ...assigned, exposed });
+}
+
+/** Whether a node is on a network only for its own programs. It then has one address in each subnet, and an endpoint would need another. */
+export function onlyExposes(reader: StoreReader, network: Id, node: Id): boolean {
+  return assignedTable
+    .list(reader, `${network}/${node}/`)
+    .every(({ addresses, exposed }) => exposed === true && addresses.length === 1);
 }
 
 /** Whether a node has addresses of a network. */

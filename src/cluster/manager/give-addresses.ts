@@ -12,7 +12,7 @@ import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { orderAddresses } from "../plugins/orders.ts";
 import { AddressLack } from "../plugins/records.ts";
 import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
-import { assignAddresses, assignedTo, holdersOf, subscribe } from "./addresses.ts";
+import { assignAddresses, assignedTo, holdersOf, noteExposure, subscribe } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
@@ -127,7 +127,7 @@ function give(
   const network = networkIn(transaction, id);
   const subnet = parsePrefix(request.Subnet);
   const former = new Set(assignedTo(transaction, network.id, node, subnet).addresses);
-  const { addresses, revision } = assignAddresses(transaction, network, node, {
+  const assigned = assignAddresses(transaction, network, node, {
     subnet,
     kept: request.Kept.map(parseAddress),
     chosen: request.Chosen.map(parseAddress),
@@ -136,6 +136,8 @@ function give(
     quota: quotaOf(transaction, features, asker, network, subnet),
     mayUse: (owner) => features.some((feature) => feature.mayUseFixed?.(transaction, node, owner)),
   });
+  noteExposure(transaction, subnet, assigned, request.Exposed);
+  const { addresses, revision } = assigned;
   if (addresses.length > 0) subscribe(transaction, node, network.id);
   const staying = addresses.filter((address) => former.has(address)).length;
   beforeCommit(former.size + addresses.length - 2 * staying);

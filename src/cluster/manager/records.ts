@@ -176,7 +176,7 @@ export const networkTable = new ClusterTable({
   audience: "all nodes",
 });
 
-/** Networks that were removed by force. Their subnets and VNIs stay taken until the nodes that may use them have let go. */
+/** Networks that were removed by force, or while nodes exposed them. Their subnets and VNIs stay taken until the nodes that may use them have let go. */
 export const retiredTable = new ClusterTable({
   name: "retired-overlays",
   schema: ClusterNetwork,

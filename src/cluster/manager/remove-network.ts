@@ -1,7 +1,7 @@
-import { type Id, WeftError } from "../../core/index.ts";
+import { type Id, WeftError, waitUntil } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { ClusterFeature, ManagerParts } from "../feature.ts";
-import { freeAll, holdersOf } from "./addresses.ts";
+import { freeAll, holdersOf, onlyExposes } from "./addresses.ts";
 import { answers, statusOf } from "./node-status.ts";
 import { type NodeRecord, networkIn, networkTable, nodeTable, retiredTable } from "./records.ts";
 
@@ -13,8 +13,8 @@ const checkAddressesEveryMs = 20;
 /**
  * Removes a network. No container can start without an address from the manager, and a node gives its addresses back only
  * while it has no endpoint. So a network is unused exactly when no node has an address of it, whatever gossip says and whatever
- * starts meanwhile. With `force`, the addresses of nodes that do not answer are no obstacle. Throws NETWORK_NOT_FOUND and
- * NETWORK_HAS_ENDPOINTS.
+ * starts meanwhile. A node that only exposes the network is no obstacle, nor with `force` is a node that does not answer. The
+ * subnets stay taken until these nodes have let go. Throws NETWORK_NOT_FOUND and NETWORK_HAS_ENDPOINTS.
  */
 export async function removeNetwork(
   { store, clock }: ManagerParts,
@@ -23,8 +23,10 @@ export async function removeNetwork(
   force: boolean,
 ): Promise<void> {
   const start = clock.monotonic();
+  const answering = (reader: StoreReader) =>
+    usersOf(reader, id).filter((node) => answers(statusOf(reader, node.id)));
   const obstacles = (reader: StoreReader) =>
-    usersOf(reader, id).filter((node) => !force || answers(statusOf(reader, node.id)));
+    (force ? answering(reader) : usersOf(reader, id)).filter((node) => !onlyExposes(reader, id, node.id));
   for (;;) {
     const isRemoved = await store.transact((transaction) => {
       const network = networkIn(transaction, id);
@@ -35,7 +37,7 @@ export async function removeNetwork(
       recallAddresses(transaction, id);
       return false;
     });
-    if (isRemoved) return;
+    if (isRemoved) break;
     for (
       let waited = 0;
       waited < recallEveryMs && obstacles(store).length > 0;
@@ -43,6 +45,9 @@ export async function removeNetwork(
     )
       await clock.sleep(checkAddressesEveryMs);
   }
+  // The next command may create the network again, with the same subnets.
+  const pace = { withinMs: returnOfAddressesMs, everyMs: checkAddressesEveryMs };
+  await waitUntil(clock, pace, () => answering(store).length === 0);
 }
 
 /** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
@@ -51,7 +56,7 @@ export function recallAddresses(transaction: Transaction, id: string): void {
   networkTable.put(transaction, id, { ...network, recalls: network.recalls + 1 });
 }
 
-/** Records that a node has nothing left of networks that were removed by force. After the last such node, their subnets are free. */
+/** Records that a node has nothing left of removed networks. After the last such node, their subnets are free. */
 export function releaseRetired(transaction: Transaction, node: Id, networks: readonly Id[]): void {
   for (const id of networks) {
     if (!retiredTable.has(transaction, id)) continue;

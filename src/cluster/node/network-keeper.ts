@@ -87,7 +87,7 @@ export class NetworkKeeper {
     });
   }
 
-  /** Returns networks that were removed by force, and of which this node has nothing left although the managers do not know it. */
+  /** Returns networks that were removed while this node had addresses, and of which this node has nothing left although the managers do not know it. */
   released(): Id[] {
     const { records, controller } = this.#init;
     const { own, addresses } = records;

@@ -32,6 +32,8 @@ export interface NodeIpamParts {
   readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
   /** Whether the managers keep an address for an owner whose endpoint may be on any node. */
   readonly isFixed?: (network: Id, address: IpAddress) => boolean;
+  /** Whether the host has exposed a network to its own programs. */
+  readonly isExposed?: (network: Id) => boolean;
   /** Resolves when the addresses in the node's store may be used. */
   readonly untilUsable?: () => Promise<void> | undefined;
   /** Writes the record of a pool to the node's store. Undefined deletes it. */
@@ -214,6 +216,7 @@ export class NodeIpam implements IpamDriver {
         Count,
         Recall: isNeeded,
         Revision: revision,
+        ...(this.#parts.isExposed?.(network) && { Exposed: true as const }),
       };
       const { Addresses: given, Revision } = await this.#parts.ask(network, request);
       await this.#change(pool, (record) => ({

@@ -91,6 +91,11 @@ export class NodeOverlay implements OverlayFacts {
         ask,
         untilUsable,
         isFixed: (network, address) => init.records.all(fixedTable).has(`${network}/${address}`),
+        isExposed: (network) =>
+          init
+            .controller()
+            ?.networks()
+            .some((one) => one.id === network && one.info().exposed) === true,
         save: (pool, record) =>
           store.transact((transaction) => {
             if (record === undefined) heldTable.delete(transaction, pool);
@@ -218,7 +223,7 @@ export class NodeOverlay implements OverlayFacts {
     if (records.encrypted.has(id)) onEncryptionChange();
   }
 
-  /** Gives a network's spare addresses back. The routing mesh needs the host's own address, even without endpoints. */
+  /** Gives a network's spare addresses back. The routing mesh and an exposed network need the host's own address, even without endpoints. */
   recall({ id, subnets }: ClusterNetwork): Promise<void> {
     const { own, addresses } = this.#init.records;
     // If the manager's answer was lost, this node has addresses without a record of them.

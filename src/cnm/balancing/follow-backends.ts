@@ -150,9 +150,11 @@ function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress):
     .flatMap((endpoint) => connectedSandbox(endpoint) ?? [])
     .flatMap((id) => context.tables.sandboxes.get(id) ?? [])
     .filter((sandbox) => !awaitsNetns(sandbox));
+  const clients = sandboxes.map(({ id }) => context.paths.netns(id));
+  if (context.tables.networks.get(network)?.exposed === true) clients.push(hostNetns);
   return [
     ...meshFlowsTo(service, task),
-    ...sandboxes.map(({ id }) => ({ ...flows, netns: context.paths.netns(id), originalAddress: vip })),
+    ...clients.map((netns) => ({ ...flows, netns, originalAddress: vip })),
   ];
 }
 

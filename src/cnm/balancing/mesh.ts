@@ -1,5 +1,6 @@
 import {
   addressForProxy,
+  hasMeshPorts,
   type OpenMeshPort,
   planMeshPort,
   type Target,
@@ -64,9 +65,14 @@ function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
   return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
 }
 
-/** Whether this host is on a network for the routing mesh. */
+/** Whether this host itself is on a network, so that the routing mesh can lead into it. */
 export function isEntry({ tables }: CnmContext, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
+}
+
+/** Whether some service has ports of the routing mesh on a network. */
+export function isMeshed({ tables }: CnmContext, network: Id): boolean {
+  return [...tables.services.all()].some((service) => service.network === network && hasMeshPorts(service));
 }
 
 /** Whether two ports of the mesh are the same port of the host. */

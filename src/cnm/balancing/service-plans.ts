@@ -7,7 +7,7 @@ import {
   type VirtualService,
 } from "../../balancer/index.ts";
 import { addressPart, familyOf, type Id, type IpAddress } from "../../core/index.ts";
-import type { KernelObject } from "../../kernel/index.ts";
+import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
@@ -48,7 +48,7 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
 }
 
 /**
- * Returns the services' names and their ports in the routing mesh. A service that has its ports on several networks wants the same
+ * Returns the services' names, their VIPs for the host's programs, and their ports in the routing mesh. A service that has its ports on several networks wants the same
  * rules for each of them, so they all change together.
  */
 export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
@@ -66,8 +66,28 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] 
     if (service === undefined) return [serviceOwner(id), []];
     const parts = published.filter(({ name, network }) => name === service.name && isEntry(context, network));
     const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
-    return [serviceOwner(id), [...namesPlan(service, backendsOf(service)), ...mesh]];
+    const own = backendsOf(service);
+    return [serviceOwner(id), [...namesPlan(service, own), ...exposedVips(context, service, own), ...mesh]];
   });
+}
+
+/** Returns what the services of a network need on the host. */
+export function hostPlansOn(context: CnmContext, network: Id): Change[] {
+  const services = [...context.tables.services.all()].filter((service) => service.network === network);
+  return byNetwork(services).flatMap((group) => hostPlans(context, group));
+}
+
+function exposedVips(
+  { tables }: CnmContext,
+  { network, vips, balance }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  const { exposed, meshAddresses = [] } = tables.networks.get(network) ?? {};
+  if (exposed !== true) return [];
+  const [targets, client] = [targetsOf(backends), meshAddresses.join()];
+  return vips
+    .flatMap((vip) => planVip(hostNetns, vip, balance, targets, client))
+    .map((object) => ({ object }));
 }
 
 /** Returns where the ports of a service lead. `parts` has the service on each network with these ports. */

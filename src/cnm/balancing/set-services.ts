@@ -7,7 +7,7 @@ import { networkPlan } from "../plans.ts";
 import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { applyServices, forgetMeshFlows } from "./follow-backends.ts";
-import { isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
+import { isMeshed, isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 
 /** Why a service's port of the routing mesh is closed on this host, or is open only by its rules. */
 export interface MeshProblem {
@@ -15,13 +15,16 @@ export interface MeshProblem {
   readonly error: unknown;
 }
 
+/** The lock for changes of the services, and of the networks that the host itself is on. It comes before a network's lock. */
+export const servicesLock = "services";
+
 /** See Controller.setServices(). */
 export function setServices(
   context: CnmContext,
   wanted: readonly VirtualService[],
 ): Promise<readonly MeshProblem[]> {
   const { tables, locks } = context;
-  return locks.run("services", async () => {
+  return locks.run(servicesLock, async () => {
     const published = wanted.filter(hasMeshPorts);
     const left = leftByMesh(context, published);
     // This step comes first, because it frees ports that may have moved to another service.
@@ -38,8 +41,7 @@ export function setServices(
     problems.push(...(await openPorts(context)));
 
     for (const { id, meshAddresses } of [...tables.networks.all()])
-      if (meshAddresses !== undefined && !entries.has(id))
-        await locks.run(networkOwner(id), () => leaveMesh(context, id));
+      if (meshAddresses !== undefined && !entries.has(id)) await leaveUnneededMesh(context, id);
     return problems;
   });
 }
@@ -47,7 +49,7 @@ export function setServices(
 /** Takes back the ports of services that other programs have given up. Returns those that they still have. */
 export function takeLostMeshPorts(context: CnmContext): Promise<readonly MeshProblem[]> {
   const { tables, lostPorts, locks } = context;
-  return locks.run("services", () =>
+  return locks.run(servicesLock, () =>
     openPorts(
       context,
       [...tables.services.all()].filter(({ id }) => lostPorts.has(id)),
@@ -104,8 +106,11 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
   return [...gone, ...changed, ...shrunk];
 }
 
-/** Connects the host itself to a network, so that it reaches the network's tasks without a sandbox of its own there. */
-async function enterMesh(context: CnmContext, id: Id): Promise<void> {
+/**
+ * Connects the host itself to a network, so that it reaches the network's tasks without a sandbox of its own there. The caller holds
+ * {@link servicesLock}. Throws the errors of the driver, the store and the kernel; then the host is as before.
+ */
+export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
   if (networkOf(context, id).meshAddresses !== undefined) return;
   await updateNetworkFacts(context, id);
   await context.locks.run(networkOwner(id), async () => {
@@ -140,12 +145,13 @@ function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
   return withdrawHost(context, former);
 }
 
-/** Undoes {@link enterMesh}. The caller holds the network's lock. */
-async function leaveMesh(context: CnmContext, id: Id): Promise<void> {
-  await withdrawHost(
-    context,
-    await putNetwork(context, { ...networkOf(context, id), meshAddresses: undefined }),
-  );
+/** Undoes {@link enterMesh}, unless the network is exposed or has ports of a service. The caller holds {@link servicesLock}. */
+export function leaveUnneededMesh(context: CnmContext, id: Id): Promise<void> {
+  return context.locks.run(networkOwner(id), async () => {
+    const network = context.tables.networks.get(id);
+    if (network?.meshAddresses === undefined || network.exposed === true || isMeshed(context, id)) return;
+    await withdrawHost(context, await putNetwork(context, { ...network, meshAddresses: undefined }));
+  });
 }
 
 async function withdrawHost(context: CnmContext, network: NetworkRecord): Promise<void> {
@@ -157,7 +163,11 @@ async function withdrawHost(context: CnmContext, network: NetworkRecord): Promis
   driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(network));
 }
 
-async function putNetwork({ store, tables }: CnmContext, network: NetworkRecord): Promise<NetworkRecord> {
+/** Changes a network's record in the store and then in memory. The caller holds the network's lock. */
+export async function putNetwork(
+  { store, tables }: CnmContext,
+  network: NetworkRecord,
+): Promise<NetworkRecord> {
   await store.transact((transaction) => tables.networks.put(transaction, network));
   tables.networks.set(network);
   return network;

@@ -2,6 +2,7 @@ import {
   addressPart,
   type Id,
   type IpAddress,
+  type Ipv4,
   parseIpv4,
   resolverAddress,
   shortId,
@@ -26,10 +27,11 @@ import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 /** The type of held objects for a resolver's sockets. */
 export const listenerType = "dns-listener";
 
-/** The sockets of a sandbox's resolver at 127.0.0.11. */
+/** The sockets of a sandbox's resolver, or of the host's. */
 export interface ListenerSpec {
   readonly sandbox: Id;
   readonly netns: NetnsRef;
+  readonly address: Ipv4;
   readonly port: number;
 }
 
@@ -71,7 +73,7 @@ export function resolverPlan(
   named: readonly EndpointAttachment[],
 ): readonly (KernelObject | HeldObject)[] {
   const { id, dnsPort: port } = sandbox;
-  const listener: ListenerSpec = { sandbox: id, netns, port };
+  const listener: ListenerSpec = { sandbox: id, netns, address: parseIpv4(resolverAddress), port };
   const view: ViewSpec = {
     sandbox: id,
     networks: named.map(({ network }) => ({ id: network.id, name: network.name })),

@@ -2,6 +2,7 @@ import { type Family, type Id, type IpAddress, type Prefix, WeftError } from "..
 import type { ParentAnswer, Publishing, Underlay } from "../../drivers/index.ts";
 import { eraseLease, networkLeases, type PoolStatus, releaseNetwork } from "../../ipam/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
+import { isMeshed } from "../balancing/mesh.ts";
 import {
   type CnmContext,
   driverOf,
@@ -16,11 +17,13 @@ import { callDriver, driverNetwork } from "../driver-calls.ts";
 import { createEndpoint } from "../endpoints/create-endpoint.ts";
 import { Endpoint } from "../endpoints/endpoint.ts";
 import type { EndpointOptions } from "../endpoints/endpoint-options.ts";
+import { remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { type Reservation, reserveAddress } from "../endpoints/reserve-address.ts";
 import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
 import type { EngineFolders } from "./engine-files.ts";
+import { exposeNetwork, exposurePlans, unexposeNetwork } from "./expose.ts";
 
 /** The state of a network on the host. */
 export interface NetworkStatus {
@@ -134,6 +137,20 @@ export class Network {
   }
 
   /**
+   * Gives the host's own programs the network's VIPs, and answers NAME.NETWORK.weft.internal for them at 127.0.0.77, port 153. It
+   * lasts until {@link unexpose} or the network's end. Throws NETWORK_UNREACHABLE, INVALID_NAME, PORT_IN_USE, and for an overlay
+   * the errors of its first endpoint on this host; then nothing has changed.
+   */
+  expose(): Promise<void> {
+    return this.#context.operations.run(() => exposeNetwork(this.#context, this.id));
+  }
+
+  /** Undoes {@link expose}. It is no error if the network is not exposed. */
+  unexpose(): Promise<void> {
+    return this.#context.operations.run(() => unexposeNetwork(this.#context, this.id));
+  }
+
+  /**
    * Deletes the network. Its interfaces disappear and its subnets become free in the background;
    * `Controller.idle()` waits for that. Throws NETWORK_HAS_ENDPOINTS, NETWORK_PREDEFINED.
    */
@@ -180,24 +197,34 @@ export function deleteNetwork(
     }
     if (record.configOnly) return eraseConfigNetwork(context, record);
     refuseWhileUsed(context, record);
-    const deleting: NetworkRecord = { ...record, state: "deleting" };
+    const deleting: NetworkRecord = {
+      ...record,
+      state: "deleting",
+      exposed: undefined,
+      meshAddresses: undefined,
+    };
     await context.store.transact((transaction) => context.tables.networks.put(transaction, deleting));
     context.tables.networks.set(deleting);
     context.tables.freeNetworkName(record.name);
-    const takenDown = takeDown(context, new Map([[networkOwner(record.id), []]]));
+    const exposure = record.exposed
+      ? [...exposurePlans(context, record.id), ...remotesAfterLeave(context, [record.id])]
+      : [];
+    const takenDown = takeDown(context, new Map([[networkOwner(record.id), []], ...exposure]));
     const followed = takenDown.then(() => applyFirewallChange(context));
     finishNetworkLater(context, record.id, removedAfter(followed, takenDown));
     await followed;
+    if (record.meshAddresses !== undefined)
+      driverOf(context, record.driver).cluster?.leaveMesh(driverNetwork(record));
   });
 }
 
-function refuseWhileUsed({ tables }: CnmContext, network: NetworkRecord): void {
-  if (network.meshAddresses !== undefined)
+function refuseWhileUsed(context: CnmContext, network: NetworkRecord): void {
+  if (network.meshAddresses !== undefined && (network.exposed !== true || isMeshed(context, network.id)))
     throw new WeftError(
       "NETWORK_HAS_ENDPOINTS",
       `network ${network.name} is in use by the ports of a service`,
     );
-  const endpoints = [...tables.endpointsOf(network.id)];
+  const endpoints = [...context.tables.endpointsOf(network.id)];
   if (endpoints.length === 0) return;
   const list = endpoints
     .map(([name, id]) => `name:${JSON.stringify(name)} id:"${id.slice(0, 12)}"`)

@@ -36,6 +36,8 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   // The resolver asks the user's servers from within the sandbox, where the policies would drop its queries too.
   // But the host reaches every container, so it must not ask one that the sandbox could not reach for other reasons.
   const takesQueries = (address: IpAddress) => {
+    // On an exposed network the host reaches a VIP, and no rule would judge the task behind it.
+    if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
     const home = [...context.tables.networks.all()].find((network) => isIn(network, address));
     return (
       home === undefined || (networks.includes(home) && decision(home, address).ingress.ruling !== "denied")

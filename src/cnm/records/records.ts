@@ -64,8 +64,10 @@ export const NetworkRecord = recordOf({
   pools: arrayOf(AllocatedPool),
   /** The driver's result of createNetwork. Absent while an imperative driver has been called and has not answered. */
   answer: NetworkAnswer.optional(),
-  /** The host's own addresses in the network, while the routing mesh leads ports of this host into the network. */
+  /** The host's own addresses in the network, while the routing mesh leads ports of this host into it, or while it is exposed. */
   meshAddresses: arrayOf(InterfaceAddressText).optional(),
+  /** Set while the host's own programs get the network's names and VIPs. */
+  exposed: z.literal(true).optional(),
 });
 export type NetworkRecord = z.infer<typeof NetworkRecord>;
 

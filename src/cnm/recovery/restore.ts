@@ -15,6 +15,7 @@ import {
 import { restoreGateways } from "../endpoints/gateway.ts";
 import { remotePlan } from "../endpoints/remote-endpoints.ts";
 import { recordHostResolvConf } from "../names/host-resolv-conf.ts";
+import { hostResolverOwner, hostResolverPlan } from "../names/host-resolver.ts";
 import { listenerType } from "../names/resolver.ts";
 import { applySandbox, driverPlans, endpointPlan, networkPlan, sandboxPlan } from "../plans.ts";
 import { policyChanges } from "../policies/policy-plans.ts";
@@ -192,6 +193,7 @@ function stageAll(context: CnmContext): Set<string> {
     stage(remoteOwner(remote.id), () => remotePlan(context, remote), "ready");
   for (const [owner, wanted] of servicePlans(context, [...services.all()]))
     stage(owner, () => wanted, "ready");
+  stage(hostResolverOwner, () => hostResolverPlan(context), "ready");
   for (const [owner, wanted] of policyChanges(context, new Map())) stage(owner, () => wanted, "ready");
   return creating;
 }

@@ -68,6 +68,7 @@ export interface HostInit {
   readonly controller: Controller;
   readonly cluster: Pick<ClusterNode, "health">;
   readonly checkTraffic: () => Promise<readonly Finding[]>;
+  readonly checkNames: () => Promise<readonly Finding[]>;
   readonly jobs: Pick<Jobs, "failing">;
   readonly facts: HostFacts;
   readonly registry: ContainerRegistry;
@@ -221,10 +222,11 @@ export class Host implements HostOperations {
 
   async doctor(): Promise<readonly Finding[]> {
     const { controller, facts, folders, config, cluster } = this.#init;
-    const [health, engines, traffic] = await Promise.all([
+    const [health, engines, traffic, names] = await Promise.all([
       cluster.health(),
       this.#init.engines(),
       this.#init.checkTraffic(),
+      this.#init.checkNames(),
     ]);
     return diagnose(facts, {
       controller,
@@ -232,6 +234,7 @@ export class Host implements HostOperations {
       root: folders.root,
       cluster: health,
       traffic,
+      names,
       engines,
       jobs: this.#init.jobs.failing(),
     });

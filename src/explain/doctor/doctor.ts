@@ -32,6 +32,8 @@ export interface DaemonState {
   readonly cluster: NodeHealth | undefined;
   /** The result of checkTraffic(). */
   readonly traffic: readonly Finding[];
+  /** The findings about the exposed networks. */
+  readonly names: readonly Finding[];
   readonly engines: readonly Engine[];
   readonly jobs: readonly FailingJob[];
 }
@@ -61,7 +63,7 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 async function daemonFindings(
   facts: HostFacts,
-  { controller, dns, root, cluster, traffic, engines, jobs }: DaemonState,
+  { controller, dns, root, cluster, traffic, names, engines, jobs }: DaemonState,
 ): Promise<readonly Finding[]> {
   const subnets = routedSubnets(controller.networks());
   return [
@@ -75,6 +77,7 @@ async function daemonFindings(
     ...wayInFindings(facts, subnets),
     ...arpFindings(facts, subnets),
     ...hiddenNameFindings(controller),
+    ...names,
     ...floodFindings(facts, controller),
     ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
       Check: `policies of ${network}`,

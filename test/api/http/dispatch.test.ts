@@ -80,6 +80,8 @@ describe("a request in memory", () => {
       "removeNetwork",
       "connect",
       "disconnect",
+      "exposeNetwork",
+      "unexposeNetwork",
       "createSandbox",
       "removeSandbox",
       "startSandbox",

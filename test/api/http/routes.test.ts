@@ -15,6 +15,7 @@ import {
   Event,
   ExecCall,
   ExecCreate,
+  Exposure,
   Finding,
   FlowReport,
   Image,
@@ -142,6 +143,17 @@ const cases: readonly Case[] = [
     operation: "disconnect",
     ask: (client) => client.disconnect("web", { Sandbox: "db" }),
     call: ["disconnect", "web", { Sandbox: "db", Force: false }],
+  },
+  {
+    operation: "exposeNetwork",
+    ask: (client) => client.exposeNetwork("web"),
+    call: ["exposeNetwork", "web"],
+    answer: Exposure,
+  },
+  {
+    operation: "unexposeNetwork",
+    ask: (client) => client.unexposeNetwork("web"),
+    call: ["unexposeNetwork", "web"],
   },
   {
     operation: "createSandbox",

@@ -84,3 +84,25 @@ test("the subnet of a network that two lost nodes may use stays taken until both
   await scene.cluster.during(scene.manager.removeNode(scene.idOf(3)));
   assert.equal(await create(scene, "second"), "10.0.0.0/24");
 });
+
+test("nodes that only expose a network keep their addresses, and do not keep the network", async () => {
+  const scene = await ServiceScene.create();
+  const networkOn = (number: number) => scene.host(number).controller.network("front");
+  for (const number of [1, 2]) await scene.cluster.during(networkOn(number).expose());
+  const own = networkOn(2).info().meshAddresses;
+  await scene.run(2, "box");
+  await assert.rejects(remove(scene), /has active endpoints on host2: remove/);
+  await scene.cluster.during(scene.host(2).controller.sandbox("box").delete());
+  await scene.run(3, "far");
+  await assert.rejects(remove(scene), /has active endpoints on host3: remove/);
+  await scene.pass(6);
+  assert.deepEqual(networkOn(2).info().meshAddresses, own);
+  assert.ok(scene.finds(2, "far"));
+
+  await scene.cluster.during(scene.host(3).controller.sandbox("far").delete());
+  await remove(scene);
+  assert.equal(await create(scene, "front"), "10.0.0.0/24");
+  await scene.pass(1);
+  assert.equal(networkOn(2).info().exposed, undefined);
+  assert.equal(scene.host(2).node.overlay.isOnAnyNetwork, false);
+});

@@ -2,13 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nameRulesOf } from "../../../src/cnm/policies/name-rules.ts";
 import { parseAddress } from "../../../src/core/index.ts";
+import { webOn } from "../../e2e/services/vip-scene.ts";
 import { docked, RecordScene } from "./record-scene.ts";
 
 const egress = [{ to: [{ dns: "a.org" }] }];
 
 test("the host asks only those of a container's name servers that would take its queries", () => {
   const scene = new RecordScene();
-  scene.network("app");
+  const vips = [parseAddress("10.1.0.200")];
+  scene.tables.services.set({ ...webOn(scene.network("app")), vips, open: [] });
   scene.network("other");
   scene.network("inner", { internal: true });
   scene.container("server", { app: "10.1.0.53", other: "10.2.0.53" });
@@ -20,7 +22,7 @@ test("the host asks only those of a container's name servers that would take its
   };
   assert.deepEqual(
     [
-      asked({ app: "10.1.0.2" }, "10.1.0.53", "10.2.0.53", "192.0.2.53"),
+      asked({ app: "10.1.0.2" }, "10.1.0.53", "10.1.0.200", "10.2.0.53", "192.0.2.53"),
       asked({ app: "10.1.0.3" }, "10.1.0.53"),
       asked({ app: "10.1.0.4" }, "192.0.2.53", "127.0.0.1"),
       asked({ inner: "10.3.0.2" }, "192.0.2.53"),

@@ -35,6 +35,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     metrics: async () => "",
     jobs: testJobs(),
     checkTraffic: async () => [],
+    checkNames: async () => [],
     cluster: { health: async () => undefined },
   };
 }

@@ -15,7 +15,7 @@ export const vips: PlainAddresses = { ipv4: "10.88.0.200", ipv6: "fd88::200" };
 const serviceId = "5".repeat(64) as Id; // 64 hexadecimal digits
 
 /** Returns the service web on a network. */
-export function webOn({ id }: Network): VirtualService {
+export function webOn({ id }: Pick<Network, "id">): VirtualService {
   const addresses = [vips.ipv4, vips.ipv6].map(parseAddress);
   return {
     id: serviceId,

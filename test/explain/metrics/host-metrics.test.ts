@@ -25,6 +25,7 @@ containerTest("the metrics and doctor list a job while it fails", async ({ world
     root: "/",
     cluster: undefined,
     traffic: [],
+    names: [],
     engines: [],
     jobs: jobs.failing(),
   };

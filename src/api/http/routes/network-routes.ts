@@ -1,6 +1,7 @@
 import { z } from "zod";
 import {
   Created,
+  Exposure,
   Network,
   NetworkConnect,
   NetworkCreate,
@@ -77,5 +78,21 @@ export const networkRoutes: readonly AnyRoute[] = [
     body: NetworkDisconnect,
     answer: { kind: "nothing" },
     run: ({ networks }, { reference, body }) => networks.disconnect(reference, body),
+  }),
+  plannedRoute({
+    method: "POST",
+    path: "/v1/networks/{network}/expose",
+    operation: "exposeNetwork",
+    summary: "Gives the programs of this host the names and VIPs of a network.",
+    answer: { kind: "json", status: 200, schema: Exposure },
+    run: ({ networks }, { reference }) => networks.exposeNetwork(reference),
+  }),
+  plannedRoute({
+    method: "POST",
+    path: "/v1/networks/{network}/unexpose",
+    operation: "unexposeNetwork",
+    summary: "Takes the names and VIPs of a network from the programs of this host.",
+    answer: { kind: "nothing" },
+    run: ({ networks }, { reference }) => networks.unexposeNetwork(reference),
   }),
 ];

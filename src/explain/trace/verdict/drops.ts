@@ -2,6 +2,7 @@ import {
   boundTableName,
   closedTableName,
   encryptionTableName,
+  exposedTableName,
   overlayTableName,
   policyTableName,
   serviceTableName,
@@ -107,12 +108,14 @@ export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rul
   );
 }
 
+const balancerTables = [serviceTableName, boundTableName, exposedTableName];
+
 /** Returns undefined for a rule that a user has put into weft's table. */
 function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure | undefined {
   const { place } = step;
   const { chain } = rule;
   const table = rule.table.slice(rule.table.indexOf(" ") + 1);
-  if (table === serviceTableName || table === boundTableName) return noTask(step);
+  if (balancerTables.includes(table)) return noTask(step);
   if (table === encryptionTableName) return missingIpsec(scene, step);
   if (
     table === tableName &&
@@ -151,7 +154,7 @@ function noTask({ place, destination }: Step): Failure {
     ownerOf(place, destination)?.name ??
     destination;
   const isDrift = place.node.drift?.some((one) =>
-    [serviceTableName, boundTableName].some((table) => one.includes(`${table} slots`)),
+    balancerTables.some((table) => one.includes(`${table} slots`)),
   );
   if (isDrift)
     return {

@@ -1,0 +1,97 @@
+// An exposed network gives its names and VIPs to the host's own programs.
+
+import { addressPart, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
+import { nameKey } from "../../dns/index.ts";
+import { isKernelError } from "../../kernel/index.ts";
+import { type Change, hostPlansOn } from "../balancing/service-plans.ts";
+import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
+import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import { hostResolverOwner, hostResolverPlan } from "../names/host-resolver.ts";
+import { isIn } from "../policies/members.ts";
+import type { NetworkRecord } from "../records/records.ts";
+
+/** See Network.expose(). */
+export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
+  const { locks } = context;
+  return locks.run(servicesLock, async () => {
+    const network = networkOf(context, id);
+    refuseUnreachable(context, network);
+    refuseUnfitName(network);
+    // A host has an overlay's bridge, and hears of the other hosts' endpoints, only while it is on the network.
+    if (driverOf(context, network.driver).cluster !== undefined) await enterMesh(context, id);
+    try {
+      await locks.run(networkOwner(id), () => recordAndApply(context, networkOf(context, id)));
+    } catch (error) {
+      await leaveUnneededMesh(context, id).catch(() => {}); // the next change of the services leaves it
+      throw isKernelError(error, "EADDRINUSE") ? portTaken(error) : error;
+    }
+  });
+}
+
+/** See Network.unexpose(). */
+export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
+  const { locks } = context;
+  return locks.run(servicesLock, async () => {
+    const { removed } = await locks.run(networkOwner(id), async () => {
+      await putNetwork(context, { ...networkOf(context, id), exposed: undefined });
+      return takeDown(context, new Map(exposurePlans(context, id)));
+    });
+    await leaveUnneededMesh(context, id);
+    await removed;
+  });
+}
+
+/** Returns the plans that depend on whether a network is exposed. */
+export function exposurePlans(context: CnmContext, network: Id): Change[] {
+  return [[hostResolverOwner, hostResolverPlan(context)], ...hostPlansOn(context, network)];
+}
+
+async function recordAndApply(context: CnmContext, former: NetworkRecord): Promise<void> {
+  const { tables, store, reconciler } = context;
+  const { id } = former;
+  await putNetwork(context, { ...former, exposed: true });
+  try {
+    await reconciler.change(new Map(exposurePlans(context, id)));
+  } catch (error) {
+    tables.networks.set(former);
+    store.transactLater((transaction) => tables.networks.save(transaction, id)); // a full disk may be the reason
+    await takeDown(context, new Map(exposurePlans(context, id))); // another change may have planned with the record meanwhile
+    throw error;
+  }
+}
+
+/** Names would be of no use if the host could not reach their addresses. */
+function refuseUnreachable(context: CnmContext, network: NetworkRecord): void {
+  const obstacle = obstacleOf(context, network);
+  if (obstacle !== undefined)
+    throw new WeftError("NETWORK_UNREACHABLE", `cannot expose network ${network.name}: ${obstacle}`);
+}
+
+function obstacleOf(context: CnmContext, network: NetworkRecord): string | undefined {
+  if (network.configOnly) return "it has only settings: expose a network that is made from it";
+  const { bridging, cluster } = driverOf(context, network.driver);
+  if (bridging === undefined)
+    return `its driver is ${network.driver}, and weft cannot lead the host into it: connect the containers to a bridge or overlay network too, and expose that`;
+  if (cluster !== undefined) return undefined;
+  const bridge = bridging.bridgeOf(driverNetwork(network)).name;
+  if (context.facts.addressesOn(bridge).some((own) => isIn(network, addressPart(own)))) return undefined;
+  return `the host has no address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
+}
+
+function refuseUnfitName({ name }: NetworkRecord): void {
+  if (nameKey(`${name}.${weftDomain}`) !== undefined) return;
+  throw new WeftError(
+    "INVALID_NAME",
+    `cannot expose network ${name}: in DNS, each part of a name has 1 to 63 characters: create it with another name`,
+  );
+}
+
+function portTaken(cause: unknown): WeftError {
+  const { address, port } = hostResolver;
+  return new WeftError(
+    "PORT_IN_USE",
+    `cannot answer names at ${address}:${port}: a program or a published port has the port ${port}, and \`ss -ltunp\` names it`,
+    { cause },
+  );
+}

@@ -1,0 +1,142 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Jobs } from "../../src/core/index.ts";
+import { overlayOption } from "../../src/drivers/index.ts";
+import { HostNames } from "../../src/networks/index.ts";
+import type { Resolved } from "../../src/networks/resolved.ts";
+import { Policy } from "../../src/policy/index.ts";
+import { seededRandom, TestClock } from "../cnm/deterministic.ts";
+import { type World, withTwin } from "../cnm/world.ts";
+import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
+
+/** A systemd-resolved that only keeps its settings. The host's programs find weft's resolver once it has a server. */
+class FakeResolved implements Resolved {
+  runs = true;
+  failure: Error | undefined;
+  readonly settings: string[] = [];
+  readonly isHere = () => this.runs;
+  readonly resolvectl = async (...args: readonly string[]) => {
+    if (this.failure !== undefined) throw this.failure;
+    if (args[0] !== "status") this.settings.push(args.join(" "));
+    return this.settings.join("\n");
+  };
+  readonly lookUp = async (name: string) => {
+    assert.ok(name === "resolver.weft.internal." && this.settings.length > 0);
+    return "127.0.0.77";
+  };
+}
+
+function namesOn({ controller }: World, resolved: FakeResolved, lookUp = resolved.lookUp) {
+  const clock = new TestClock();
+  const jobs = new Jobs({ clock, random: seededRandom("names"), log: { info: () => {}, warn: () => {} } });
+  const nextRun = async () => {
+    await nextTurn();
+    clock.wakeAll();
+    await nextTurn();
+  };
+  return { names: new HostNames({ controller, jobs, clock, resolved, lookUp }), clock, jobs, nextRun };
+}
+
+async function exposeBridge({ controller }: World) {
+  const network = await controller.createNetwork("bridge", "app");
+  await network.expose();
+  return network;
+}
+
+test("systemd-resolved gets the domain at once, and again when it has lost it, while some network is exposed", () =>
+  withTwin(async (world) => {
+    const resolved = new FakeResolved();
+    const { names, clock, nextRun } = namesOn(world, resolved);
+    names.keepRegistered();
+    assert.deepEqual([await names.findings(), clock.sleeps], [[], []]);
+
+    const network = await exposeBridge(world);
+    assert.deepEqual(await names.afterExposure(network.info()), []);
+    await nextRun();
+    const settings = [
+      "default-route weft-dns no",
+      "domain weft-dns ~weft.internal",
+      "dnssec weft-dns no",
+      "dnsovertls weft-dns no",
+      "dns weft-dns 127.0.0.77:153",
+    ];
+    assert.deepEqual(resolved.settings.splice(0), settings);
+    await nextRun();
+    assert.deepEqual(resolved.settings.splice(0), settings);
+
+    await network.unexpose();
+    await nextRun();
+    const pauses = clock.sleeps.length;
+    await nextRun();
+    assert.deepEqual([resolved.settings, clock.sleeps.length], [[], pauses]);
+  }));
+
+test("without systemd-resolved, the advice has the line for dnsmasq, and a later start of resolved is noticed", () =>
+  withTwin(async (world) => {
+    const resolved = new FakeResolved();
+    resolved.runs = false;
+    const { names, nextRun } = namesOn(world, resolved);
+    const network = await exposeBridge(world);
+    assert.match(
+      String(await names.afterExposure(network.info())),
+      / server=\/weft\.internal\/127\.0\.0\.77#153$/,
+    );
+    const levels = async () => (await names.findings()).map(({ Level }) => Level);
+    assert.deepEqual(await levels(), ["problem"]);
+    resolved.runs = true;
+    await nextRun();
+    assert.deepEqual(await levels(), ["ok"]);
+  }));
+
+test("a refusal of systemd-resolved is a warning, and then a failing job", () =>
+  withTwin(async (world) => {
+    const resolved = new FakeResolved();
+    resolved.failure = new Error("access denied");
+    const { names, jobs, nextRun } = namesOn(world, resolved);
+    assert.match(
+      String(await names.afterExposure((await exposeBridge(world)).info())),
+      /^access denied: weft tries again/,
+    );
+    await nextRun();
+    assert.deepEqual(
+      jobs.failing().map(({ name }) => name),
+      ["systemd-resolved"],
+    );
+  }));
+
+test("the doctor does not wait for a silent name server, and says how programs get to systemd-resolved", () =>
+  withTwin(async (world) => {
+    const { names, nextRun } = namesOn(world, new FakeResolved(), () => new Promise(() => {}));
+    await exposeBridge(world);
+    const findings = names.findings();
+    await nextRun();
+    assert.match((await findings)[0]?.Advice ?? "", /stub-resolv\.conf/);
+  }));
+
+test("an overlay with rules for ingress gets a note with the host's address", () =>
+  withTwin(
+    async (world) => {
+      const { controller } = world;
+      const { names } = namesOn(world, new FakeResolved());
+      const settings = {
+        options: { [overlayOption.vni]: "70000" },
+        ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
+      };
+      const network = await controller.createNetwork("overlay", "app", settings);
+      await network.expose();
+      const warningsWith = async (fields: object) => {
+        const policies = [Policy.parse({ name: "p", network: "app", select: {}, ...fields })];
+        await controller.policies.set({ scope: "global", policies });
+        return String(await names.afterExposure(network.info()));
+      };
+      assert.match(await warningsWith({ ingress: [] }), /the policies of network app .* 10\.88\.0\.253$/);
+      for (const fields of [
+        { egress: [] },
+        { ingress: [], mode: "audit" },
+        { ingress: [], network: "other" },
+      ])
+        assert.equal(await warningsWith(fields), "");
+    },
+    { overlay: overlayFacts() },
+  ));
