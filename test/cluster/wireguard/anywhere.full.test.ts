@@ -190,6 +190,8 @@ step("traffic comes back after a NAT has got another address", async (context) =
   await nats[0]?.moveTo("198.18.0.111");
   for (const ping of pings) await ping.more(10);
   for (const ping of pings) await ping.end();
+  for (const one of [node(1), node(2)])
+    assert.doesNotMatch(await one.exec("wg", "show", "weft-wg", "endpoints"), /198\.18\.0\.101:/);
   context.diagnostic(
     `without an answer for ${pings.map((ping) => Math.round(ping.longestGapMs())).join(" and ")} ms`,
   );
