@@ -48,6 +48,8 @@ export interface NameView {
   pointers(address: IpAddress): readonly string[];
   /** Whether `name` equals a network's name or is a subdomain of it. */
   underNetwork(name: NameKey): boolean;
+  /** Whether `name` is a network's name, or a domain above one. */
+  isNetwork(name: NameKey): boolean;
 }
 
 /** The target of a link, with the lookup key of its name. */
@@ -117,6 +119,7 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
       }
       return [];
     },
+    isNetwork: (name) => scopes.some(({ suffix }) => suffix.endsWith(`.${name}`)),
     underNetwork: (name) => scopes.some(({ key, suffix }) => name === key || name.endsWith(suffix)),
   };
 }

@@ -53,7 +53,10 @@ export function resolve(question: Question, view: NameView, random: RandomBelow)
   if (name.endsWith(".arpa")) return resolvePointer(name, type, view);
   if (type === recordType.SRV && isServiceOfKnownName(name, view)) return noData;
   if (name === weftDomain) return noData;
-  return belowWeftDomain(name) === undefined ? unknown : noSuchName;
+  const scoped = belowWeftDomain(name);
+  if (scoped === undefined) return unknown;
+  // After NXDOMAIN for a network's own name, a cache may deny all names below it (RFC 8020).
+  return view.isNetwork(scoped) ? noData : noSuchName;
 }
 
 /**

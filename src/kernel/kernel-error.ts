@@ -81,3 +81,10 @@ export function isKernelError(error: unknown, ...names: readonly string[]): erro
     names.length === 0 || names.some((name) => name === error.errnoName || errnoNumbers[name] === error.errno)
   );
 }
+
+/** Whether a change has failed because another socket has a port. If its undoing has failed too, that error is only the cause. */
+export function isPortTaken(error: unknown): boolean {
+  return (
+    isKernelError(error, "EADDRINUSE") || (error instanceof Error && isKernelError(error.cause, "EADDRINUSE"))
+  );
+}

@@ -30,17 +30,19 @@ export class HostNames {
     this.#init = { resolved: systemResolved, lookUp, ...init };
   }
 
-  /** Keeps weft's domain registered with systemd-resolved, until no network is exposed any more. */
+  /** Keeps weft's server listening and its domain registered with systemd-resolved, until no network is exposed any more. */
   keepRegistered(): void {
     if (this.#hasJob || this.#exposed().length === 0) return;
-    const { jobs, resolved } = this.#init;
+    const { controller, jobs, resolved } = this.#init;
     const unneeded = new AbortController();
-    const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("systemd-resolved");
+    const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("names on the host");
     this.#hasJob = true;
     void job.repeat({ pauseMs: registerEveryMs }, async () => {
-      this.#hasJob = this.#exposed().length > 0;
-      if (!this.#hasJob) unneeded.abort();
-      else if (resolved.isHere()) await registerDomain(resolved);
+      const network = controller.networks().find((one) => one.info().exposed);
+      this.#hasJob = network !== undefined;
+      if (network === undefined) return unneeded.abort();
+      await network.keepExposed();
+      if (resolved.isHere()) await registerDomain(resolved);
     });
   }
 

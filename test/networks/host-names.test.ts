@@ -101,7 +101,7 @@ test("a refusal of systemd-resolved is a warning, and then a failing job", () =>
     await nextRun();
     assert.deepEqual(
       jobs.failing().map(({ name }) => name),
-      ["systemd-resolved"],
+      ["names on the host"],
     );
   }));
 

@@ -137,7 +137,8 @@ function initCommand(command: Command, context: CliContext): void {
     .description("Create a cluster with this host as its first manager")
     .action(async (options: FieldsOf<typeof initOptions> & PoolOptions) => {
       const request = { ...givenFields(initOptions, options), ...poolsOf(options) };
-      const { NodeId } = await context.client.initCluster(request);
+      const { NodeId, Warnings = [] } = await context.client.initCluster(request);
+      await context.printWarnings(Warnings);
       await context.print(
         `This host is now node ${idText(NodeId, false)}, the manager of a new cluster.\n\n`,
       );

@@ -73,7 +73,7 @@ export function parseWireguardSubnet(text: string): Prefix {
     return subnet;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid --wireguard-subnet ${text}: it should be a private IPv4 subnet of /16, such as 10.250.0.0/16`,
+    `invalid --wireguard-subnet ${text}: it should be an IPv4 subnet of /16 that no host uses, such as 10.250.0.0/16`,
   );
 }
 
@@ -95,7 +95,7 @@ function plainPlace({ Address, DataAddress }: NodeFacts, [other]: readonly NodeR
 }
 
 function wireguardPlace(
-  { Address, Wireguard, Subnets }: NodeFacts,
+  { Address, Wireguard, Subnets, Used }: NodeFacts,
   subnet: Prefix,
   { node, others }: FactsContext,
 ): Place {
@@ -111,8 +111,9 @@ function wireguardPlace(
   if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
     throw invalidFacts("its key of WireGuard is not its own: run weft cluster leave --force, and join again");
   // Once the node has its link, the subnet is among its own.
-  const hidden =
-    node.wireguard === undefined && Subnets.map(parsePrefix).find((one) => overlaps(one, subnet));
+  const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
+  const used = [...[...Subnets, ...(Used?.taken ?? [])].map(parsePrefix), ...parts];
+  const hidden = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));
   if (hidden)
     throw invalidFacts(
       `its subnet ${hidden} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,

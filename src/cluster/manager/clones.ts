@@ -2,7 +2,7 @@
 // heartbeats they take. This guards against accidents. A thief can leave the id out; node-keys.ts deals with thieves.
 
 import { z } from "zod";
-import { deepEqual, type Id, WeftError } from "../../core/index.ts";
+import { type Id, WeftError } from "../../core/index.ts";
 import { recordOf, type StoreReader, type Transaction } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 import type { Peer } from "../identity/index.ts";
@@ -19,26 +19,44 @@ const Speaker = recordOf({
 });
 export type Speaker = z.infer<typeof Speaker>;
 
+/** `replaced` is the id of the daemon that has spoken before this one. `copy` is the id of a daemon that has turned out to be a clone's. */
+const SpeakerRecord = recordOf({
+  ...Speaker.unwrap().shape,
+  replaced: z.string().optional(),
+  copy: z.string().optional(),
+});
+
 /** The daemon that has sent each node's last heartbeat. */
 export const speakerTable = new ClusterTable({
   name: "speakers",
-  schema: Speaker,
+  schema: SpeakerRecord,
   audience: "managers",
   endsWithNode: true,
 });
 
 /** Whether a heartbeat of this daemon changes the records. */
 export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): boolean {
-  return speaker.id !== "" && !deepEqual(speaker, speakerTable.get(reader, node));
-}
-
-/** Records the daemon of a heartbeat. Throws NODE_REMOVED. */
-export function recordSpeaker(transaction: Transaction, node: Id, speaker: Speaker): void {
-  speakerTable.put(transaction, nodeOf(transaction, node).id, speaker);
+  const known = speakerTable.get(reader, node);
+  return speaker.id !== "" && (speaker.id !== known?.id || speaker.source !== known.source);
 }
 
 /**
- * Throws NODE_CLONED if another daemon at another address speaks for the node. Call it only for a node that is heard. The machine that
+ * Records the daemon of a heartbeat. Behind one NAT, a clone looks like a daemon that has restarted. But after a restart, the former
+ * daemon never speaks again. Throws NODE_REMOVED.
+ */
+export function recordSpeaker(transaction: Transaction, node: Id, speaker: Speaker): void {
+  const known = speakerTable.get(transaction, node);
+  const history =
+    speaker.id === known?.id
+      ? known
+      : speaker.id === known?.replaced
+        ? { copy: known.id }
+        : { replaced: known?.id };
+  speakerTable.put(transaction, nodeOf(transaction, node).id, { ...history, ...speaker });
+}
+
+/**
+ * Throws NODE_CLONED if another daemon speaks for the node, at another address or since before this one. Call it only for a node that is heard. The machine that
  * has got the node's key always counts, because a clone may have taken its place while it was off.
  */
 export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Speaker): void {
@@ -46,7 +64,8 @@ export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Spe
   if (id === "" || known === undefined || known.id === id || goodbyeTable.has(reader, peer.id)) return;
   const { hostname, address } = nodeOf(reader, peer.id);
   const original = loopback.includes(known.source) ? address : known.source;
-  if (![original, sourceOfKey(reader, peer), ...loopback].includes(source)) throw cloned(hostname, original);
+  const isElsewhere = ![original, sourceOfKey(reader, peer), ...loopback].includes(source);
+  if (isElsewhere || id === known.copy) throw cloned(hostname, original);
 }
 
 /** Returns the error for a host that has the identity of the node that runs at `address`. */

@@ -14,6 +14,7 @@ import type { AnyTable } from "../cluster-table.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
+import { seenTable } from "../wireguard/seen-table.ts";
 import { freeAll } from "./addresses.ts";
 import { checkedFacts, invalidFacts } from "./checked-facts.ts";
 import { fabricTable, settingsKey } from "./cluster-records.ts";
@@ -190,6 +191,7 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
         "NODE_IN_USE",
         `node ${node.hostname} is the last manager: promote another node first`,
       );
+    refuseLastOpenRelay(transaction, node);
     removedManagerTable.put(transaction, node.id, true);
   } else {
     const lacking = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
@@ -197,6 +199,19 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
     removedManagerTable.delete(transaction, node.id);
   }
   return { ...node, role };
+}
+
+/** Throws NODE_IN_USE if all other relays are behind NATs. The nodes that reach none of them would not even hear of a new relay. */
+function refuseLastOpenRelay(reader: StoreReader, { id, hostname, wireguard, isRelay }: NodeRecord): void {
+  if (wireguard === undefined || isRelay || seenTable.has(reader, id)) return;
+  const relays = nodeTable
+    .list(reader)
+    .filter((other) => other.id !== id && (other.isRelay || other.role === "manager"));
+  if (relays.every((relay) => seenTable.has(reader, relay.id)))
+    throw new WeftError(
+      "NODE_IN_USE",
+      `all other relays are behind NATs, so some nodes may reach only ${hostname}: keep it as a relay by weft node update --relay ${hostname} first`,
+    );
 }
 
 /** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */

@@ -2,6 +2,7 @@ import { join } from "node:path";
 import type { Controller, ControllerEvent } from "../../cnm/index.ts";
 import {
   type Clock,
+  compact,
   type Id,
   isWeftError,
   type Jobs,
@@ -29,7 +30,7 @@ import { firstManager, type HostAddresses, restoredManager } from "./first-manag
 import { deleteClusterNetworks, refuseToLeave, tellPluginsOfEnd } from "./leaving.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
-import { nodeFacts, withChoice } from "./node-facts.ts";
+import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
@@ -173,7 +174,7 @@ export class ClusterNode {
     await this.#forgetCluster(); // a crash may have left a part of one
     try {
       await manager.create(options);
-      return await this.#become(await firstManager(this.#init, manager, options, "manager"));
+      return await this.#become(await firstManager(this.#host, manager, options, "manager"));
     } catch (error) {
       await this.#forgetCluster();
       throw error;
@@ -225,7 +226,7 @@ export class ClusterNode {
         "--token is missing: on a manager, `weft cluster join-token worker` prints it",
       );
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
-    const facts = await nodeFacts(this.#init, { advertise, dataPath, manager, wireguard });
+    const facts = await nodeFacts(this.#host, { advertise, dataPath, manager, wireguard });
     const admission = await this.#network.join(manager, token, facts);
     return this.#become({
       ...admission,
@@ -360,6 +361,10 @@ export class ClusterNode {
     if (reason !== undefined) await session?.sayGoodbye(reason);
     this.#session = undefined;
     await session?.close();
+  }
+
+  get #host(): FactSources {
+    return { ...this.#init, ...compact({ controller: this.#controller }) };
   }
 
   get #network(): NodeNetwork {

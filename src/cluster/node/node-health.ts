@@ -26,6 +26,7 @@ export interface NodeHealth {
   readonly quorum: Quorum;
   /** The ways to the nodes that answer. */
   readonly paths: readonly NodePath[];
+  readonly isManager: boolean;
   /** How this node reaches the others by WireGuard. Empty without it. */
   readonly wireguard: readonly PeerStatus[];
   /** What the other nodes have said that they use. */
@@ -53,6 +54,7 @@ export async function healthOf(
     silent: records.nodes.filter(({ id }) => !host.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),
     awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
+    isManager: records.own?.role === "manager",
     wireguard: host.wireguard.statuses(),
     droppedEntries: host.droppedEntries,
     paths: session.paths.all().filter(({ node }) => host.isAlive(node.id)),

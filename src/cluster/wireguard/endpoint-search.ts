@@ -8,6 +8,8 @@ import type { NodeRecord } from "../manager/records.ts";
 const silentAfterMs = 12_000;
 /** The kernel tries a handshake every 5 s. Each endpoint gets so many ms. */
 const attemptMs = 6000;
+/** Keys end after so many ms. If no handshake has followed, then the peer's bytes are attempts whose answers get lost. */
+const keysLastMs = 180_000;
 
 /**
  * Returns where this node may reach another one, the most promising endpoint first. `seen` is from where the leader gets that node's
@@ -35,14 +37,19 @@ type Planned = NonNullable<WireguardPeerObject["search"]>;
 export class EndpointSearch {
   #planned: Planned;
   #receivedBytes: number;
+  /** The kernel's time of the last handshake, and when this daemon has first seen it. The host's clock may jump. */
+  #handshake: { readonly value: number; readonly time: number };
   #heard: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
   #nextAttempt: number;
 
-  /** `known` is what the kernel has of the peer from before this daemon's start. */
+  /** `known` is what the kernel has of the peer from before this daemon's start. Until it has stayed silent, it counts as heard. */
   constructor([first]: readonly WireguardEndpoint[], known: WireguardPeer | undefined, now: number) {
+    const { receivedBytes = 0, lastHandshake = 0 } = known ?? {};
     this.#planned = { endpoint: first, attempt: 0 };
-    this.#receivedBytes = known?.receivedBytes ?? 0;
-    this.#nextAttempt = now + (this.#receivedBytes > 0 ? silentAfterMs : attemptMs);
+    this.#receivedBytes = receivedBytes;
+    this.#handshake = { value: lastHandshake, time: now };
+    this.#heard = lastHandshake === 0 ? undefined : { endpoint: undefined, time: now };
+    this.#nextAttempt = now + (lastHandshake === 0 ? attemptMs : silentAfterMs);
   }
 
   /** The endpoint for the plan. */
@@ -50,27 +57,34 @@ export class EndpointSearch {
     return this.#planned;
   }
 
+  /** Whether the kernel exchanges packets with the peer directly. No relay can forge that, and it needs no daemon there. */
+  isHeard(now: number): boolean {
+    return this.#heard !== undefined && now - this.#heard.time < silentAfterMs;
+  }
+
   /** Returns from where the peer's packets come. Undefined while none do. */
   heardFrom(now: number): WireguardEndpoint | undefined {
-    return this.#heard !== undefined && now - this.#heard.time < silentAfterMs
-      ? this.#heard.endpoint
-      : undefined;
+    return this.isHeard(now) ? this.#heard?.endpoint : undefined;
   }
 
   /** Takes what the kernel says about the peer now. After a silence, plans the next one of `endpoints`. */
   follow(endpoints: () => readonly WireguardEndpoint[], peer: WireguardPeer | undefined, now: number): void {
-    const { receivedBytes = 0, endpoint } = peer ?? {};
-    if (receivedBytes > 0 && receivedBytes !== this.#receivedBytes) {
+    const { receivedBytes = 0, lastHandshake = 0, endpoint } = peer ?? {};
+    if (lastHandshake !== this.#handshake.value) this.#handshake = { value: lastHandshake, time: now };
+    const hasKeys = lastHandshake !== 0 && now - this.#handshake.time < keysLastMs;
+    if (hasKeys && receivedBytes !== this.#receivedBytes) {
       this.#heard = { endpoint, time: now };
       this.#nextAttempt = now + silentAfterMs;
     }
     this.#receivedBytes = receivedBytes;
-    if (now < this.#nextAttempt) return;
-    const all = endpoints();
-    // The search begins with the best endpoint. After a success, the last one that it has tried says nothing.
+    if (now >= this.#nextAttempt) this.#tryNext(endpoints(), now);
+  }
+
+  #tryNext(endpoints: readonly WireguardEndpoint[], now: number): void {
     const { attempt, endpoint: tried } = this.#planned;
-    const last = this.#heard === undefined ? all.findIndex((one) => deepEqual(one, tried)) : -1;
-    const next = all[(last + 1) % all.length];
+    // The search begins with the best endpoint. After a success, the last one that it has tried says nothing.
+    const last = this.#heard === undefined ? endpoints.findIndex((one) => deepEqual(one, tried)) : -1;
+    const next = endpoints[(last + 1) % endpoints.length];
     if (next !== undefined) this.#planned = { endpoint: next, attempt: attempt + 1 };
     this.#heard = undefined;
     this.#nextAttempt = now + attemptMs;

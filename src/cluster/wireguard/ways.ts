@@ -16,9 +16,9 @@ const steadyAfterMs = 2000;
 const followEveryMs = 500;
 
 interface Sign extends Probe {
-  /** When the last probe came, and since when the way has worked in both directions. */
+  /** When the last probe came, and since when the probes have said the same about `hears`. */
   readonly time: number;
-  readonly upSince: number;
+  readonly since: number;
 }
 
 /**
@@ -28,12 +28,15 @@ interface Sign extends Probe {
 export class Ways {
   /** Whether this node chooses. */
   readonly #leads: boolean;
+  /** Whether this host's kernel hears the other one directly. */
+  readonly #isHeard: (now: number) => boolean;
   readonly #signs = new Map<Way, Sign>();
   #chosen: Way;
   #followedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(leads: boolean, chosen: Way) {
+  constructor(leads: boolean, chosen: Way, isHeard: (now: number) => boolean) {
     this.#leads = leads;
+    this.#isHeard = isHeard;
     this.#chosen = chosen;
   }
 
@@ -60,11 +63,9 @@ export class Ways {
   /** Takes a probe of the other node. Returns whether it has ended a silence, and so deserves an answer at once. */
   hear(way: Way, probe: Probe, now: number): boolean {
     const former = this.#signOn(way, now);
-    this.#signs.set(way, { ...probe, time: now, upSince: former?.hears ? former.upSince : now });
-    // A relay can forge the probes that it carries. It must not draw traffic away from a direct way.
-    const isBelieved = way === directWay || this.#signOn(directWay, now)?.uses !== true;
+    this.#signs.set(way, { ...probe, time: now, since: former?.hears === probe.hears ? former.since : now });
     const isNews = !this.#leads && probe.uses && way !== this.#chosen;
-    if (isNews && isBelieved && now - this.#followedAt >= followEveryMs) {
+    if (isNews && !this.#holdsDirectWay(now) && now - this.#followedAt >= followEveryMs) {
       this.#chosen = way;
       this.#followedAt = now;
     }
@@ -74,11 +75,22 @@ export class Ways {
   /** Leaves a node that is no relay any more, and lets the leading node choose the best way. */
   choose(relays: readonly Way[], now: number): void {
     if (!relays.includes(this.#chosen)) this.#chosen = directWay;
-    if (!this.#leads) return;
+    if (!this.#leads || this.#holdsDirectWay(now)) return;
     const isSteady = (way: Way) =>
-      this.isUp(way, now) && now - (this.#signs.get(way)?.upSince ?? now) >= steadyAfterMs;
+      this.isUp(way, now) && now - (this.#signs.get(way)?.since ?? now) >= steadyAfterMs;
     if (isSteady(directWay)) this.#chosen = directWay;
     else if (!this.isUp(this.#chosen, now)) this.#chosen = relays.find(isSteady) ?? this.#chosen;
+  }
+
+  /**
+   * A relay can forge the probes that it carries, and must not draw traffic away from a direct way. So only the other node's own probes, or
+   * the silence of its kernel, end that way. A daemon that has just started hears nobody for a moment.
+   */
+  #holdsDirectWay(now: number): boolean {
+    if (this.#chosen !== directWay) return false;
+    const sign = this.#signOn(directWay, now);
+    if (sign === undefined) return this.#isHeard(now);
+    return this.#leads ? sign.hears || now - sign.since < steadyAfterMs : sign.uses;
   }
 
   #signOn(way: Way, now: number): Sign | undefined {

@@ -2,7 +2,7 @@ import type { Controller } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type IpAddress, type Job, type Jobs, KeyedLock } from "../../core/index.ts";
 import { directWay, tunnelAddress, type Way, type Wireguard, wayBlock } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { isKernelError } from "../../kernel/index.ts";
+import { isPortTaken } from "../../kernel/index.ts";
 import type { NodeRecords } from "../node/node-records.ts";
 import { refuseTakenWireguardPort } from "../node/tunnel-ports.ts";
 import { readProbe, writeProbe } from "./ways.ts";
@@ -11,7 +11,7 @@ import type { Peer, WireguardPeers } from "./wireguard-peers.ts";
 
 /** The parts of a node that {@link WireguardKeeper} uses. */
 export interface WireguardKeeperInit {
-  readonly records: Pick<NodeRecords, "member" | "fabric">;
+  readonly records: Pick<NodeRecords, "member">;
   readonly wireguard: WireguardPeers;
   readonly controller: Pick<Controller, "planHost">;
   readonly facts: Pick<HostFacts, "udpPortUsers">;
@@ -83,7 +83,7 @@ export class WireguardKeeper {
       await controller.planHost("wireguard");
     } catch (error) {
       const advice = "run weft cluster join --wireguard-port PORT MANAGER";
-      if (isKernelError(error, "EADDRINUSE")) refuseTakenWireguardPort(facts, desired.port, advice);
+      if (isPortTaken(error)) refuseTakenWireguardPort(facts, desired.port, advice);
       throw error;
     }
     await this.#listen(desired);
@@ -91,9 +91,9 @@ export class WireguardKeeper {
     this.#planned = desired;
   }
 
-  /** Opens a socket for each way. They have the gossip's port, which is free on all addresses. */
+  /** Opens a socket for each way. */
   async #listen({ subnet, number, relays }: Wireguard): Promise<void> {
-    const { wireguard, network, records, jobs } = this.#init;
+    const { wireguard, network, jobs } = this.#init;
     const addressOn = (way: Way, node: number) => tunnelAddress(subnet, wayBlock(relays, way), node);
     this.#senders = new Map(
       [...wireguard.all.values()].flatMap((peer) =>
@@ -108,10 +108,7 @@ export class WireguardKeeper {
     );
     const hear = (from: string, datagram: Uint8Array) => this.#hear(from, datagram);
     for (const address of own.filter((one) => !this.#sockets.has(one))) {
-      this.#sockets.set(
-        address,
-        await network.openProbeSocket(address, records.fabric?.gossipPort ?? 0, hear),
-      );
+      this.#sockets.set(address, await network.openProbeSocket(address, hear));
       if (jobs.signal.aborted) break;
     }
     this.#closeSocketsExcept(jobs.signal.aborted ? [] : own);

@@ -9,6 +9,12 @@ import {
   type WireguardPeer,
 } from "../../kernel/netlink/index.ts";
 
+/**
+ * The UDP port of the probes. Only root can bind a port below 1024, so a host's users can neither forge probes nor take the port. IANA has
+ * not assigned it, and RPC programs choose theirs above 511.
+ */
+export const probePort = 300;
+
 /** A socket that exchanges datagrams with the same port of other nodes. */
 export interface ProbeSocket {
   /** The datagram may be lost. */
@@ -23,7 +29,6 @@ export interface WireguardNetwork {
   /** Opens a socket at an address of this host. `hear` gets each datagram with its sender's address. Throws Node's errors of bind(). */
   openProbeSocket(
     address: IpAddress,
-    port: number,
     hear: (from: string, datagram: Uint8Array) => void,
   ): Promise<ProbeSocket>;
 }
@@ -38,19 +43,18 @@ export const wireguardNetwork: WireguardNetwork = {
       socket.close();
     }
   },
-  async openProbeSocket(address, port, hear) {
+  async openProbeSocket(address, hear) {
     const socket = createSocket("udp4");
     try {
-      await once(socket.bind(port, address), "listening");
+      await once(socket.bind(probePort, address), "listening");
     } catch (error) {
       socket.close();
       throw error;
     }
     socket.on("error", () => {}); // a probe that cannot leave is a lost one
     socket.on("message", (datagram, from) => {
-      // The other node's daemon has this port, so that host's users have only other ones.
-      if (from.port === port) hear(from.address, datagram);
+      if (from.port === probePort) hear(from.address, datagram);
     });
-    return { send: (to, datagram) => socket.send(datagram, port, to), close: () => socket.close() };
+    return { send: (to, datagram) => socket.send(datagram, probePort, to), close: () => socket.close() };
   },
 };

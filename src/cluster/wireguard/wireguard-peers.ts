@@ -185,7 +185,7 @@ export class WireguardPeers {
         known.get(node.wireguard?.key),
         clock.monotonic(),
       );
-      return { node, ways: new Ways(own.number < node.number, way), search };
+      return { node, ways: new Ways(own.number < node.number, way, (now) => search.isHeard(now)), search };
     };
     const peers = new Map(nodes.filter((node) => node !== own).map((node) => [node.id, peerFor(node)]));
     this.#state = { basis, own: own.id, peers, relays: relays.map(({ number }) => number) };

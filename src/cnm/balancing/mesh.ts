@@ -101,8 +101,14 @@ export interface MeshReservation {
 /**
  * Reserves a service's ports on this host, unless they are reserved already. A port that somebody else had first stays with its
  * holder. A port that was open before counts as lost instead, and keeps its rules.
+ *
+ * At a start, `onlyOpen` leaves the other ports for later. weft's own sockets are not open yet, such as WireGuard's, and may have had them.
  */
-export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord): MeshReservation {
+export function reserveMeshPorts(
+  context: CnmContext,
+  service: HostServiceRecord,
+  { onlyOpen = false } = {},
+): MeshReservation {
   const { lostPorts, events } = context;
   const { id, network } = service;
   const ports = isEntry(context, network) ? portsOnHost(context, service) : [];
@@ -113,6 +119,7 @@ export function reserveMeshPorts(context: CnmContext, service: HostServiceRecord
   const errors: WeftError[] = [];
   for (const port of ports) {
     const wasOpen = service.open.some((one) => isSameHostPort(one, port));
+    if (onlyOpen && !wasOpen) continue;
     const rival = wasOpen ? undefined : rivalFor(context, service, port);
     if (rival !== undefined) {
       errors.push(rival);

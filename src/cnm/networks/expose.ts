@@ -2,7 +2,7 @@
 
 import { addressPart, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
 import { nameKey } from "../../dns/index.ts";
-import { isKernelError } from "../../kernel/index.ts";
+import { isPortTaken } from "../../kernel/index.ts";
 import { type Change, hostPlansOn } from "../balancing/service-plans.ts";
 import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
 import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
@@ -24,7 +24,7 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
       await locks.run(networkOwner(id), () => recordAndApply(context, networkOf(context, id)));
     } catch (error) {
       await leaveUnneededMesh(context, id).catch(() => {}); // the next change of the services leaves it
-      throw isKernelError(error, "EADDRINUSE") ? portTaken(error) : error;
+      throw isPortTaken(error) ? portTaken(error) : error;
     }
   });
 }
@@ -39,6 +39,17 @@ export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
     });
     await leaveUnneededMesh(context, id);
     await removed;
+  });
+}
+
+/** See Network.keepExposed(). */
+export function keepHostResolver(context: CnmContext): Promise<void> {
+  return context.locks.run(servicesLock, async () => {
+    try {
+      await context.reconciler.change(new Map([[hostResolverOwner, hostResolverPlan(context)]]));
+    } catch (error) {
+      throw isPortTaken(error) ? portTaken(error) : error;
+    }
   });
 }
 

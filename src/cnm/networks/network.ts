@@ -23,7 +23,7 @@ import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
 import type { EngineFolders } from "./engine-files.ts";
-import { exposeNetwork, exposurePlans, unexposeNetwork } from "./expose.ts";
+import { exposeNetwork, exposurePlans, keepHostResolver, unexposeNetwork } from "./expose.ts";
 
 /** The state of a network on the host. */
 export interface NetworkStatus {
@@ -143,6 +143,11 @@ export class Network {
    */
   expose(): Promise<void> {
     return this.#context.operations.run(() => exposeNetwork(this.#context, this.id));
+  }
+
+  /** Takes the port for the names of exposed networks, if another program had it at the start. Throws PORT_IN_USE. */
+  keepExposed(): Promise<void> {
+    return this.#context.operations.run(() => keepHostResolver(this.#context));
   }
 
   /** Undoes {@link expose}. It is no error if the network is not exposed. */

@@ -39,7 +39,7 @@ export async function restore(context: CnmContext, allocator: BuiltinAllocator):
   await deleteLostSandboxes(context);
   recordHostResolvConf(context);
   reservePorts(context);
-  for (const service of context.tables.services.all()) reserveMeshPorts(context, service);
+  for (const service of context.tables.services.all()) reserveMeshPorts(context, service, { onlyOpen: true });
   tryDetectFirewalls(context);
   await recordChangedFacts(context).catch((error: unknown) =>
     reportFailure(context, "facts about the host", error),

@@ -255,7 +255,11 @@ export class HostCluster implements ClusterOperations {
   /** Runs `work`, which makes this host a node of a cluster. */
   async #become(work: () => ReturnType<ClusterNode["join"]>): Promise<ClusterMembership> {
     const { cluster, node } = await this.#membership.run("", work);
-    return { ClusterId: cluster, NodeId: node, Warnings: narrowOverlays(this.#node.records) };
+    return {
+      ClusterId: cluster,
+      NodeId: node,
+      Warnings: [...narrowOverlays(this.#node.records), ...routerWarnings(this.#node.records.own)],
+    };
   }
 
   #find(reference: string): NodeRecord {
@@ -325,6 +329,15 @@ export class HostCluster implements ClusterOperations {
       Way: status === undefined ? "" : wayText(status),
     };
   }
+}
+
+/** weft cannot tell a router's address from a mistake. */
+function routerWarnings(own: NodeRecord | undefined): readonly string[] {
+  if (own?.wireguard === undefined || advertisedAddressOf(own) === own.wireguard.address) return [];
+  const ports = `${own.wireguard.port}/udp${own.role === "manager" ? " and the managers' TCP port" : ""}`;
+  return [
+    `${advertisedAddressOf(own)} is no address of this host: a router or the provider has to forward ${ports} from there`,
+  ];
 }
 
 /** This subnet is reserved for tests (RFC 2544), so no LAN, no provider and no other VPN should have it. */

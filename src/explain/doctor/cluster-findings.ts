@@ -16,6 +16,7 @@ export function clusterFindings({
   awaitedByCa,
   droppedEntries,
   wireguard,
+  isManager,
 }: NodeHealth): readonly Finding[] {
   const Check = "cluster";
   const others = [
@@ -38,7 +39,7 @@ export function clusterFindings({
     ),
     ...caFindings(awaitedByCa),
     ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
-    ...wireguardFindings(wireguard),
+    ...wireguardFindings(wireguard, isManager),
     ...pathFindings(paths),
   ];
   if (silent.length === 0)

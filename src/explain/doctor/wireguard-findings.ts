@@ -8,8 +8,8 @@ const Check = "cluster: WireGuard";
 /** What to do about a firewall that drops packets after WireGuard has decrypted them. */
 export const openLinkAdvice = `let the firewalls of both nodes accept all that comes from the link ${wireguardLink}, for example by ufw allow in on ${wireguardLink}`;
 
-/** Says how this node reaches the others by WireGuard, and why it does not reach some. */
-export function wireguardFindings(peers: readonly PeerStatus[]): readonly Finding[] {
+/** Says how this node reaches the others by WireGuard, and why it does not reach some. `isManager` is about this node. */
+export function wireguardFindings(peers: readonly PeerStatus[], isManager = false): readonly Finding[] {
   const reached = peers.filter(({ isUp }) => isUp);
   const relayed = reached.flatMap(({ node, relay }) =>
     relay ? `${node.hostname} by the relay ${relay.hostname}` : [],
@@ -17,7 +17,21 @@ export function wireguardFindings(peers: readonly PeerStatus[]): readonly Findin
   const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
   return [
     ...(reached.length === 0 ? [] : [{ Check, Level: "ok", Found, Advice: "" } as const]),
+    ...(isManager ? reached.flatMap(relayedManager) : []),
     ...peers.filter(({ isUp }) => !isUp).map(unreached),
+  ];
+}
+
+function relayedManager({ node, relay }: PeerStatus): readonly Finding[] {
+  if (node.role !== "manager" || relay?.role !== "manager") return [];
+  return [
+    {
+      Check,
+      Level: "warning",
+      Found: `this manager reaches the manager ${node.hostname} only by ${relay.hostname}, so the quorum may end with ${relay.hostname}`,
+      Advice:
+        "forward WireGuard's port to one of the two, or mark a worker that both reach: weft node update --relay NODE",
+    },
   ];
 }
 

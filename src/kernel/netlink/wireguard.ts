@@ -88,6 +88,7 @@ const peerAttributes = attributes({
   flags: attribute(3, u32),
   endpoint: attribute(4, endpoint),
   keepaliveSeconds: attribute(5, u16),
+  lastHandshake: attribute(6, u64), // the seconds of a struct __kernel_timespec
   receivedBytes: attribute(7, u64),
   allowedIps: nested(9, listOf(allowedIp)),
 });
@@ -110,6 +111,8 @@ export interface WireguardPeer {
   /** 32 bytes in base64. */
   readonly publicKey: string;
   readonly endpoint: WireguardEndpoint | undefined;
+  /** When both ends have last agreed on keys, in seconds since 1970. 0 if they never have. */
+  readonly lastHandshake: number;
   /** Counts only what the peer's key has authenticated. */
   readonly receivedBytes: number;
   readonly allowedIps: readonly Prefix[];
@@ -152,10 +155,11 @@ export function getWireguard(socket: NetlinkSocket, name: string): WireguardDevi
 function joinParts(parts: readonly Attributes<typeof readableAttributes>[]): WireguardDevice {
   const peers = new Map<string, WireguardPeer>();
   for (const part of parts.flatMap(({ peers = [] }) => peers)) {
-    const { publicKey = "", endpoint, receivedBytes = 0n, allowedIps = [] } = part;
+    const { publicKey = "", endpoint, lastHandshake = 0n, receivedBytes = 0n, allowedIps = [] } = part;
     const begun = peers.get(publicKey) ?? {
       publicKey,
       endpoint,
+      lastHandshake: Number(lastHandshake),
       receivedBytes: Number(receivedBytes),
       allowedIps: [],
     };

@@ -66,6 +66,11 @@ test("a node cannot take a key, hide the tunnel's subnet, or lead others to an a
     [facts(3), /end with -wg: copy the whole token/],
     [hidden(2), /key of WireGuard is not its own/],
     [hidden(3, { Subnets: ["198.18.0.0/15"] }), /198.18.0.0\/15 overlaps 198.19.0.0\/16/],
+    [hidden(3, { Used: { taken: ["198.19.0.53/32"], routed: [] } }), /198.19.0.53\/32 overlaps/],
+    [
+      hidden(3, { Used: { taken: [], routed: ["198.18.0.0/15", "198.19.0.0/16"] } }),
+      /subnet 198.19.0.0\/16 overlaps/,
+    ],
     [hidden(3, {}, ["198.19.0.1"]), /198.19.0.1 is inside WireGuard/],
     [hidden(3, { Address: "198.19.16.1" }), /198.19.16.1 is inside WireGuard/],
     [hidden(3, {}, ["127.0.0.1"]), /cannot reach its address 127.0.0.1/],

@@ -1,10 +1,12 @@
 // The rule: one identity has one host. The one that runs keeps it, and a copy is told how to become a new node.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { replaceEntries } from "../../store/replace-entries.ts";
 import { MemoryHost } from "../node/memory-cluster.ts";
 import { ServiceScene } from "../node/service-scene.ts";
+import { natAt } from "../wireguard/memory-wireguard.ts";
 
 /** Starts a new host with a copy of another one's store. */
 async function copyOf({ cluster }: ServiceScene, original: MemoryHost): Promise<MemoryHost> {
@@ -57,6 +59,20 @@ for (const [what, managers, number] of [
     assert.deepEqual(addressesOf(scene), [...addresses, copy.address]);
     assert.deepEqual(scene.tasks().slice(0, 3), tasks);
   });
+
+test("a copy behind the same NAT is refused too", async () => {
+  const scene = await ServiceScene.create();
+  const { cluster } = scene;
+  const nat = natAt(1);
+  cluster.wireguard.nats.set(scene.host(3), nat);
+  await scene.pass(10);
+  const copying = copyOf(scene, scene.host(3));
+  cluster.wireguard.nats.set(scene.host(4), nat);
+  const copy = await copying;
+  await scene.pass(30);
+  assert.match(copy.failingJobs().join("\n"), /copy of node host3/);
+  assert.deepEqual([scene.statusOf(3), scene.host(3).failingJobs()], ["ready", []]);
+});
 
 test("a copy that leaves at once does not take the original out of the cluster", async () => {
   const scene = await ServiceScene.create();

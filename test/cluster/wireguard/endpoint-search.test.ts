@@ -35,7 +35,13 @@ test("a node looks on its own LAN first, then where the leader has seen the othe
 
 const endpoints = [at("192.0.2.1"), at("192.0.2.2")];
 const roamed = at("192.0.2.9");
-const peer = (receivedBytes: number) => ({ publicKey: "", endpoint: roamed, receivedBytes, allowedIps: [] });
+const peer = (receivedBytes: number, lastHandshake = Math.sign(receivedBytes)) => ({
+  lastHandshake,
+  publicKey: "",
+  endpoint: roamed,
+  receivedBytes,
+  allowedIps: [],
+});
 
 /** Returns `SECOND: ADDRESS` for each endpoint that gets into the plan in 40 s. */
 function attempts(bytesAt: (second: number) => number): readonly string[] {
@@ -61,7 +67,7 @@ test("each endpoint gets the time of one handshake, and none is written while th
     ["0: 1", "32: 1", "38: 2"],
     "after a silence, the best one comes first",
   );
-  assert.deepEqual(attempts(() => 500).slice(0, 2), ["0: 1", "12: 2"], "after the daemon's start");
+  assert.deepEqual(attempts(() => 500).slice(0, 2), ["0: 1", "12: 1"], "after the daemon's start");
   assert.deepEqual(
     attempts((second) => (second < 5 ? second : 0)).slice(0, 2),
     ["0: 1", "16: 1"],
@@ -75,4 +81,20 @@ test("an endpoint counts as the peer's only while packets come from there", () =
   assert.equal(search.heardFrom(1000), undefined);
   search.follow(() => [], peer(6), 2000);
   assert.deepEqual([search.heardFrom(13_999), search.heardFrom(14_000)], [roamed, undefined]);
+});
+
+test("bytes without a handshake in the last three minutes are attempts that get no answer", () => {
+  const search = new EndpointSearch(endpoints, undefined, 0);
+  const isHeardAt = (second: number, lastHandshake: number) => {
+    search.follow(() => [], peer(second, lastHandshake), second * 1000);
+    return search.isHeard(second * 1000);
+  };
+  assert.deepEqual(
+    [isHeardAt(1, 0), isHeardAt(2, 7), isHeardAt(181, 7), isHeardAt(200, 7), isHeardAt(201, 8)],
+    [false, true, true, false, true],
+  );
+  assert.ok(
+    new EndpointSearch(endpoints, peer(5), 0).isHeard(11_999),
+    "a daemon that starts believes the kernel",
+  );
 });

@@ -51,7 +51,7 @@ clusterTest(
 
 clusterTest(
   "etcd, the routing mesh and an encrypted network work inside WireGuard",
-  async ({ nodes, outside }) => {
+  async ({ lab, nodes, outside }) => {
     const [one, two, three] = nodes;
     await one.ok("node", "promote", "node2");
     await until("both managers answer", () =>
@@ -91,6 +91,10 @@ clusterTest(
         async () => (await fetched(place, `http://${address}/`)) === task?.Name,
       );
     const wget = ["--rootfs", "/var/lib/rootfs", "wget", "-qO-", "http://web/"];
-    assert.equal(await two.ok("run", "--rm", "--network", "app", ...wget), task?.Name);
+    assert.equal(
+      await lab.ok("exec", "node2", "weft", "run", "--rm", "--network", "app", ...wget),
+      task?.Name,
+    );
+    assert.equal(await two.ok("service", "exec", "web", "cat", "/tmp/index.html"), task?.Name);
   },
 );

@@ -50,11 +50,12 @@ export class MemoryWireguard {
         this.#objects(host, "wireguard-peer").map(({ publicKey }) => ({
           publicKey,
           ...this.#learnt(host, publicKey),
+          lastHandshake: this.#learnt(host, publicKey).receivedBytes, // each packet makes one here
           allowedIps: this.#objects(host, "wireguard-route").flatMap(({ peer, prefix }) =>
             peer === publicKey ? prefix : [],
           ),
         })),
-      openProbeSocket: async (address, _port, hear) => {
+      openProbeSocket: async (address, hear) => {
         if (!this.has(host, address)) throw new Error(`${host.name} cannot bind ${address}`);
         const key = `${host.name} ${address}`;
         const close = () => void (this.#sockets.get(key) === hear && this.#sockets.delete(key));

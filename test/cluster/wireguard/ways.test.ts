@@ -15,9 +15,13 @@ const [works, uses] = [
 class Pair {
   readonly ends: readonly [Ways, Ways];
   now = 0;
+  kernelsHear = false;
 
   constructor(leaders: Way = directWay, followers = leaders) {
-    this.ends = [new Ways(true, leaders), new Ways(false, followers)];
+    this.ends = [
+      new Ways(true, leaders, () => this.kernelsHear),
+      new Ways(false, followers, () => this.kernelsHear),
+    ];
   }
 
   get chosen(): readonly Way[] {
@@ -102,7 +106,7 @@ test("only the leading end chooses, and a relay cannot draw the traffic from a d
 });
 
 test("a node that changes its mind all the time causes two changes a second", () => {
-  const follower = new Ways(false, directWay);
+  const follower = new Ways(false, directWay, () => false);
   let changes = 0;
   for (let now = 0; now < 2000; now++) {
     const former = follower.chosen;
@@ -113,9 +117,28 @@ test("a node that changes its mind all the time causes two changes a second", ()
 });
 
 test("only the probe that ends a silence gets an answer at once", () => {
-  const ways = new Ways(true, directWay);
+  const ways = new Ways(true, directWay, () => false);
   assert.deepEqual(
     [0, 4999, 9999].map((now) => ways.hear(7, works, now)),
     [true, false, true],
   );
+});
+
+test("while the other daemon is away, a relay's forged probes draw no traffic from a kernel that answers", () => {
+  const pair = new Pair();
+  pair.kernelsHear = true;
+  const forge = (from: number, to: number) => {
+    for (let now = from; now < to; now += 500)
+      for (const end of pair.ends) {
+        end.hear(7, uses, now);
+        end.choose(relays, now);
+      }
+  };
+  forge(0, 20_000);
+  for (const end of pair.ends) end.hear(directWay, { hears: false, uses: true }, 20_000); // the daemon has started again
+  forge(20_000, 22_000);
+  assert.deepEqual(pair.chosen, [directWay, directWay]);
+  pair.kernelsHear = false;
+  forge(25_000, 28_000);
+  assert.deepEqual(pair.chosen, [7, 7]);
 });

@@ -7,8 +7,9 @@ import type { Role } from "../../../src/cluster/identity/index.ts";
 import { wayText } from "../../../src/cluster/index.ts";
 import { twoAddressesOf } from "../../../src/cluster/manager/node-keys.ts";
 import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
+import { seenTable } from "../../../src/cluster/wireguard/seen-table.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
-import { identityOf } from "../../../src/kernel/index.ts";
+import { hostNetns, identityOf } from "../../../src/kernel/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import { type MemoryNat, natAt } from "./memory-wireguard.ts";
 
@@ -131,7 +132,7 @@ scene("both ends leave a direct way that breaks, and return when it works again"
   await cluster.time.run(2000);
   assert.equal(cluster.wireguard.probes - probes, 2 * 6, "no relay is probed while the direct ways work");
   cluster.wireguard.blocked.add("host3 host2");
-  assert.ok((await s.secondsUntilConnected(two, three)) <= 8);
+  assert.ok((await s.secondsUntilConnected(two, three)) <= 14);
   assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["relay host1", "relay host1"]);
   cluster.wireguard.blocked.clear();
   await cluster.time.run(4000);
@@ -221,5 +222,45 @@ scene("no private key gets into the cluster's records or into a log", async (s, 
   for (const { node } of hosts) {
     assert.ok(shared.includes(node.records.own?.wireguard?.key ?? "none"));
     assert.ok(!shared.includes(node.records.joined.wireguard?.privateKey ?? ""));
+  }
+});
+
+scene("a node asks its manager outside the tunnel, and can move to another port", async (s, cluster) => {
+  const [manager, worker] = [await s.add(), await s.add()];
+  await worker.kill();
+  await cluster.during(worker.start());
+  await cluster.time.run(2000);
+  assert.equal(manager.node.manager.sources.get(idOf(worker)), worker.address);
+  await cluster.during(
+    worker.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 }),
+  );
+  await cluster.time.run(3000);
+  assert.equal(manager.node.wireguard.statusOf(idOf(worker))?.heardFrom?.port, 4000);
+  assert.equal(
+    worker.node.records.get(seenTable, idOf(worker)),
+    undefined,
+    "the leader has seen nothing new",
+  );
+});
+
+scene("the last manager that is not behind a NAT stays a relay", async (s, cluster) => {
+  const [first] = [await s.add(), await s.add(() => natAt(1), { role: "manager" })];
+  await cluster.time.run(3000);
+  const demote = () => cluster.during(first.node.manager.updateNode(idOf(first), { role: "worker" }));
+  await assert.rejects(demote(), /weft node update --relay host1 first/);
+  await s.mark(first);
+  await demote();
+});
+
+scene("another firewall lets a relay's packets pass, also on a host without networks", async (s, cluster) => {
+  const [, worker] = [await s.add(), await s.add()];
+  const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
+  worker.kernel.addForeignChains([{ netns: hostNetns, ...chain }]);
+  worker.facts.foreignChains = [{ ...chain, acceptIn: chain.chain }];
+  await cluster.during(worker.controller.repair());
+  const hasRule = () => worker.kernel.all().some(({ object }) => object.kind === "accept-rule");
+  for (const isRelay of [true, false]) {
+    await s.mark(worker, isRelay);
+    assert.equal(hasRule(), isRelay);
   }
 });

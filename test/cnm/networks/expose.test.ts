@@ -142,3 +142,28 @@ test("nothing changes if another program has the resolver's port", () =>
     assert.deepEqual(await linesWith(world, /./), before);
     assert.equal((await world.restart()).network("app").info().exposed, undefined);
   }, inCluster));
+
+test("a service that could not get the resolver's port does not get it at the next start", () =>
+  withLinux(async (world) => {
+    const network = await createOverlay(world);
+    await network.expose();
+    const ports = [{ protocol: "udp", hostPort: 153, port: 53 }] as const;
+    assert.equal((await world.controller.setServices([{ ...webOn(network), ports }])).length, 1);
+    await world.restart();
+    assert.deepEqual(await linesWith(world, /listener of host/), ["held listener of host"]);
+    await world.controller.setServices([]);
+  }, inCluster));
+
+test("the resolver gets its port when a program that had it at the start has ended", () =>
+  withLinux(async (world) => {
+    await (await world.controller.createNetwork("bridge", "app")).expose();
+    let fds: readonly number[] = [];
+    await world.kill(() => {
+      fds = Object.values(openUdpAndTcp(world.hostNetnsPath, parseIpv4("0.0.0.0"), 153));
+    });
+    const network = world.controller.network("app");
+    await assert.rejects(network.keepExposed(), { code: "PORT_IN_USE" });
+    for (const fd of fds) sys.close(fd);
+    await network.keepExposed();
+    assert.deepEqual(await linesWith(world, /listener of host/), ["held listener of host"]);
+  }));

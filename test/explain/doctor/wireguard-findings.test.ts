@@ -40,3 +40,13 @@ test("a way is silent only if neither the probes nor the kernel show that it wor
     "relay a (silent)",
   ]);
 });
+
+test("a manager warns if its way to a second one needs a third one", () => {
+  const manager = (name: string) => ({ ...named(name), role: "manager" }) as const;
+  const warns = (node: PeerStatus["node"], relay: PeerStatus["relay"], isManager: boolean) =>
+    wireguardFindings([peer("", { node, relay })], isManager).some(({ Found }) => Found.includes("quorum"));
+  assert.ok(warns(manager("b"), manager("a"), true));
+  assert.ok(!warns(manager("b"), manager("a"), false));
+  assert.ok(!warns(manager("b"), named("a"), true));
+  assert.ok(!warns(named("b"), manager("a"), true));
+});
