@@ -1,6 +1,6 @@
 import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
-import { PlanningClient, WeftClient } from "../api/client/index.ts";
+import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
 import { defaultFolders, socketPath } from "../core/index.ts";
 import { ExitError, lineOf, UsageError } from "./failures.ts";
 import { type Line, linesText } from "./text/colour.ts";
@@ -70,9 +70,19 @@ export class CliContext {
     );
   }
 
-  /** The client of the daemon at {@link socketPath}. */
+  /** True if the daemon is on another host, which weft reaches by ssh. Its paths and processes are then not ours. */
+  get isRemote(): boolean {
+    return "connect" in this.clientOptions;
+  }
+
+  /** How to reach the daemon, for a command that needs a client of its own. */
+  get clientOptions(): ClientOptions {
+    return { socketPath: this.socketPath };
+  }
+
+  /** The client of the daemon. */
   get client(): WeftClient {
-    this.#client ??= new WeftClient({ socketPath: this.socketPath });
+    this.#client ??= new WeftClient(this.clientOptions);
     return this.#client;
   }
 

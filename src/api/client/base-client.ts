@@ -1,25 +1,23 @@
 import { WeftError } from "../../core/index.ts";
-import { type ApiRequest, Connection } from "./connection.ts";
+import { type ApiRequest, Connection, type DaemonAddress } from "./connection.ts";
 import { linesOf } from "./lines.ts";
 import { type Call, requestOf } from "./request-of.ts";
 
 /** The options of a client. */
-export interface ClientOptions {
-  /** Path of the daemon's Unix socket. The default of `weft up` is /run/weft/weft.sock. */
-  readonly socketPath: string;
+export type ClientOptions = DaemonAddress & {
   /** Keep connections open for later GET requests. Off by default, because a command sends one request and ends. */
   readonly keepAlive?: boolean;
   /** Aborts all requests and streams of this client. The daemon still completes the changes that it has begun. */
   readonly signal?: AbortSignal;
-}
+};
 
 /** Sends the requests of the generated WeftClient. It has a method for each form of an answer. */
 export class BaseClient {
   readonly #connection: Connection;
   readonly #signal: AbortSignal | undefined;
 
-  constructor({ socketPath, keepAlive = false, signal }: ClientOptions) {
-    this.#connection = new Connection({ socketPath }, keepAlive);
+  constructor({ keepAlive = false, signal, ...daemon }: ClientOptions) {
+    this.#connection = new Connection(daemon, keepAlive);
     this.#signal = signal;
   }
 

@@ -1,5 +1,6 @@
 import http from "node:http";
 import net from "node:net";
+import type { Duplex } from "node:stream";
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
 import {
@@ -29,9 +30,22 @@ export interface ApiRequest {
   readonly isIdempotent?: true;
 }
 
-/** Where a server listens: the daemon on its Unix socket, or a cluster's manager on a TCP port. */
+/** Where a daemon listens: on a Unix socket of this host, or behind a transport such as ssh. */
+export type DaemonAddress =
+  | {
+      /** Path of the daemon's Unix socket. The default of `weft up` is /run/weft/weft.sock. */
+      readonly socketPath: string;
+    }
+  | {
+      /** The daemon's name in messages, such as `ssh://root@a.example.org`. */
+      readonly name: string;
+      /** Opens one byte stream to the daemon's socket. Each direction can end by itself. Rejects with a WeftError. */
+      readonly connect: () => Promise<Duplex>;
+    };
+
+/** Where a server listens: a daemon, or a cluster's manager on a TCP port. */
 export type ServerAddress =
-  | { readonly socketPath: string }
+  | DaemonAddress
   | { readonly host: string; readonly port: number; readonly tls: ConnectionOptions };
 
 /** Sends requests to the daemon, or to a manager. */
@@ -46,7 +60,7 @@ export class Connection {
    */
   constructor(server: ServerAddress, keepAlive: boolean) {
     this.#server = server;
-    if (!keepAlive) this.#agent = undefined;
+    if (!keepAlive || "connect" in server) this.#agent = undefined;
     else if ("tls" in server)
       this.#agent = Object.assign(new (loadHttps().Agent)({ keepAlive: true }), {
         createConnection: () => open(server),
@@ -113,7 +127,7 @@ export class Connection {
     const body = request.Body === undefined ? undefined : Buffer.from(JSON.stringify(request.Body));
     const send = "tls" in this.#server ? loadHttps().request : http.request;
     const outgoing = send({
-      ...this.#connectionOptions(agent),
+      ...this.#connectionOptions(agent, signal),
       method: request.Method,
       path: request.Path,
       headers: {
@@ -126,7 +140,7 @@ export class Connection {
   }
 
   /** Uses no agent for a connection that is not kept. An agent's first request takes 5 ms of a command's 100 ms. */
-  #connectionOptions(agent: http.Agent | undefined): http.RequestOptions {
+  #connectionOptions(agent: http.Agent | undefined, signal: AbortSignal | undefined): http.RequestOptions {
     const server = this.#server;
     if ("tls" in server) {
       const { host, port } = server;
@@ -134,6 +148,7 @@ export class Connection {
         ? { host, port, createConnection: () => open(server) }
         : { host, port, agent };
     }
+    if ("connect" in server) return { createConnection: connectBy(server.connect, signal) };
     const { socketPath } = server;
     return agent === undefined ? { createConnection: () => net.connect(socketPath) } : { socketPath, agent };
   }
@@ -143,9 +158,7 @@ export class Connection {
     if (signal?.aborted)
       return new WeftError("ABORTED", `aborted: ${messageOf(signal.reason)}`, { cause: signal.reason });
     const { subject, unreachable } =
-      "tls" in this.#server
-        ? managerFailure(this.#server, error)
-        : daemonFailure(this.#server.socketPath, error);
+      "tls" in this.#server ? managerFailure(this.#server, error) : daemonFailure(this.#server, error);
     if (unreachable !== undefined) return unreachable;
     return new WeftError(
       "ANSWER_LOST",
@@ -161,7 +174,9 @@ interface Failure {
   readonly unreachable: WeftError | undefined;
 }
 
-function daemonFailure(path: string, cause: unknown): Failure {
+function daemonFailure(daemon: DaemonAddress, cause: unknown): Failure {
+  if ("connect" in daemon) return { subject: `the daemon at ${daemon.name}`, unreachable: undefined };
+  const path = daemon.socketPath;
   const subject = `the daemon at ${path}`;
   const init = { cause, details: { socketPath: path } };
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
@@ -202,6 +217,27 @@ function managerFailure(
 
 function open({ host, port, tls }: Extract<ServerAddress, { readonly tls: unknown }>): net.Socket {
   return connectTls({ ...tls, host, port });
+}
+
+/** Returns a request's `createConnection`. A request that has no connection yet ignores its signal, so this function obeys it. */
+function connectBy(
+  connect: () => Promise<Duplex>,
+  signal: AbortSignal | undefined,
+): NonNullable<http.RequestOptions["createConnection"]> {
+  return (_options, done) => {
+    // Node's types ask for a stream beside an error, but Node does not read it.
+    const fail = done as (error: Error) => void;
+    const abort = () => fail(signal?.reason);
+    signal?.addEventListener("abort", abort);
+    void connect()
+      .then((stream) => {
+        if (!signal?.aborted) return done(null, stream);
+        stream.destroy();
+        abort();
+      }, fail)
+      .finally(() => signal?.removeEventListener("abort", abort));
+    return undefined;
+  };
 }
 
 /** Loads the module on first use: it takes some ms, and most commands talk to a Unix socket. */

@@ -51,8 +51,9 @@ function namesFrom(context: CliContext): NameSource {
     list: (client: WeftClient) => Promise<readonly { readonly Name: string }[]>,
   ): Promise<readonly string[]> => {
     try {
-      const { socketPath } = context;
-      const objects = await list(new WeftClient({ socketPath, signal: AbortSignal.timeout(namesTimeoutMs) }));
+      const objects = await list(
+        new WeftClient({ ...context.clientOptions, signal: AbortSignal.timeout(namesTimeoutMs) }),
+      );
       return objects.map(({ Name }) => Name);
     } catch {
       return []; // An error message would appear in the middle of the user's command line.

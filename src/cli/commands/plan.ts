@@ -56,7 +56,7 @@ async function stepsOf(
   context: CliContext,
   perform: Perform,
 ): Promise<Plan["Steps"]> {
-  const client = new PlanningClient({ socketPath: context.socketPath });
+  const client = new PlanningClient(context.clientOptions);
   await perform(args, context.forPlanning(client), (command) => {
     if (!isPlannable(command))
       throw new UsageError(

@@ -200,7 +200,7 @@ async function watchFlows(context: CliContext, network: string, ms: number): Pro
   let timer: NodeJS.Timeout | undefined;
   process.once("SIGINT", stop);
   try {
-    for await (const report of new WeftClient({ socketPath: context.socketPath, signal: end.signal }).flows({
+    for await (const report of new WeftClient({ ...context.clientOptions, signal: end.signal }).flows({
       network,
       follow: true,
     })) {

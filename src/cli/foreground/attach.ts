@@ -131,7 +131,7 @@ async function followCommand(
   // main.ts ends weft when the reader of its output is gone, as in `weft run … | head -1`. Here the command must end too.
   if (start) stdout.removeAllListeners("error").on("error", () => {});
   const waiting = new AbortController();
-  const waitingClient = new WeftClient({ socketPath: context.socketPath, signal: waiting.signal });
+  const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
   const exitStatus = exitStatusOf(waitingClient, sandboxConsole, start);
   exitStatus.catch(() => {}); // Awaited below.
   try {
