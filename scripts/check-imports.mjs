@@ -11,6 +11,7 @@ const order = [
   "daemon",
   "explain",
   "discovery",
+  "channels",
   "services",
   "secrets",
   "engines",

@@ -16,6 +16,7 @@ const text = formatted(`// Generated from src/api/http/routes by \`npm run opena
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
 import { BaseClient } from "./base-client.ts";
+import type { Channel } from "./channel.ts";
 
 /**
  * A client of the host's daemon over its Unix socket. It has a method for each route. A method takes the name or id in the
@@ -97,6 +98,8 @@ function resultOf(answer) {
       return { reader: "lines", type: `AsyncGenerator<${nameOf(answer.item)}>` };
     case "bytes":
       return { reader: "bytes", type: "AsyncGenerator<Uint8Array>" };
+    case "upgrade":
+      return { reader: "channel", type: "Promise<Channel>" };
   }
 }
 

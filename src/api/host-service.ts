@@ -1,3 +1,4 @@
+import type { Duplex } from "node:stream";
 import type {
   Attach,
   Cluster,
@@ -133,6 +134,7 @@ export interface HostService {
   readonly secrets: SecretOperations;
   readonly configs: SecretOperations;
   readonly services: ServiceOperations;
+  readonly channels: ChannelOperations;
   readonly engines: EngineOperations;
   readonly explain: ExplainOperations;
 }
@@ -274,6 +276,25 @@ export interface ServiceOperations {
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
   /** Resolves when the stack's tasks have ended and its networks are gone. */
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
+}
+
+/** What takes over the connection of a request. */
+export interface Upgrade {
+  /** Says what is at the other end, such as `task web.1.0123456789ab on node2`. */
+  readonly peer: string;
+  /** Is called once, also if the client has gone meanwhile. The server destroys the connection when it closes. */
+  take(connection: Duplex): void;
+}
+
+/** The operations that open a channel to a container; see schema/channel.ts. */
+export interface ChannelOperations {
+  /** Throws SANDBOX_NOT_FOUND and SANDBOX_NOT_RUNNING. */
+  sandboxChannel(reference: string): Upgrade;
+  /**
+   * `reference` names a task, a slot or a service. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, SERVICE_NOT_FOUND, TASK_NOT_RUNNING,
+   * NODE_SILENT and QUOTA_EXCEEDED.
+   */
+  taskChannel(reference: string, signal: AbortSignal): Promise<Upgrade>;
 }
 
 /** The operations on container engines whose containers use weft's networks. */

@@ -3,12 +3,14 @@
 // May import: policy, ports, core.
 
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
+export { channelOptions, channelPaths, widenWindow } from "./channel-protocol.ts";
 export { connectTls } from "./client/connect-tls.ts";
 export { type ApiRequest, Connection } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export { containerLabel } from "./container-label.ts";
 export type {
   CaptureQuery,
+  ChannelOperations,
   ClusterOperations,
   ContainerOperations,
   EngineOperations,
@@ -23,9 +25,10 @@ export type {
   PolicyOperations,
   SecretOperations,
   ServiceOperations,
+  Upgrade,
   VolumeOperations,
 } from "./host-service.ts";
-export { statusOf } from "./http/answers.ts";
+export { errorBody, statusOf } from "./http/answers.ts";
 export { Application } from "./http/app.ts";
 export type {
   HttpLog,

@@ -32,6 +32,7 @@ import { nodeCommand } from "./commands/node.ts";
 import { planCommand } from "./commands/plan.ts";
 import { policyCommand } from "./commands/policy.ts";
 import { portCommand } from "./commands/port.ts";
+import { portForwardCommand } from "./commands/port-forward.ts";
 import { psCommand } from "./commands/ps.ts";
 import { runCommand } from "./commands/run.ts";
 import { sandboxCommand } from "./commands/sandbox.ts";
@@ -73,6 +74,11 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "ps", summary: "List sandboxes", configure: psCommand },
     { name: "logs", summary: "Print the output of a sandbox's command", configure: logsCommand },
     { name: "port", summary: "List the published ports of a sandbox", configure: portCommand },
+    {
+      name: "port-forward",
+      summary: "Forward local ports to a service, task or sandbox",
+      configure: portForwardCommand,
+    },
     { name: "top", summary: "List the processes of a sandbox", configure: topCommand },
     {
       name: "inspect",
@@ -165,7 +171,7 @@ export async function runCli(
     if (error instanceof ExitError) return error.status;
     // The other exit statuses of `run` and `exec` belong to the command that they run, as with Docker.
     const [name, subcommand] = commandsIn(withUsualCommand(words));
-    if (["run", "exec"].includes((name === "lab" ? subcommand : name) ?? ""))
+    if (["run", "exec"].includes((name === "lab" || name === "service" ? subcommand : name) ?? ""))
       return startFailureNumber(error);
     return error instanceof UsageError ? 2 : 1;
   }

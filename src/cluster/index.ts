@@ -49,4 +49,5 @@ export { listOf, longestMessage, Message } from "./protocol.ts";
 export type { Answerer } from "./questions/outbox.ts";
 export { type Question, question } from "./questions/question.ts";
 export type { NodeAnswer, Questions } from "./questions/questions.ts";
+export { acceptStreams, openStream, streamQuestion } from "./questions/streams.ts";
 export { type PeerStatus, wayText } from "./wireguard/wireguard-peers.ts";

@@ -86,7 +86,7 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** The open sandboxes. */
-  get openSandboxes(): Pick<OpenSandboxes, "get" | "hasNamespace"> {
+  get openSandboxes(): Pick<OpenSandboxes, "get" | "hasNamespace" | "ownerOf"> {
     return this.#openSandboxes;
   }
 

@@ -44,6 +44,13 @@ export function startFailureNumber(error: unknown): 125 | 126 | 127 {
   return isWeftError(error, "COMMAND_NOT_EXECUTABLE") ? 126 : 125;
 }
 
+/** Returns the same for a program that an OCI runtime could not start in a container, by the runtime's log. Undefined if it has started. */
+export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
+  if (!/level=error/.test(log)) return undefined;
+  if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
+  return /permission denied|exec format error|is a directory/i.test(log) ? 126 : 125;
+}
+
 /** Returns the message of anything that was thrown. */
 export function messageOf(error: unknown): string {
   // Node throws such an error when it could connect to none of a host's addresses.

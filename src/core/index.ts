@@ -25,6 +25,7 @@ export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./quantities.ts";
 export * from "./slices.ts";
+export * from "./streams.ts";
 export * from "./systemd-unit.ts";
 export { parseTime, timeText } from "./time-text.ts";
 export * from "./unnamed-file.ts";

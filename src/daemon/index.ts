@@ -1,6 +1,6 @@
 // The daemon: it reads its configuration, puts the parts together, and serves the API.
 // Start with run-daemon.ts.
-// May import: discovery, services, secrets, explain, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, ports, facts, kernel, core.
+// May import: discovery, channels, services, secrets, explain, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, ports, facts, kernel, core.
 
 export {
   checkConfig,

@@ -1,6 +1,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import type { HostService } from "../api/index.ts";
+import { HostChannels } from "../channels/index.ts";
 import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
 import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
 import { type ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
@@ -294,6 +295,8 @@ async function open(
     jobs,
   });
   undo.push(() => agent.close());
+  const channels = new HostChannels({ node, executors, registry, manager, host, clock });
+  undo.push(() => channels.close());
   const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);
   if (options.purges !== true) {
     await engines.restore();
@@ -321,6 +324,7 @@ async function open(
       secrets: new HostSecrets("secret", node, servicesWith),
       configs: new HostSecrets("config", node, servicesWith),
       services: new HostServices(node, clock, imageDigests(images, engines), policies),
+      channels,
       engines,
       explain,
     },

@@ -1,4 +1,5 @@
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
+import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { finished } from "node:stream/promises";
 import { z } from "zod";
@@ -62,6 +63,19 @@ export class EngineApi {
     await finished((await this.#accepted(response, `POST ${path}`)).resume());
   }
 
+  /** Starts a program, and returns the connection that carries its input and its output. Each direction can end by itself. */
+  async hijack(path: string, body: unknown): Promise<Duplex> {
+    const upgrading = this.withHeaders({ connection: "Upgrade", upgrade: "tcp" });
+    const call = upgrading.#request("POST", path, AbortSignal.timeout(answerWithinMs));
+    const response = await this.#accepted(await this.#answerTo(call, JSON.stringify(body)), `POST ${path}`);
+    if (response.statusCode === 101) return Object.assign(response.socket, { allowHalfOpen: true });
+    response.destroy();
+    throw new WeftError(
+      "ENGINE",
+      `${this.name} has answered POST ${path} without an upgrade of the connection`,
+    );
+  }
+
   async delete(path: string): Promise<void> {
     await this.#call("DELETE", path);
   }
@@ -104,6 +118,11 @@ export class EngineApi {
 
   #answerTo(call: ClientRequest, body?: string): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
+      call.once("upgrade", (response, socket, head) => {
+        socket.on("error", () => {}); // its reader gets the error too
+        socket.unshift(head);
+        resolve(response);
+      });
       call.once("response", resolve).end(body);
       call.on("error", (cause) =>
         reject(

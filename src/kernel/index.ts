@@ -28,6 +28,7 @@ export * from "./netns.ts";
 export * from "./objects.ts";
 export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";
 export { answersEcho, findPathMtu, internetChecksum, type Path } from "./path-mtu.ts";
+export { openPseudoTerminal, setTerminalSize } from "./pseudo-terminal.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";
 export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns } from "./user-namespace.ts";

@@ -172,6 +172,14 @@ const F_DUPFD_CLOEXEC = 1030;
 const FD_CLOEXEC = 1;
 /** ioctl(2) request for the protocol name of a wireless link (include/uapi/linux/wireless.h). */
 const SIOCGIWNAME = 0x8b01;
+/** ioctl(2) requests for terminals (ioctl_tty(2), include/uapi/asm-generic/ioctls.h). */
+const terminalRequests = {
+  TCGETS: 0x5401,
+  TCSETS: 0x5402,
+  TIOCSWINSZ: 0x5414,
+  TIOCGPTN: 0x80045430,
+  TIOCSPTLCK: 0x40045431,
+} as const;
 /** ioctl(2) request for the user namespace that owns a namespace (include/uapi/linux/nsfs.h). */
 const NS_GET_USERNS = 0xb701;
 /** Numbers of system calls, the same on all architectures that Node supports. */
@@ -629,6 +637,15 @@ export function hasWirelessExtensions(fd: number, name: string): boolean {
   const request = Buffer.alloc(32); // struct iwreq: 16 bytes for the name, then the answer
   request.write(name.slice(0, 15), 0);
   return raw.ioctl(fd, SIOCGIWNAME, "void *", request) === 0;
+}
+
+/** Sends a request to a terminal. The kernel reads or fills `argument`. Throws KernelError. */
+export function controlTerminal(
+  fd: number,
+  request: keyof typeof terminalRequests,
+  argument: Uint8Array,
+): void {
+  check(raw.ioctl(fd, terminalRequests[request], "void *", argument), "ioctl", request);
 }
 
 /**

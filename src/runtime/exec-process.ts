@@ -1,9 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readdirSync, readFileSync } from "node:fs";
 import { UnnamedFile } from "../core/index.ts";
 import { ownCapabilities } from "./capabilities.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
+import { groupsBelow, signalGroups } from "./hang-up.ts";
 import type { ociConfig } from "./oci-config.ts";
 
 /** An additional program to run in a container. A missing field has the same value as for the container's command. */
@@ -67,7 +67,7 @@ export async function execQuietly(
   const runtime = spawn(program, [...args, "--process", file.path, id], { stdio: "ignore" });
   // SIGKILL for the runtime would leave the program in the container.
   const kill = () => {
-    if (!killGroupsBelow(runtime.pid)) runtime.kill("SIGTERM");
+    if (!signalGroups(groupsBelow(runtime.pid), "SIGKILL")) runtime.kill("SIGTERM");
   };
   signal.addEventListener("abort", kill);
   try {
@@ -77,18 +77,4 @@ export async function execQuietly(
     signal.removeEventListener("abort", kill);
     file.close();
   }
-}
-
-/** Kills the process groups that the children of a process lead. Returns false if there is no such group. */
-function killGroupsBelow(parent: number | undefined): boolean {
-  const killed = readdirSync("/proc").filter((name) => {
-    try {
-      const stat = readFileSync(`/proc/${name}/stat`, "latin1");
-      const [, ppid] = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // proc(5): the state, then the parent
-      return Number(ppid) === parent && process.kill(-Number(name), "SIGKILL");
-    } catch {
-      return false; // no process, or it has ended
-    }
-  });
-  return killed.length > 0;
 }

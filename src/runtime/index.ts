@@ -2,9 +2,10 @@
 // Start with launcher.ts.
 // May import: cnm, kernel, core.
 
+export { execAttached } from "./attached-exec.ts";
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
-export { CommandStreams, type OutputPiece } from "./command-streams.ts";
+export { CommandStreams, resizeTerminal } from "./command-streams.ts";
 export type { Container, EndOptions } from "./container.ts";
 export type {
   CapabilityInit,
@@ -15,10 +16,11 @@ export type {
   UlimitInit,
 } from "./container-init.ts";
 export { type ExecCall, type ExecInit, execQuietly } from "./exec-process.ts";
+export { hangUp } from "./hang-up.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";
 export { checkContainer } from "./oci-config.ts";
-export type { ProcessIdentity } from "./process-identity.ts";
+export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
 export { removeTree } from "./remove-tree.ts";
 export { parseSignal } from "./signals.ts";

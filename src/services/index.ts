@@ -3,7 +3,8 @@
 // May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, policy, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
-export { volumesOfTasks } from "./agent/executor.ts";
+export { type Executors, executorFor, volumesOfTasks } from "./agent/executor.ts";
+export { ownTask } from "./agent/own-tasks.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
@@ -23,5 +24,6 @@ export {
   templateTable,
   virtualTable,
 } from "./records.ts";
+export { runningTask } from "./running-task.ts";
 export { serviceFeature } from "./service-feature.ts";
 export { tasksCalled, whereTasksRun } from "./task-names.ts";

@@ -1,5 +1,6 @@
 import { Readable } from "node:stream";
 import {
+  type ChannelOperations,
   type Cluster,
   type ClusterOperations,
   type ContainerOperations,
@@ -49,6 +50,7 @@ export type AllOperations = HostOperations &
   ClusterOperations &
   SecretAndConfigOperations &
   ServiceOperations &
+  ChannelOperations &
   EngineOperations &
   ExplainOperations;
 
@@ -463,6 +465,11 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     engines: async () => [
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },
     ],
+    sandboxChannel: (name) => ({ peer: `sandbox ${name}`, take: (connection) => connection.end() }),
+    taskChannel: async () => ({
+      peer: `task ${sampleTask.Name} on east`,
+      take: (connection) => connection.end(),
+    }),
     addEngine: async () => ({ Changes: [], Warnings: [] }),
     removeEngine: async () => ({ Changes: [], Warnings: [] }),
     attachContainer: async () => sampleEndpoint,
@@ -505,6 +512,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     secrets: { create: all.createSecret, list: all.secrets, inspect: all.secret, remove: all.removeSecret },
     configs: { create: all.createConfig, list: all.configs, inspect: all.config, remove: all.removeConfig },
     services: all,
+    channels: all,
     engines: all,
     explain: all,
   };

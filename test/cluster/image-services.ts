@@ -4,6 +4,7 @@ import { until } from "../e2e/until.ts";
 import { busyboxLayer, imageOf } from "../images/hand-made-image.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { type DockerRelease, versionOf } from "../peers/docker-releases.ts";
+import { checkExec, checkForward, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
@@ -64,6 +65,7 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task gets a private image by its digest, a secret and a volume": privateImage,
     "weft runs an image that only the engine has": imageOfEngine,
     "a task says why it could not start": failedStarts,
+    "exec and port-forward reach a task on another node": channels,
   };
   for (const [name, work] of Object.entries(tests))
     clusterTest(`${engine.program} ${engine.version}: ${name}`, async (scene) => {
@@ -248,4 +250,11 @@ async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEng
       const { Endpoints = [] } = await client.network(Id, { verbose: true });
       return Endpoints.length === 0;
     });
+}
+
+async function channels({ nodes: [manager] }: ClusterScene): Promise<void> {
+  await manager.ok(...create, "--name", "box", "--constraint", "node.hostname==node2", "box", ...echoTask);
+  await checkExec(manager, "box");
+  await checkForward(manager, "box");
+  assert.equal(await manager.ok("logs", "box.1"), "begun");
 }

@@ -106,23 +106,23 @@ export class TestNode extends TestPlace {
     return process.pid;
   }
 
-  get #socketPath(): string {
+  get socketPath(): string {
     return `/proc/${this.pid}/root/run/weft/weft.sock`;
   }
 
   /** A client of the node's daemon. */
   get client(): WeftClient {
-    return new WeftClient({ socketPath: this.#socketPath });
+    return new WeftClient({ socketPath: this.socketPath });
   }
 
   /** Returns a client whose requests end when `signal` fires. */
   clientUntil(signal: AbortSignal): WeftClient {
-    return new WeftClient({ socketPath: this.#socketPath, signal });
+    return new WeftClient({ socketPath: this.socketPath, signal });
   }
 
   /** Runs `weft` on the node. */
   weft(...args: readonly string[]): Promise<Ended> {
-    return runWeft(this.#socketPath, args);
+    return runWeft(this.socketPath, args);
   }
 
   /** Like {@link weft}, but fails if the command fails. Returns its output. */

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { statSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
 import { suite, test } from "node:test";
-import type { CommandStreams } from "../../src/runtime/index.ts";
+import { systemClock } from "../../src/core/index.ts";
+import { CommandStreams } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
@@ -37,6 +40,19 @@ suite("a client that is attached to a command", () => {
       streams.input.end(text);
       assert.equal((await heard).stdout, text);
       assert.equal(await container.exited, 0);
+    }));
+
+  test("in a daemon holds no thread while it waits", () =>
+    withLauncher(async (scene) => {
+      const container = await scene.create({ command: ["cat"], input: "attached" });
+      const socket = join(scene.launcher.folderOf(container.id), "attach");
+      const clients = Array.from({ length: 5 }, () => new CommandStreams(socket, systemClock)); // Node has four threads
+      const heard = Promise.all(clients.map(heardBy));
+      await stat(socket);
+      await container.start();
+      const text = "0123456789".repeat(10_000);
+      clients[0]?.input.end(text);
+      assert.equal((await heard)[0]?.stdout, text);
     }));
 
   test("can disconnect without stopping it", () =>

@@ -1,4 +1,5 @@
 import { WeftError } from "../../core/index.ts";
+import { Channel } from "./channel.ts";
 import { type ApiRequest, Connection, type DaemonAddress } from "./connection.ts";
 import { linesOf } from "./lines.ts";
 import { type Call, requestOf } from "./request-of.ts";
@@ -44,7 +45,12 @@ export class BaseClient {
     yield* this.send(requestOf(...call));
   }
 
-  /** Yields the body of the answer. Every request passes here. */
+  protected async channel(...call: Call): Promise<Channel> {
+    const { connection, peer } = await this.#connection.upgrade(requestOf(...call), this.#signal);
+    return new Channel(connection, peer, this.#signal);
+  }
+
+  /** Yields the body of the answer. Every request but that for a channel passes here. */
   protected async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
     const answer = await this.#connection.send(request, this.#signal);
     yield* this.#connection.chunks(answer, this.#signal);

@@ -11,6 +11,7 @@ import {
   messageOf,
   WeftError,
 } from "../../core/index.ts";
+import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { connectTls } from "./connect-tls.ts";
 
@@ -28,6 +29,8 @@ export interface ApiRequest {
   readonly token?: string;
   /** Set if the request does no harm when it arrives twice. It can then use a kept connection, as GET does. */
   readonly isIdempotent?: true;
+  /** Only {@link Connection.upgrade} sets it. */
+  readonly isUpgrade?: true;
 }
 
 /** Where a daemon listens: on a Unix socket of this host, or behind a transport such as ssh. */
@@ -85,6 +88,17 @@ export class Connection {
     throw errorOfAnswer(status, await this.text(answer, signal));
   }
 
+  /** Sends a request whose connection then carries bytes in both directions. `peer` says what is at the other end. Throws as {@link send} does. */
+  async upgrade(
+    request: ApiRequest,
+    signal: AbortSignal | undefined,
+  ): Promise<{ readonly connection: Duplex; readonly peer: string }> {
+    const answer = await this.#reach({ ...request, isUpgrade: true }, signal);
+    const { statusCode = 0, socket, headers } = answer;
+    if (statusCode !== 101) throw errorOfAnswer(statusCode, await this.text(answer, signal));
+    return { connection: socket, peer: decodeURIComponent(String(headers[peerHeader] ?? "")) };
+  }
+
   /** Returns the whole body of an answer. Throws ANSWER_LOST when it is incomplete, and ABORTED when `signal` fired. */
   async text(answer: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
     const chunks: Buffer[] = [];
@@ -133,6 +147,7 @@ export class Connection {
       headers: {
         ...(body && { "Content-Type": "application/json", "Content-Length": body.length }),
         ...(request.token !== undefined && { Authorization: `Bearer ${request.token}` }),
+        ...(request.isUpgrade && { Connection: "Upgrade", Upgrade: upgradeProtocol, "Content-Length": 0 }),
       },
       ...(signal === undefined ? {} : { signal }),
     });
@@ -249,6 +264,11 @@ function loadHttps() {
 function answerTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     outgoing.on("response", resolve);
+    outgoing.on("upgrade", (answer, socket, head) => {
+      socket.on("error", () => {}); // its reader sees that it closes
+      socket.unshift(head);
+      resolve(answer);
+    });
     outgoing.on("error", reject);
   });
 }

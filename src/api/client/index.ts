@@ -1,6 +1,7 @@
 export { isWeftError, WeftError } from "../../core/index.ts";
 export { containerLabel } from "../container-label.ts";
 export type { ClientOptions } from "./base-client.ts";
+export type { Channel } from "./channel.ts";
 export { logLinesOf } from "./lines.ts";
 export { PlanningClient } from "./planning-client.ts";
 export { WeftClient } from "./weft-client.ts";

@@ -2,6 +2,7 @@
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
 import { BaseClient } from "./base-client.ts";
+import type { Channel } from "./channel.ts";
 
 /**
  * A client of the host's daemon over its Unix socket. It has a method for each route. A method takes the name or id in the
@@ -415,6 +416,12 @@ export class WeftClient extends BaseClient {
   /** Removes a stack's services, waits until their tasks have ended, and removes its other parts. */
   readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
     this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
+  /** Opens a channel to a sandbox, for its command, further programs and its ports. */
+  readonly sandboxChannel = (sandbox: string): Promise<Channel> =>
+    this.channel("POST", "/v1/sandboxes/{sandbox}/channel", { reference: sandbox });
+  /** Opens a channel to a task on any node, for further programs and its ports. A service's name means one of its running tasks. */
+  readonly taskChannel = (task: string): Promise<Channel> =>
+    this.channel("POST", "/v1/tasks/{task}/channel", { reference: task });
   /** Lists the container engines whose containers can use weft's networks. */
   readonly engines = (): Promise<readonly api.Engine[]> => this.json("GET", "/v1/engines");
   /** Lets a container engine use weft's networks. */

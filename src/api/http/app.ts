@@ -5,7 +5,7 @@ import { getRequestListener, RequestError } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono } from "hono";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import type { PlannedService } from "../host-service.ts";
+import type { PlannedService, Upgrade } from "../host-service.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { begin, errorBody, jsonText, sendBytes, sendLines, sendList, statusOf } from "./answers.ts";
 import { check, type Exchange, hasBody, readJson } from "./checked-request.ts";
@@ -13,6 +13,7 @@ import { type ConnectionGuard, leaveUnread } from "./connection-guard.ts";
 import type { HttpLimits, HttpLog, Observe } from "./http-options.ts";
 import type { AnswerShape, AnyRoute, RouteInput } from "./route.ts";
 import { expectBody } from "./tls-handshake.ts";
+import { checkUpgrade, responseToUpgrade, switchProtocols } from "./upgrade.ts";
 
 /** The input of {@link Application.answerRequests}. */
 export interface AnswerParts<Service> {
@@ -43,6 +44,7 @@ export class Application<Service> {
       this.#app.on(route.method, route.path.replace(/\{(\w+)\}/, ":$1"), async (context) => {
         if (!isSupported(context, route)) throw noSuchRoute(context, methodsOf);
         await admit(route, context.env);
+        checkUpgrade(context.env.exchange, route.answer);
         const input = await checkedInput(context, route);
         const result = await run(route, input, context.env);
         return sendAnswer(context, route.answer, result);
@@ -64,6 +66,10 @@ export class Application<Service> {
     server.on("request", (incoming, outgoing) => answer(incoming, outgoing, false));
     // Without this handler, Node requests the body before its announced length has been checked.
     server.on("checkContinue", (incoming, outgoing) => answer(incoming, outgoing, true));
+    server.on("upgrade", (incoming, _socket, head) => {
+      const outgoing = responseToUpgrade(incoming, head, parts.limits.lingerMs);
+      if (outgoing !== undefined) answer(incoming, outgoing, false);
+    });
   }
 
   /**
@@ -268,6 +274,9 @@ async function sendAnswer(context: AppContext, answer: AnswerShape, result: unkn
   const { outgoing, limits } = exchange;
   // The route's type guarantees these casts, but the table of routes does not keep that type.
   switch (answer.kind) {
+    case "upgrade":
+      switchProtocols(exchange, result as Upgrade, context.env.signal);
+      return RESPONSE_ALREADY_SENT;
     case "list":
       return written(context, sendList(outgoing, result as readonly unknown[]));
     case "lines": {

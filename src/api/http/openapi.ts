@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { upgradeProtocol } from "../channel-protocol.ts";
 import { ErrorBody } from "../schema/index.ts";
 import { type AnswerShape, type AnyRoute, FiltersText } from "./route.ts";
 import { SchemaCollection } from "./schema-collection.ts";
@@ -115,6 +116,12 @@ function answerOf(answer: AnswerShape, schemas: SchemaCollection): Json {
       };
     case "bytes":
       return { 200: { description: "A stream of bytes.", content: { [answer.contentType]: {} } } };
+    case "upgrade":
+      return {
+        101: {
+          description: `The request needs the headers \`Connection: Upgrade\` and \`Upgrade: ${upgradeProtocol}\`. The connection then carries HTTP/2, as docs/internals/channels.md describes.`,
+        },
+      };
   }
 }
 

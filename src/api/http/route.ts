@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { HostService, PlannedService } from "../host-service.ts";
+import type { HostService, PlannedService, Upgrade } from "../host-service.ts";
 import { Filters } from "../schema/index.ts";
 
 /** The form of a route's answer when the request succeeds. */
@@ -14,7 +14,9 @@ export type AnswerShape =
   /** A stream with one JSON document per line. Empty lines only show that the daemon is alive. */
   | { readonly kind: "lines"; readonly item: z.ZodType }
   /** A stream of bytes. */
-  | { readonly kind: "bytes"; readonly contentType: string };
+  | { readonly kind: "bytes"; readonly contentType: string }
+  /** Status 101. The connection then carries bytes in both directions (RFC 9110 §7.8). */
+  | { readonly kind: "upgrade" };
 
 /** The type that a route's `run` returns for an answer of this form. */
 type AnswerOf<A extends AnswerShape> = A extends {
@@ -30,7 +32,9 @@ type AnswerOf<A extends AnswerShape> = A extends {
         ? string
         : A extends { readonly kind: "lines"; readonly item: infer S extends z.ZodType }
           ? AsyncIterable<z.output<S>>
-          : AsyncIterable<Uint8Array>;
+          : A extends { readonly kind: "upgrade" }
+            ? Upgrade
+            : AsyncIterable<Uint8Array>;
 
 /** A request that has passed its route's schemas. */
 export interface RouteInput<Query, Body> {

@@ -19,15 +19,20 @@ const bytesPerRecord = 8192;
 /** The most decrypted bytes that the reader of a socket gets at once. */
 const pieceBytes = 512;
 
-/** What {@link expectBody} does for each socket of {@link answerHandshake}. */
-const gates = new WeakMap<Socket, (bodyBytes: number) => void>();
+/** What {@link expectBody} and {@link expectStream} do for each socket of {@link answerHandshake}. */
+const gates = new WeakMap<Socket, { expectBody(bodyBytes: number): void; expectStream(): void }>();
 
 /**
  * Lets a client whose request was admitted send a body of this size, and the head of its next request. What it did not use before is
  * lost. Does nothing for a socket without TLS.
  */
 export function expectBody(socket: Socket, bodyBytes: number): void {
-  gates.get(socket)?.(bodyBytes);
+  gates.get(socket)?.expectBody(bodyBytes);
+}
+
+/** Lets the client of an upgraded connection send without an end, as fast as the socket is read. Does nothing for a socket without TLS. */
+export function expectStream(socket: Socket): void {
+  gates.get(socket)?.expectStream();
 }
 
 /**
@@ -46,6 +51,7 @@ export function answerHandshake(
 ): TLSSocket {
   const left = { ...limits, ...ofHead };
   let isSecure = false;
+  let isStream = false;
   /** What the client has sent and OpenSSL has not got. */
   let held: Buffer = Buffer.alloc(0);
   const passRecords = () => {
@@ -65,11 +71,12 @@ export function answerHandshake(
       gate.push(record);
     }
     if (connection.readableEnded) gate.push(null);
+    else if (isStream && gate.readableLength >= gate.readableHighWaterMark) connection.pause();
     else connection.resume();
   };
-  // The gate needs no back pressure, because `left` limits what it gets.
+  // Only a stream needs back pressure. Before, `left` limits what the gate gets.
   const gate = new Duplex({
-    read: () => {},
+    read: () => void (isStream && connection.resume()),
     write: (chunk, _encoding, done) => connection.write(chunk, done),
     final: (done) => connection.end(done),
     destroy: (error, done) => {
@@ -91,7 +98,7 @@ export function answerHandshake(
   });
   const filter = new CertificateFilter(socket, "CLIENT", passRecords);
   muteAfterEnd(gate, socket);
-  deliverInPieces(socket);
+  deliverInPieces(socket, () => !isStream);
   const { remoteAddress, remotePort } = connection;
   Object.defineProperties(socket, {
     remoteAddress: { value: remoteAddress },
@@ -106,10 +113,17 @@ export function answerHandshake(
     .on("error", () => socket.destroy()) // a broken connection is the client's affair
     .on("close", () => socket.destroy());
   socket.on("error", () => socket.destroy()).on("close", () => connection.destroy()); // and so is broken TLS
-  gates.set(socket, (bodyBytes) => {
+  const expectBytes = (bodyBytes: number) => {
     left.records = ofHead.records + Math.ceil(bodyBytes / bytesPerRecord);
     left.bytes = ofHead.bytes + bodyBytes;
     queueMicrotask(passRecords); // as above
+  };
+  gates.set(socket, {
+    expectBody: expectBytes,
+    expectStream() {
+      isStream = true;
+      expectBytes(Number.POSITIVE_INFINITY);
+    },
   });
   return socket;
 }
@@ -118,10 +132,10 @@ export function answerHandshake(
  * Makes a socket emit its data in small pieces, and none after it was destroyed. Node's HTTP parser reads each piece to its end, also
  * if the first request has cost the client its connection. One record can hold 900 requests.
  */
-function deliverInPieces(socket: TLSSocket): void {
+function deliverInPieces(socket: TLSSocket, isParsed: () => boolean): void {
   const push = socket.push.bind(socket);
   socket.push = (chunk: Buffer | null) => {
-    if (chunk === null) return push(null);
+    if (chunk === null || !isParsed()) return push(chunk);
     let wantsMore = true;
     for (let at = 0; at < chunk.length && !socket.destroyed; at += pieceBytes)
       wantsMore = push(chunk.subarray(at, at + pieceBytes));

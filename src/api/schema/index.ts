@@ -1,3 +1,4 @@
+export * from "./channel.ts";
 export * from "./cluster.ts";
 export * from "./engine.ts";
 export * from "./error.ts";

@@ -16,7 +16,7 @@ import {
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
-import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
+import { execInForeground, foregroundProgram, type ProcessValues, requireRootToEnter } from "./exec.ts";
 
 /** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
 export function labCommand(command: Command, context: CliContext): void {
@@ -162,6 +162,7 @@ function execCommand(command: Command, context: CliContext): void {
     .passThroughOptions()
     .action(async (node: string, args: readonly string[], options: ProcessValues) => {
       const lab = await openLab(context);
+      requireRootToEnter(context);
       const program = await foregroundProgram(context, args, options);
       await execInForeground(program, (request) => lab.exec(node, execInit(request)));
     });

@@ -1,9 +1,12 @@
 import type { Command } from "commander";
 import { logLinesOf } from "../../api/client/index.ts";
+import { parseTime } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
+import { UsageError } from "../failures.ts";
+import { taskOutputLine } from "../text/task-output.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
-import { withSandboxOrTask } from "./own-task.ts";
+import { withSandboxOrAnyTask } from "./own-task.ts";
 
 /** The options of commands that print output. */
 export interface LogsOptions {
@@ -16,11 +19,18 @@ export interface LogsOptions {
 
 /** `weft logs`. */
 export function logsCommand(command: Command, context: CliContext): void {
-  command.argument("<sandbox>", "Name or ID").option("-f, --follow", "Continue until the command exits");
+  command
+    .argument("<sandbox>", "Name or ID; on a manager, also of a task on any node")
+    .option("-f, --follow", "Continue until the command exits");
   addLogOptions(command)
     .option("--until <time>", "Print only output before this time")
     .action((name: string, options: LogsOptions) =>
-      withSandboxOrTask(context, name, (sandbox) => printLogs(context, sandbox, options)),
+      withSandboxOrAnyTask(
+        context,
+        name,
+        (sandbox) => printLogs(context, sandbox, options),
+        () => printLogsOfTask(context, name, options),
+      ),
     );
 }
 
@@ -46,5 +56,28 @@ async function printLogs(context: CliContext, name: string, options: LogsOptions
     if (timestamps && !isPartial[stream]) await write(target, `${time} `);
     isPartial[stream] = text.at(-1) !== 0x0a;
     await write(target, text);
+  }
+}
+
+/** Asks the task's node, as `weft service logs --raw` does. */
+async function printLogsOfTask(
+  { client, environment }: CliContext,
+  name: string,
+  options: LogsOptions,
+): Promise<void> {
+  const { follow = false, tail = "all", timestamps = false, since, until } = options;
+  if (follow && until !== undefined)
+    throw new UsageError(
+      `conflicting options: --follow and --until work together only for a sandbox of the daemon's host`,
+    );
+  const end = until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", until, environment.now());
+  const terminals = environment.terminals();
+  for await (const line of client.serviceLogs(name, {
+    follow,
+    since,
+    tail: tail === "all" ? undefined : tail,
+  })) {
+    const style = { timestamps, isRaw: true, isTerminal: terminals[line.Stream] };
+    if (!(Date.parse(line.Time) > end)) await write(environment[line.Stream], taskOutputLine(line, style));
   }
 }

@@ -1,8 +1,38 @@
-import { isWeftError } from "../../core/index.ts";
+import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
 /** The end of a task's whole name: its slot, unless the service is global, and its short id. */
 const slotAndId = /(\.\d+)?\.[0-9a-f]{12}$/;
+
+/** With these errors, a daemon says that it knows no such task. */
+export const noSuchTask: readonly ErrorCode[] = [
+  "SERVICE_NOT_FOUND",
+  "NOT_IN_CLUSTER",
+  "NOT_A_MANAGER",
+  "NO_QUORUM",
+];
+
+/** A task's whole name, its slot, or its id. */
+const taskReference = /\.\d+$|\.[0-9a-f]{12}$|^[0-9a-f]{12,64}$/;
+
+/** Like {@link withSandboxOrTask}, but calls `useTask` for a task that has no such sandbox here. That needs a manager. */
+export async function withSandboxOrAnyTask(
+  context: CliContext,
+  name: string,
+  use: (sandbox: string) => Promise<void>,
+  useTask: () => Promise<void>,
+): Promise<void> {
+  try {
+    await withSandboxOrTask(context, name, use);
+  } catch (error) {
+    // The sandbox of a task that an engine runs has no output.
+    const isElsewhere = isWeftError(error, "SANDBOX_NOT_FOUND") || isWeftError(error, "NO_OUTPUT");
+    if (!isElsewhere || !taskReference.test(name)) throw error;
+    await useTask().catch((ofTask: unknown) => {
+      throw isWeftError(ofTask) && noSuchTask.includes(ofTask.code) ? error : ofTask;
+    });
+  }
+}
 
 /**
  * Calls `use` with a sandbox's name. If no sandbox has this name, it may mean a task that runs on this host: `web.1`, or `web` if the

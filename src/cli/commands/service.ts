@@ -23,6 +23,7 @@ import {
 import { shorten } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
+import { serviceExecCommand } from "./exec.ts";
 import { imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
@@ -36,6 +37,7 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
   tasksCommand(command.command("ps"), context);
   inspectCommand(command.command("inspect"), context);
   logsCommand(command.command("logs"), context);
+  serviceExecCommand(command.command("exec"), context);
   scaleCommand(command.command("scale"), context);
   updateCommand(command.command("update"), context);
   rollBackCommand(command.command("rollback"), context);

@@ -2,10 +2,11 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WeftClient } from "../../api/client/index.ts";
 import type { SandboxConsole, SandboxCreateInput } from "../../api/index.ts";
-import { isWeftError, WeftError } from "../../core/index.ts";
-import { type CliContext, type CliEnvironment, write } from "../context.ts";
-import { ExitError, signalStatus } from "../failures.ts";
-import { detachSequence, InputForwarder } from "./input-forwarder.ts";
+import { type AttachedProcess, isWeftError, type TerminalSize, WeftError } from "../../core/index.ts";
+import type { CliContext, CliEnvironment } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import { followProcess } from "./follow-process.ts";
+import { detachSequence } from "./input-forwarder.ts";
 import { SignalForwarder } from "./signal-forwarder.ts";
 
 export interface AttachOptions {
@@ -17,10 +18,11 @@ export interface AttachOptions {
 
 /** `weft attach`: connects this process to a running command. */
 export async function attach(context: CliContext, name: string, options: AttachOptions): Promise<void> {
-  requireRoot(
-    context.environment,
-    "weft attach needs root: to see the output without root, use weft logs -f",
-  );
+  if (!context.isRemote)
+    requireRoot(
+      context.environment,
+      "weft attach needs root: to see the output without root, use weft logs -f",
+    );
   const detachKeys = detachSequence(options.detachKeys);
   const { client } = context;
   const { Id, State } = await client.sandbox(name);
@@ -43,10 +45,11 @@ export async function runInForeground(
   request: SandboxCreateInput,
   keys?: string,
 ): Promise<void> {
-  requireRoot(
-    context.environment,
-    "weft run needs root to connect to the command: use sudo, or add --detach",
-  );
+  if (!context.isRemote)
+    requireRoot(
+      context.environment,
+      "weft run needs root to connect to the command: use sudo, or add --detach",
+    );
   const input = request.Command?.OpenStdin === true;
   requireTerminal(context.environment, input && request.Command?.Tty === true);
   const detachKeys = detachSequence(keys);
@@ -81,7 +84,7 @@ export function requireTerminal({ terminals }: CliEnvironment, isInteractive: bo
   if (isInteractive && !terminals().stdin) throw new ExitError(125, "the input device is not a TTY");
 }
 
-interface FollowOptions {
+interface CommandOptions {
   /** False if standard input is not forwarded. */
   readonly input: boolean;
   /** The keys that detach, as {@link detachSequence} returns them. */
@@ -90,67 +93,54 @@ interface FollowOptions {
   readonly start: boolean;
 }
 
-/**
- * Prints a command's output and forwards input and signals to it until it ends. Throws ExitError with the exit status
- * unless that is 0. Returns early if the user detaches. For `weft attach` to a command with a terminal, a signal
- * detaches too: such a command gets its interrupts as keys.
- */
+/** Follows a sandbox's command as followProcess() does: by its monitor's socket, or by a channel if that is on another host. */
 async function followCommand(
   context: CliContext,
   sandboxConsole: SandboxConsole,
   signals: SignalForwarder,
-  { input, detachKeys, start }: FollowOptions,
+  { input, detachKeys, start }: CommandOptions,
 ): Promise<void> {
+  const { Id, Tty, OpenStdin } = sandboxConsole;
+  const options = { input: input && OpenStdin, hasTerminal: Tty, detachKeys, isOwn: start };
+  if (!context.isRemote)
+    return followProcess(context, await localCommand(context, sandboxConsole, start), signals, options);
+  const channel = await context.client.sandboxChannel(Id);
+  try {
+    await followProcess(context, (Size) => channel.attach({ Start: start, Size }), signals, options);
+  } finally {
+    channel.close();
+  }
+}
+
+/** Returns what connects to a command on this host. That connection outlives a restart of the daemon. */
+async function localCommand(
+  context: CliContext,
+  sandboxConsole: SandboxConsole,
+  start: boolean,
+): Promise<(size: TerminalSize) => AttachedProcess> {
   // Loaded only here, because it loads a native library that other commands do not need.
   const { CommandStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
-  const { client, environment } = context;
-  const { stdin, stdout, stderr, terminals } = environment;
-  const { Id, Tty, OpenStdin, Socket, Control } = sandboxConsole;
-  let isDetached = false;
-  const onDetach = () => {
-    isDetached = true;
-    streams.leave();
+  const { Id, Tty, Socket, Control } = sandboxConsole;
+  const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
+  return (size) => {
+    const streams = new CommandStreams(Socket);
+    if (Tty) resize(size);
+    const waiting = new AbortController();
+    const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
+    const exitStatus = exitStatusOf(waitingClient, sandboxConsole, start);
+    exitStatus.catch(() => {}); // A user who detaches does not ask for it.
+    return {
+      input: streams.input,
+      output: () => streams.output(),
+      exitStatus: () => exitStatus,
+      resize,
+      kill: (signal) => context.client.killSandbox(Id, { signal }),
+      leave() {
+        waiting.abort(); // An open request would keep this process alive.
+        streams.leave();
+      },
+    };
   };
-  signals.forwardTo((signal) => {
-    if (Tty && !start) return onDetach();
-    void client.killSandbox(Id, { signal }).catch((error) => context.printError(error));
-  });
-  const streams = new CommandStreams(Socket);
-  const resize = () => {
-    const { columns, rows } = terminals().size;
-    resizeTerminal(Control, columns, rows);
-  };
-  const inputForwarder =
-    input && OpenStdin
-      ? new InputForwarder(stdin, streams.input, { detachKeys, onDetach, isRaw: Tty })
-      : undefined;
-  if (Tty) {
-    resize();
-    stdout.on("resize", resize);
-  }
-  // main.ts ends weft when the reader of its output is gone, as in `weft run … | head -1`. Here the command must end too.
-  if (start) stdout.removeAllListeners("error").on("error", () => {});
-  const waiting = new AbortController();
-  const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
-  const exitStatus = exitStatusOf(waitingClient, sandboxConsole, start);
-  exitStatus.catch(() => {}); // Awaited below.
-  try {
-    inputForwarder?.start();
-    for await (const { stream, text } of streams.output())
-      await write(stream === "stderr" ? stderr : stdout, text);
-    if (isDetached) return;
-    const status = await exitStatus;
-    if (status === null) throw new ExitError(125, "the command has ended with an unknown exit status");
-    if (status !== 0) throw new ExitError(status);
-  } catch (error) {
-    if (!start || !(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
-    await client.killSandbox(Id, { signal: "SIGPIPE" });
-    throw new ExitError((await exitStatus) ?? signalStatus("SIGPIPE"));
-  } finally {
-    waiting.abort(); // An open request would keep this process alive.
-    inputForwarder?.close();
-    stdout.off("resize", resize);
-  }
 }
 
 /** How long to wait before the next request to a daemon that does not answer, in ms. */

@@ -5,7 +5,7 @@ import { UsageError } from "../failures.ts";
 
 export interface InputOptions {
   /** The keys that detach, as {@link detachSequence} returns them. They work only if `stdin` is a terminal. */
-  readonly detachKeys: Uint8Array;
+  readonly detachKeys: Uint8Array | undefined;
   /** Called when the user has typed the keys, or when the terminal is gone. */
   readonly onDetach: () => void;
   /** True if the command has a terminal. This process's terminal then passes on every key at once. */
@@ -17,7 +17,7 @@ export class InputForwarder {
   readonly #stdin: Readable;
   readonly #terminal: ReadStream | undefined;
   readonly #target: Writable;
-  readonly #filter: DetachFilter;
+  readonly #filter: DetachFilter | undefined;
   readonly #onDetach: () => void;
   readonly #isRaw: boolean;
   #isClosed = false;
@@ -26,7 +26,7 @@ export class InputForwarder {
     this.#stdin = stdin;
     this.#terminal = stdin instanceof ReadStream ? stdin : undefined;
     this.#target = target;
-    this.#filter = new DetachFilter(detachKeys);
+    this.#filter = this.#terminal && detachKeys && new DetachFilter(detachKeys);
     this.#onDetach = onDetach;
     this.#isRaw = this.#terminal !== undefined && isRaw;
     // Writes to a command that has ended fail. #onData handles that.
@@ -55,8 +55,7 @@ export class InputForwarder {
   };
 
   readonly #onData = async (chunk: Uint8Array): Promise<void> => {
-    const { input, isDetached } =
-      this.#terminal === undefined ? { input: chunk, isDetached: false } : this.#filter.read(chunk);
+    const { input, isDetached } = this.#filter?.read(chunk) ?? { input: chunk, isDetached: false };
     this.#stdin.pause();
     const isWritten = await write(this.#target, input).then(
       () => true,

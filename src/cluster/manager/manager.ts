@@ -15,6 +15,7 @@ import type { ClusterFeature, ManagerParts } from "../feature.ts";
 import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
 import { untilAllocated } from "../plugins/orders.ts";
 import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import { DialBacks } from "../questions/dial-backs.ts";
 import type { Inbox } from "../questions/inbox.ts";
 import { AddressReports } from "./address-reports.ts";
 import { holdsAddresses, subscribe } from "./addresses.ts";
@@ -91,6 +92,7 @@ export class Manager implements ManagerParts {
   readonly sources = new Map<Id, string>();
   /** Where the answers to this manager's open questions go, by the questions' ids. */
   readonly inboxes = new Map<Id, Pick<Inbox<unknown>, "take">>();
+  readonly dialBacks: DialBacks;
 
   constructor(store: Store, clock: Clock, random: Random, features: readonly ClusterFeature[]) {
     this.store = store;
@@ -103,6 +105,7 @@ export class Manager implements ManagerParts {
     this.rotation = new Rotation(store, clock, random);
     this.addressReports = new AddressReports(store, clock);
     this.streams = new RecordStreams(store, this.tables, clock);
+    this.dialBacks = new DialBacks(store, random);
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */

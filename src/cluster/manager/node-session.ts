@@ -1,4 +1,4 @@
-import type { RequestHead } from "../../api/index.ts";
+import type { RequestHead, Upgrade } from "../../api/index.ts";
 import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import { noteCopy } from "../etcd/members.ts";
 import type { NodeRequest } from "../feature.ts";
@@ -234,6 +234,11 @@ export class NodeSession {
   answer(batch: AnswerBatch): Promise<AnswerReceipt> {
     const inbox = this.manager.inboxes.get(batch.Question);
     return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // its reader has gone
+  }
+
+  /** Throws NOT_ASKED unless this manager waits for this node's connection with this ticket. */
+  dialBack(ticket: string): Upgrade {
+    return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }
 
   leave(): Promise<void> {

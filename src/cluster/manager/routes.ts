@@ -24,6 +24,9 @@ function route<Body = undefined, Answer = void>(definition: ManagerRoute<NodeSes
 /** The path of the stream of records. */
 export const recordsPath = "/v1/records";
 
+/** The path at which a node opens the connection that a manager has asked for. */
+export const dialBackPath = "/v1/dial-backs/{reference}";
+
 /** What managers answer to the nodes of the cluster. Features add their own routes. */
 export const managerRoutes = {
   /** Lets a node join the cluster. The join token comes in a header. */

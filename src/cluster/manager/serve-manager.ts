@@ -17,7 +17,7 @@ import type { Manager } from "./manager.ts";
 import { holderAt, homesOf } from "./node-keys.ts";
 import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
-import { managerRoutes, recordsPath } from "./routes.ts";
+import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 
 /** Returns the routes of a manager's server: the cluster's own, and those of its features. */
 export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyRoute<NodeSession>[] {
@@ -31,7 +31,7 @@ export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyR
       }),
     );
   const own: readonly ManagerRoute<NodeSession>[] = Object.values(managerRoutes);
-  return [...[...own, ...ofFeatures].map(httpRoute), recordsRoute];
+  return [...[...own, ...ofFeatures].map(httpRoute), recordsRoute, dialBackRoute];
 }
 
 function httpRoute({
@@ -65,6 +65,16 @@ const recordsRoute: AnyRoute<NodeSession> = {
   admit: (session, head) => session.admitNode(head, { tokens: heavyTokens }),
   answer: { kind: "lines", item: RecordChanges },
   run: (session, { signal, body }) => session.records(signal, RecordsRequest.parse(body).Known),
+};
+
+const dialBackRoute: AnyRoute<NodeSession> = {
+  method: "POST",
+  path: dialBackPath,
+  operation: `POST ${dialBackPath}`,
+  summary: "Takes the connection that this manager has asked the node for.",
+  admit: (session, head) => session.admitNode(head),
+  answer: { kind: "upgrade" },
+  run: (session, { reference }) => session.dialBack(reference),
 };
 
 /** Limits for all nodes and strangers together; see ConnectionLimits for those of each. */

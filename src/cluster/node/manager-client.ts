@@ -1,3 +1,4 @@
+import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import { type ApiRequest, Connection, linesOf } from "../../api/index.ts";
 import {
@@ -10,7 +11,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
-import { managerRoutes, recordsPath } from "../manager/routes.ts";
+import { dialBackPath, managerRoutes, recordsPath } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import { Joined, type NodeFacts, RecordChanges, silenceMs } from "../protocol.ts";
 import type { Admission, ManagerAddress } from "./member-record.ts";
@@ -99,6 +100,12 @@ export class ManagerClient implements ManagerCaller {
     } finally {
       end.abort();
     }
+  }
+
+  /** Opens the connection that the manager has asked for with `ticket`. */
+  async dialBack(ticket: string, signal: AbortSignal): Promise<Duplex> {
+    const Path = dialBackPath.replace("{reference}", ticket);
+    return (await this.#connection.upgrade({ Method: "POST", Path, token: this.#daemon }, signal)).connection;
   }
 
   /** Yields the chunks of an answer. An empty line is a chunk too, so the manager is heard even without a change. */

@@ -7,6 +7,7 @@ import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
 import type { FilledTask } from "../placeholders.ts";
+import { execByEngine } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 
@@ -116,6 +117,7 @@ export class EngineExecutor implements Executor {
         await api.run(`/exec/${Id}/start`, signal);
         return (await api.get(`/exec/${Id}/json`, z.object({ ExitCode: z.number() }))).ExitCode;
       },
+      execAttached: (request, terminal) => execByEngine(api, listed.Id, request, terminal),
       async *output({ tail = "all", since = 0, follow }, signal) {
         const query = `stdout=1&stderr=1&timestamps=1&tail=${tail}&since=${since / 1000}&follow=${follow}`;
         const chunks = await api.open(`${path}/logs?${query}`, signal);

@@ -2,6 +2,7 @@
 
 import { z } from "zod";
 import type { Mount, TaskSandbox } from "../../api/index.ts";
+import type { OutputPiece } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
@@ -136,6 +137,23 @@ export async function* outputLines(
       const [, Time = "", Text = ""] =
         /^(\S*) ?(.*?)\r?\n?$/s.exec(rest.toString("utf8", isTerminal ? 0 : headerBytes, end)) ?? [];
       yield { Time, Stream: !isTerminal && rest[0] === 2 ? "stderr" : "stdout", Text };
+      rest = rest.subarray(end);
+    }
+  }
+}
+
+/** Reads the output of a program that the engine has started. Without a terminal, it has frames. */
+export async function* outputPieces(
+  chunks: AsyncIterable<Buffer>,
+  isTerminal: boolean,
+): AsyncIterable<OutputPiece> {
+  let rest: Buffer = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    if (isTerminal) yield { stream: "stdout", text: chunk };
+    else rest = Buffer.concat([rest, chunk]);
+    while (rest.length >= headerBytes && rest.length >= headerBytes + rest.readUInt32BE(4)) {
+      const end = headerBytes + rest.readUInt32BE(4);
+      yield { stream: rest[0] === 1 ? "stdout" : "stderr", text: rest.subarray(headerBytes, end) };
       rest = rest.subarray(end);
     }
   }

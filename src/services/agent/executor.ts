@@ -1,6 +1,7 @@
-import type { HealthCheck, Login } from "../../api/index.ts";
+import type { ExecCreate, HealthCheck, Login } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
+import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { LogLine, LogRequest } from "../protocol.ts";
 import { ownTasks } from "./own-tasks.ts";
@@ -29,6 +30,8 @@ export interface TaskContainer {
   wait(signal: AbortSignal): Promise<number | null>;
   /** Runs another program in the container, and returns its exit status. */
   exec(args: readonly string[], signal: AbortSignal): Promise<number>;
+  /** Starts another program in the container for a client. It has a terminal if `terminal` is given. */
+  execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
   output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;
   /** Sends the stop signal, and SIGKILL after the grace period. Does nothing if the command has ended. */
   stop(signal: AbortSignal): Promise<void>;

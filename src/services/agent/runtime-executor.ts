@@ -5,7 +5,7 @@ import type { ContainerManager, ContainerRegistry } from "../../containers/index
 import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
-import { execQuietly, type Launcher } from "../../runtime/index.ts";
+import { execAttached, execQuietly, type Launcher } from "../../runtime/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
@@ -15,7 +15,7 @@ export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
-  readonly host: Pick<HostOperations, "logs">;
+  readonly host: Pick<HostOperations, "logs" | "execSandbox">;
   readonly images: Pick<Images, "find" | "pull">;
   readonly records: Pick<NodeRecords, "all">;
 }
@@ -78,6 +78,7 @@ export class RuntimeExecutor implements Executor {
       wait: (signal) => manager.wait(id, signal),
       exec: async (command, signal) =>
         execQuietly(launcher.exec(id, requireProcess(record), { command }), signal),
+      execAttached: async (request, terminal) => execAttached(await host.execSandbox(id, request), terminal),
       async *output({ tail, since, follow }, signal) {
         const chunks = host.logs(id, {
           tail,

@@ -611,6 +611,16 @@ const cases: readonly Case[] = [
   },
   { operation: "config", ask: (client) => client.config("site"), call: ["config", "site"], answer: Secret },
   { operation: "removeConfig", ask: (client) => client.removeConfig("site"), call: ["removeConfig", "site"] },
+  {
+    operation: "sandboxChannel",
+    ask: async (client) => (await client.sandboxChannel("db")).close(),
+    call: ["sandboxChannel", "db"],
+  },
+  {
+    operation: "taskChannel",
+    ask: async (client) => (await client.taskChannel("web.1")).close(),
+    call: ["taskChannel", "web.1"],
+  },
 ];
 
 describe("the routes", () => {

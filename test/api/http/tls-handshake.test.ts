@@ -5,7 +5,12 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls, createSecureContext, type TLSSocket } from "node:tls";
-import { answerHandshake, expectBody, type HandshakeLimits } from "../../../src/api/http/tls-handshake.ts";
+import {
+  answerHandshake,
+  expectBody,
+  expectStream,
+  type HandshakeLimits,
+} from "../../../src/api/http/tls-handshake.ts";
 import { clientTls, createCa, handshakeLimits, serverTls } from "../../../src/cluster/identity/index.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "../../cluster/identity/cluster-fixture.ts";
@@ -143,3 +148,14 @@ test("the TCP connection and the TLS socket end together", async () => {
       await Promise.all(closed);
     });
 });
+
+test("a stream has no limit, but the server takes it only as fast as it is read", () =>
+  withConnection(handshakeLimits, async ({ client, connection, socket }) => {
+    const sent = Buffer.alloc(3_000_000, "x");
+    shakeHands(client).end(sent);
+    await once(socket, "secure");
+    expectStream(socket);
+    for (let turn = 0; turn < 500; turn++) await nextTurn();
+    assert.ok(connection.bytesRead < 1_000_000, `it has read ${connection.bytesRead} bytes`);
+    assert.ok((await buffer(socket)).equals(sent));
+  }));

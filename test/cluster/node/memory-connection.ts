@@ -1,17 +1,19 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import type { Upgrade } from "../../../src/api/index.ts";
 import {
   clientTls,
   createSigningRequest,
   type NodeCredentials,
 } from "../../../src/cluster/identity/index.ts";
 import type { NodeSession } from "../../../src/cluster/manager/node-session.ts";
-import { managerRoutes, recordsPath } from "../../../src/cluster/manager/routes.ts";
+import { dialBackPath, managerRoutes, recordsPath } from "../../../src/cluster/manager/routes.ts";
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import type { Admission } from "../../../src/cluster/node/member-record.ts";
 import type { ManagerConnection } from "../../../src/cluster/node/node-network.ts";
 import type { Joined, NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
 import type { Id } from "../../../src/core/index.ts";
+import { streamPair } from "../../stream-pair.ts";
 import { isInTunnel } from "../wireguard/memory-wireguard.ts";
 import { type Caller, MemoryLine, timeoutMs, unreachable } from "./memory-line.ts";
 import type { MemoryServer } from "./memory-server.ts";
@@ -31,6 +33,13 @@ export interface Call extends Caller {
 export function memoryConnection(call: Call): ManagerConnection {
   return {
     records: (signal, Known = "") => records(call, signal, Known),
+    async dialBack(reference) {
+      const sent = { method: "POST", path: dialBackPath, reference, token: call.daemon ?? "" };
+      const upgrade = await request<Upgrade>(call, sent);
+      const [ofNode, ofManager] = streamPair();
+      upgrade.take(ofManager);
+      return ofNode;
+    },
     call: (route, body, reference = "") =>
       request(
         call,

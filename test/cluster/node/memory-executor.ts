@@ -87,6 +87,7 @@ export class MemoryExecutor implements Executor {
       endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
       wait: (signal) => this.#wait(container, signal),
       exec: async () => 0,
+      execAttached: () => Promise.reject(new Error("a container in memory runs no programs")),
       async *output() {},
       stop: () => this.#signal(container, terminated),
       remove: async () => {

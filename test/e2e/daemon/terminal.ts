@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { weftProgram } from "../../cli/weft-program.ts";
 import { until } from "../until.ts";
 import type { TestDaemon } from "./test-daemon.ts";
@@ -9,7 +9,7 @@ export class Terminal {
   /** Everything that was shown so far, without carriage returns. */
   shown = "";
 
-  constructor({ socketPath }: TestDaemon, commands: string) {
+  constructor({ socketPath }: Pick<TestDaemon, "socketPath">, commands: string) {
     const script = `weft() { '${process.execPath}' '${weftProgram}' "$@"; }; ${commands}`;
     const env = { PATH: process.env.PATH, WEFT_HOST: socketPath, SHELL: "/bin/sh" };
     this.#child = spawn("script", ["-qec", script, "/dev/null"], { cwd: "/", env, stdio: "pipe" });
@@ -20,6 +20,12 @@ export class Terminal {
 
   type(text: string): void {
     this.#child.stdin?.write(text);
+  }
+
+  /** Changes the size, as a user who drags the window does. The script has to begin with `tty`. */
+  resize(rows: number, columns: number): void {
+    const [device = ""] = this.shown.split("\n");
+    execFileSync("stty", ["-F", device, "rows", String(rows), "cols", String(columns)]);
   }
 
   async shows(text: string): Promise<void> {

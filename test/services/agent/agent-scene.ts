@@ -121,6 +121,7 @@ class ScriptedContainer {
         return this.status === undefined ? assert.fail("the engine has ended") : this.status;
       },
       exec: async () => this.healthStatus,
+      execAttached: () => assert.fail("the agent starts no program for a client"),
       async *output() {
         for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
       },

@@ -2,6 +2,7 @@ import { OpenApiDocument } from "../../schema/index.ts";
 import { Application } from "../app.ts";
 import { openApiDocument } from "../openapi.ts";
 import { type AnyRoute, route } from "../route.ts";
+import { channelRoutes } from "./channel-routes.ts";
 import { clusterRoutes } from "./cluster-routes.ts";
 import { engineRoutes } from "./engine-routes.ts";
 import { explainRoutes } from "./explain-routes.ts";
@@ -39,6 +40,7 @@ export const routes: readonly AnyRoute[] = [
   ...secretRoutes("config"),
   ...serviceRoutes,
   ...stackRoutes,
+  ...channelRoutes,
   ...engineRoutes,
   openApiRoute,
 ];

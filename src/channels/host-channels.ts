@@ -1,0 +1,68 @@
+import type { Duplex } from "node:stream";
+import { z } from "zod";
+import type { ChannelOperations, Upgrade } from "../api/index.ts";
+import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../cluster/index.ts";
+import { namingPart, splice } from "../core/index.ts";
+import { runningTask } from "../services/index.ts";
+import { type SandboxParts, sandboxTarget } from "./sandbox-target.ts";
+import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
+import { type TaskParts, taskTarget } from "./task-target.ts";
+
+/** The parts of a daemon that {@link HostChannels} uses. */
+export type HostChannelsInit = SandboxParts & TaskParts & { readonly node: ClusterNode };
+
+/** Asks a node for a channel to one of its tasks. What the client does there is in no record. */
+const channelQuestion = streamQuestion("channel", z.object({ task: z.string() }));
+
+/** Opens channels for this host's clients, and serves those that managers ask for. */
+export class HostChannels implements ChannelOperations {
+  readonly #init: HostChannelsInit;
+  readonly #served = new Set<Duplex>();
+
+  constructor(init: HostChannelsInit) {
+    this.#init = init;
+    acceptStreams(init.node, channelQuestion, async ({ task }) =>
+      this.#serverOf(await taskTarget(init, task)),
+    );
+  }
+
+  sandboxChannel(reference: string): Upgrade {
+    const record = this.#init.registry.find(reference);
+    return { peer: `sandbox ${record.name}`, take: this.#serverOf(sandboxTarget(this.#init, record)) };
+  }
+
+  async taskChannel(reference: string, signal: AbortSignal): Promise<Upgrade> {
+    const { manager, questions } = this.#init.node;
+    const { id, name, node } = runningTask(manager, reference);
+    const peer = `task ${name} on ${questions.hostnameOf(node)}`;
+    if (node === questions.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
+    const toNode = await openStream({ manager, questions }, channelQuestion, {
+      node,
+      body: { task: id },
+      signal,
+    }).catch((error: unknown) =>
+      namingPart("task", name, () => {
+        throw error;
+      }),
+    );
+    const take = (toClient: Duplex) =>
+      splice(toClient, toNode, () => {
+        toClient.destroy();
+        toNode.destroy();
+      });
+    return { peer, take };
+  }
+
+  /** Closes the channels to this host's containers. That ends the programs that their clients have started. */
+  close(): void {
+    for (const connection of this.#served) connection.destroy();
+  }
+
+  #serverOf(target: ChannelTarget): (connection: Duplex) => void {
+    return (connection) => {
+      if (connection.destroyed) return;
+      this.#served.add(connection.once("close", () => this.#served.delete(connection)));
+      serveChannel(connection, target, this.#init.clock);
+    };
+  }
+}

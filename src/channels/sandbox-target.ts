@@ -1,0 +1,58 @@
+import type { ChannelAttach, HostOperations } from "../api/index.ts";
+import type { ContainerManager, ContainerRecord, ContainerRegistry } from "../containers/index.ts";
+import { type AttachedProcess, type Clock, type Id, type TerminalSize, WeftError } from "../core/index.ts";
+import { CommandStreams, execAttached, resizeTerminal } from "../runtime/index.ts";
+import { connectPort } from "./connect-port.ts";
+import type { ChannelTarget } from "./serve-channel.ts";
+
+/** The parts of a daemon that {@link sandboxTarget} uses. */
+export interface SandboxParts {
+  readonly registry: Pick<ContainerRegistry, "find" | "require">;
+  readonly manager: Pick<ContainerManager, "openSandboxes" | "killSandbox">;
+  readonly host: Pick<HostOperations, "execSandbox" | "attachSandbox" | "waitSandbox">;
+  readonly clock: Clock;
+}
+
+/** Returns a sandbox as the end of a channel. Throws SANDBOX_NOT_RUNNING if it has no network namespace now. */
+export function sandboxTarget(parts: SandboxParts, { id, name }: ContainerRecord): ChannelTarget {
+  netnsOf(parts, id);
+  return {
+    exec: async (request, terminal) =>
+      execAttached(await parts.host.execSandbox(id, request), terminal, parts.clock),
+    attach: (request) => attachCommand(parts, id, request),
+    connect: async (port) => connectPort(netnsOf(parts, id), port, `sandbox ${name}`),
+  };
+}
+
+function netnsOf({ registry, manager: { openSandboxes } }: SandboxParts, id: Id): string {
+  const record = registry.require(id);
+  const sandbox = openSandboxes.get(openSandboxes.ownerOf(record).id);
+  if (sandbox === undefined)
+    throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${record.name} is not running`);
+  return sandbox.key;
+}
+
+/** Does in the daemon what `weft attach` and `weft run` do on the daemon's own host. */
+async function attachCommand(
+  { host, manager, clock }: SandboxParts,
+  id: Id,
+  { Start, Size }: ChannelAttach,
+): Promise<AttachedProcess> {
+  const { Socket, Control, Tty } = await host.attachSandbox(id);
+  const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
+  if (Tty) resize(Size);
+  const streams = new CommandStreams(Socket, clock);
+  const left = new AbortController();
+  const ended = host.waitSandbox(id, { start: Start, signal: left.signal });
+  return {
+    input: streams.input,
+    output: () => streams.output(),
+    exitStatus: async () => (await ended).StatusCode,
+    resize,
+    kill: (signal) => manager.killSandbox(id, { signal }),
+    leave() {
+      left.abort();
+      streams.leave();
+    },
+  };
+}

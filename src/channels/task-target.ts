@@ -1,0 +1,39 @@
+import type { ClusterNode } from "../cluster/index.ts";
+import { WeftError } from "../core/index.ts";
+import { identityOf, processState } from "../runtime/index.ts";
+import { type Executors, executorFor, ownTask } from "../services/index.ts";
+import { connectPort } from "./connect-port.ts";
+import type { ChannelTarget } from "./serve-channel.ts";
+
+/** The parts of a daemon that {@link taskTarget} uses. */
+export interface TaskParts {
+  readonly node: Pick<ClusterNode, "records">;
+  readonly executors: Executors;
+}
+
+/** Returns one of this host's tasks as the end of a channel. It and its methods throw TASK_NOT_RUNNING, and the executor's errors. */
+export async function taskTarget({ node, executors }: TaskParts, id: string): Promise<ChannelTarget> {
+  const task = ownTask(node.records, id);
+  const container = task && (await executorFor(executors, task).find(id));
+  const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
+  if (task === undefined || container?.pid === undefined) throw notRunning();
+  // A channel can outlive its task, and another process can get the pid.
+  const identity = identityOf(container.pid);
+  const requireRunning = () => {
+    const isWanted = ownTask(node.records, id)?.desiredState === "running";
+    if (!isWanted || processState(identity).state !== "running") throw notRunning();
+  };
+  return {
+    async exec(request, terminal) {
+      requireRunning();
+      return container.execAttached(request, terminal);
+    },
+    async attach() {
+      throw new WeftError("INVALID_REQUEST", `cannot attach to task ${task.name}: use weft service logs -f`);
+    },
+    async connect(port) {
+      requireRunning();
+      return connectPort(`/proc/${identity.pid}/ns/net`, port, `task ${task.name}`);
+    },
+  };
+}

@@ -1,0 +1,135 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer, isIP, type Server, type Socket } from "node:net";
+import type { Command } from "commander";
+import { isWeftError, messageOf, resetSocket, splice } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import { ForwardTarget } from "../foreground/forward-target.ts";
+import { SignalForwarder } from "../foreground/signal-forwarder.ts";
+
+/** One operand of `weft port-forward`. */
+interface Forward {
+  /** Undefined for the loopback of both families. */
+  readonly address: string | undefined;
+  /** 0 for any free port. */
+  readonly localPort: number;
+  readonly target: string;
+  readonly port: number;
+}
+
+/** `weft port-forward`. */
+export function portForwardCommand(command: Command, context: CliContext): void {
+  command
+    .usage("[ADDRESS:]LOCALPORT:TARGET:PORT…")
+    .argument("<forward...>", "TARGET is a service, a task or a sandbox")
+    .addHelpText("after", examples)
+    .action((words: readonly string[]) => forwardPorts(context, words.map(parseForward)));
+}
+
+const examples = `
+Examples:
+  weft port-forward 5432:shop_db:5432
+  weft port-forward 0:web.2:80 0.0.0.0:9090:metrics:9090
+
+weft listens on 127.0.0.1 and ::1, unless an address is given. The local port 0 picks a free one.
+The target can be on any node, and may listen only on its own loopback. For a service, weft uses
+one task, and another one when that has ended. Only TCP is forwarded. Ctrl-C ends the command.`;
+
+function parseForward(text: string): Forward {
+  const [, ipv6, ipv4, local, target, remote] =
+    /^(?:\[(.+)\]:|([^:]+):)?(\d+):([^:]+):(\d+)(?:\/tcp)?$/.exec(text) ?? [];
+  const [address, localPort, port] = [ipv6 ?? ipv4, Number(local), Number(remote)];
+  const invalid = (advice: string) => new UsageError(`invalid forward ${JSON.stringify(text)}: ${advice}`);
+  if (text.endsWith("/udp")) throw invalid("only TCP can be forwarded");
+  if (target === undefined)
+    throw invalid("it should be [ADDRESS:]LOCALPORT:TARGET:PORT, such as 5432:db:5432");
+  if (localPort > 65_535 || port < 1 || port > 65_535) throw invalid("a port should be 1 to 65535");
+  if (address !== undefined && address !== "localhost" && isIP(address) === 0)
+    throw invalid(`${address} is not an IP address`);
+  return { address: address === "localhost" ? undefined : address, localPort, target, port };
+}
+
+/** Forwards until a signal comes. If one of the forwards cannot begin, none stays. */
+async function forwardPorts(context: CliContext, forwards: readonly Forward[]): Promise<void> {
+  const targets = new Map<string, ForwardTarget>();
+  const servers: Server[] = [];
+  let signals: SignalForwarder | undefined;
+  try {
+    const lines: string[] = [];
+    for (const forward of forwards) {
+      const target = targets.get(forward.target) ?? new ForwardTarget(context, forward.target);
+      targets.set(forward.target, target);
+      const peer = await target.open();
+      const own = await listen(
+        forward,
+        (socket) => void forwardConnection(context, socket, target, forward.port),
+      );
+      servers.push(...own);
+      lines.push(`Forwarding ${own.map(placeOf).join(" and ")} to port ${forward.port} of ${peer}\n`);
+    }
+    signals = new SignalForwarder();
+    const signalled = new Promise((resolve) => signals?.forwardTo(resolve));
+    await context.print(lines.join(""));
+    await signalled;
+  } finally {
+    signals?.close();
+    for (const server of servers) server.close();
+    for (const target of targets.values()) target.close();
+  }
+}
+
+async function forwardConnection(context: CliContext, socket: Socket, target: ForwardTarget, port: number) {
+  socket.on("error", () => {}); // `close` follows
+  try {
+    const stream = await target.connect(port);
+    splice(socket, stream, () => {
+      stream.destroy(new Error("the connection broke"));
+      resetSocket(socket);
+    });
+  } catch (error) {
+    if (!isWeftError(error, "ABORTED"))
+      await context.printError(`cannot forward a connection: ${messageOf(error)}`);
+    resetSocket(socket);
+  }
+}
+
+/** Returns the servers of a forward. Throws ExitError, and leaves no server then. */
+async function listen(
+  { address, localPort }: Forward,
+  onConnection: (socket: Socket) => void,
+): Promise<Server[]> {
+  const listenAt = async (host: string, port: number) => {
+    const server = createServer({ allowHalfOpen: true, noDelay: true }, onConnection);
+    await once(server.listen({ host, port }), "listening").catch((cause: NodeJS.ErrnoException) => {
+      const reason = listenFailures[cause.code ?? ""] ?? cause.message;
+      throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
+    });
+    return server;
+  };
+  if (address !== undefined) return [await listenAt(address, localPort)];
+  const first = await listenAt("127.0.0.1", localPort);
+  try {
+    return [first, await listenAt("::1", addressOf(first).port)];
+  } catch (error) {
+    // A machine may lack IPv6. But another program at ::1 would get the connections to `localhost`.
+    if (!messageOf(error).endsWith(portInUse)) return [first];
+    first.close();
+    throw error;
+  }
+}
+
+const portInUse = "another program uses it: choose another port, or 0 for any free one";
+const listenFailures: Readonly<Record<string, string>> = {
+  EADDRINUSE: portInUse,
+  EACCES: "only root may use this port: choose one from 1024 on",
+  EADDRNOTAVAIL: "this machine does not have the address",
+};
+
+function addressOf(server: Server): AddressInfo {
+  return server.address() as AddressInfo; // it listens on a TCP port
+}
+
+function placeOf(server: Server): string {
+  const { address, family, port } = addressOf(server);
+  return family === "IPv6" ? `[${address}]:${port}` : `${address}:${port}`;
+}

@@ -1,0 +1,82 @@
+import type { Duplex } from "node:stream";
+import { type Channel, WeftClient } from "../../api/client/index.ts";
+import { isWeftError, WeftError } from "../../core/index.ts";
+import { noSuchTask } from "../commands/own-task.ts";
+import type { CliContext } from "../context.ts";
+
+/** The service, task or sandbox to which `weft port-forward` connects. All connections share one channel, until that fails. */
+export class ForwardTarget {
+  readonly #context: CliContext;
+  readonly #name: string;
+  readonly #closing = new AbortController();
+  readonly #client: WeftClient;
+  #channel: Promise<Channel> | undefined;
+  /** Set by the first channel. A sandbox must not get the connections of a service that has gone. */
+  #kind: "task" | "sandbox" | undefined;
+
+  constructor(context: CliContext, name: string) {
+    this.#context = context;
+    this.#name = name;
+    this.#client = new WeftClient({ ...context.clientOptions, signal: this.#closing.signal });
+  }
+
+  /** Opens the channel, and returns what is at its other end. Throws the daemon's errors. */
+  async open(): Promise<string> {
+    return (await this.#current()).peer;
+  }
+
+  /** Connects to a port. If the task has ended or its node is lost, it asks the daemon for another one. Throws the daemon's errors. */
+  async connect(port: number): Promise<Duplex> {
+    const opening = this.#current();
+    const channel = await opening;
+    try {
+      return await channel.connect(port);
+    } catch (error) {
+      if (isWeftError(error, "CONNECTION_FAILED")) throw error;
+      if (this.#channel === opening) this.#channel = undefined;
+      channel.end();
+      return (await this.#current()).connect(port);
+    }
+  }
+
+  /** Closes all connections. */
+  close(): void {
+    this.#closing.abort();
+  }
+
+  #current(): Promise<Channel> {
+    this.#channel ??= (this.#kind === undefined ? this.#openFirst() : this.#openAgain()).catch(
+      (error: unknown) => {
+        this.#channel = undefined;
+        throw error;
+      },
+    );
+    return this.#channel;
+  }
+
+  /** Asks for a task first, because the name `db` may also be the beginning of a sandbox's id. */
+  async #openFirst(): Promise<Channel> {
+    try {
+      this.#kind = "task";
+      return await this.#client.taskChannel(this.#name);
+    } catch (ofTask) {
+      if (!isWeftError(ofTask) || !noSuchTask.includes(ofTask.code)) throw ofTask;
+      this.#kind = "sandbox";
+      return this.#client.sandboxChannel(this.#name).catch((cause: unknown) => {
+        if (!isWeftError(cause, "SANDBOX_NOT_FOUND") || ofTask.code === "NOT_IN_CLUSTER") throw cause;
+        const message =
+          ofTask.code === "SERVICE_NOT_FOUND"
+            ? `no such service, task or sandbox: ${this.#name}`
+            : `no such sandbox: ${this.#name}; if it is a service or a task, ${ofTask.message}`;
+        throw new WeftError("SANDBOX_NOT_FOUND", message, { cause });
+      });
+    }
+  }
+
+  async #openAgain(): Promise<Channel> {
+    const open = this.#kind === "task" ? this.#client.taskChannel : this.#client.sandboxChannel;
+    const channel = await open(this.#name);
+    await this.#context.print(`Forwarding to ${channel.peer} now\n`);
+    return channel;
+  }
+}

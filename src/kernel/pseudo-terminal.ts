@@ -1,0 +1,35 @@
+import type { TerminalSize } from "../core/index.ts";
+import * as sys from "./syscalls.ts";
+
+/** struct termios begins with four words of flags: input, output, control and local (include/uapi/asm-generic/termbits.h). */
+const termios = { bytes: 64, inputFlagsAt: 0, localFlagsAt: 12 } as const;
+
+/**
+ * Opens a pseudoterminal (pty(7)) that passes its input on as it is, without an echo. The master does not block. The caller closes both
+ * descriptors. Throws KernelError.
+ */
+export function openPseudoTerminal(size: TerminalSize): { readonly master: number; readonly slave: number } {
+  const master = sys.open("/dev/ptmx", sys.O_RDWR | sys.O_NOCTTY | sys.O_NONBLOCK);
+  try {
+    const settings = Buffer.alloc(termios.bytes);
+    sys.controlTerminal(master, "TCGETS", settings);
+    for (const at of [termios.inputFlagsAt, termios.localFlagsAt]) settings.writeUInt32LE(0, at);
+    sys.controlTerminal(master, "TCSETS", settings);
+    setTerminalSize(master, size);
+    sys.controlTerminal(master, "TIOCSPTLCK", Buffer.alloc(4)); // 0 unlocks the slave
+    const number = Buffer.alloc(4);
+    sys.controlTerminal(master, "TIOCGPTN", number);
+    return { master, slave: sys.open(`/dev/pts/${number.readUInt32LE()}`, sys.O_RDWR | sys.O_NOCTTY) };
+  } catch (error) {
+    sys.close(master);
+    throw error;
+  }
+}
+
+/** Throws KernelError. */
+export function setTerminalSize(fd: number, { columns, rows }: TerminalSize): void {
+  const winsize = Buffer.alloc(8);
+  winsize.writeUInt16LE(rows, 0);
+  winsize.writeUInt16LE(columns, 2);
+  sys.controlTerminal(fd, "TIOCSWINSZ", winsize);
+}

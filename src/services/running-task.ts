@@ -1,0 +1,37 @@
+import { answers, type ManagerParts, statusOf } from "../cluster/index.ts";
+import { type Id, WeftError } from "../core/index.ts";
+import { Services } from "./manager/services.ts";
+import { serviceNameOf, type TaskRecord } from "./records.ts";
+import { tasksCalled } from "./task-names.ts";
+
+/**
+ * Returns the task with a running container that a user means by a task's name or id, a slot such as `web.1`, or a service. It prefers
+ * one whose node answers, then a healthy one, then the lowest slot. Throws SERVICE_NOT_FOUND and TASK_NOT_RUNNING.
+ */
+export function runningTask(manager: ManagerParts, reference: string): TaskRecord & { readonly node: Id } {
+  const services = Services.of(manager);
+  const service = services.all().find(({ id, spec }) => spec.Name === reference || id === reference);
+  const called =
+    service === undefined ? tasksCalled(services.tasks(), reference) : services.index.tasksOf(service.id);
+  if (service === undefined && called.length === 0)
+    throw new WeftError("SERVICE_NOT_FOUND", `no such service or task: ${reference}`);
+  const rank = ({ node, state }: TaskRecord & { readonly node: Id }) =>
+    (answers(statusOf(manager.store, node)) ? 0 : 2) + (state === "running" ? 0 : 1);
+  const [best] = called
+    .filter(
+      ({ desiredState, state }) =>
+        desiredState === "running" && (state === "running" || state === "starting"),
+    )
+    .flatMap(({ node, ...task }) => (node === undefined ? [] : [{ ...task, node }]))
+    .sort((a, b) => rank(a) - rank(b) || a.slot - b.slot || a.name.localeCompare(b.name));
+  if (best !== undefined) return best;
+  const [newest] = called.toSorted((a, b) => b.created - a.created);
+  const state =
+    newest?.desiredState === "shutdown" && newest.state === "running" ? "stopping" : newest?.state;
+  const what =
+    service === undefined
+      ? `task ${newest?.name} does not run: its state is ${state}`
+      : `service ${reference} has no running task`;
+  const name = newest === undefined ? reference : serviceNameOf(newest);
+  throw new WeftError("TASK_NOT_RUNNING", `${what}; see weft service ps ${name}`);
+}

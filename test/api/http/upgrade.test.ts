@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import type { Duplex } from "node:stream";
+import { test } from "node:test";
+import { WeftError } from "../../../src/core/index.ts";
+import { until } from "../../e2e/until.ts";
+import { fakeService } from "../fake-service.ts";
+import { allOf, ask, connectTo, withServer } from "../http-fixture.ts";
+
+const head = "POST /v1/tasks/web/channel HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: weft-channel\r\n\r\n";
+const echo = fakeService({
+  taskChannel: async () => ({ peer: "task wéb\r\n", take: (connection) => void connection.pipe(connection) }),
+}).service;
+
+test("an upgraded connection gets what has followed the request, and ends with the server", () =>
+  withServer(echo, async ({ socketPath, server }) => {
+    const socket = await connectTo(socketPath);
+    let heard = "";
+    socket.on("data", (chunk) => {
+      heard += chunk;
+    });
+    socket.write(`${head}early`);
+    await until("the echo has come", () => heard.endsWith("\r\n\r\nearly"));
+    assert.match(heard, /^HTTP\/1.1 101 .*Upgrade: weft-channel\r\nweft-peer: task%20w%C3%A9b%0D%0A\r\n/s);
+    await Promise.all([server.close(600_000), once(socket, "close")]);
+  }));
+
+test("a refusal is an ordinary error, and closes the connection", () => {
+  const { service } = fakeService({
+    taskChannel: () => Promise.reject(new WeftError("TASK_NOT_RUNNING", "no")),
+  });
+  return withServer(service, async ({ socketPath, client }) => {
+    await assert.rejects(client.taskChannel("web"), { code: "TASK_NOT_RUNNING", message: "no" });
+    const socket = await connectTo(socketPath);
+    socket.write(head);
+    assert.match(await allOf(socket), /^HTTP\/1.1 409 /);
+  });
+});
+
+test("a client that goes while the daemon waits for a node ends the wait, and its connection is closed", async () => {
+  let taken: Duplex | undefined;
+  const take = (connection: Duplex) => {
+    taken = connection;
+  };
+  const { service, calls } = fakeService({
+    taskChannel: (_name, signal) => once(signal, "abort").then(() => ({ peer: "", take })),
+  });
+  await withServer(service, async ({ socketPath }) => {
+    const socket = await connectTo(socketPath);
+    socket.write(head);
+    await until("the daemon waits", () => calls.length > 0);
+    socket.destroy();
+    await until("the connection is handed over", () => taken?.destroyed === true);
+  });
+});
+
+test("only the right header upgrades, and other routes ignore it unless they have a body", () =>
+  withServer(echo, async ({ socketPath }) => {
+    const h2c = { Connection: "Upgrade", Upgrade: "h2c" };
+    for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])
+      assert.match(
+        (await ask(socketPath, "POST", "/v1/tasks/web/channel", undefined, headers)).text,
+        /it needs the headers/,
+      );
+    assert.equal((await ask(socketPath, "GET", "/v1/networks", undefined, h2c)).status, 200);
+    const { status, text } = await ask(socketPath, "POST", "/v1/networks", '{"Name":"web"}', h2c);
+    assert.deepEqual([status, /cannot have the header Upgrade/.test(text)], [400, true]);
+  }));
+
+test("an upgrade behind a request that has no answer yet costs the connection", () => {
+  const { service, calls } = fakeService({ doctor: () => new Promise(() => {}) });
+  return withServer(service, async ({ socketPath }) => {
+    const socket = await connectTo(socketPath);
+    socket.write(`GET /v1/doctor HTTP/1.1\r\n\r\n${head}`);
+    assert.equal(await allOf(socket), "");
+    assert.ok(!calls.some(([operation]) => operation === "taskChannel"));
+  });
+});

@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { connectPort } from "../../src/channels/connect-port.ts";
+import { listeningSocket } from "../../src/cluster/manager/listener.ts";
+import { parseAddress } from "../../src/core/index.ts";
+import { inNetnsAt } from "../../src/kernel/index.ts";
+import { withNetns } from "../netns-fixture.ts";
+import { runProgram } from "../peers/programs.ts";
+
+test("it finds a server at whichever address it listens, and says why there is none", () =>
+  withNetns(1, async ([{ path }]) => {
+    await runProgram(path, "sh", ["-c", "ip link set lo up; ip address add 192.0.2.7/32 dev lo"]);
+    const places = { "127.0.0.1": 1, "::1": 2, "192.0.2.7": 3, "0.0.0.0": 4 };
+    const servers = Object.entries(places).map(([address, port]) =>
+      createServer((socket) => socket.end(address)).listen({
+        fd: inNetnsAt(path, () => listeningSocket(parseAddress(address), port, 10_000)),
+      }),
+    );
+    try {
+      for (const [address, port] of Object.entries(places))
+        assert.equal(await text((await connectPort(path, port, "task web")).end()), address);
+      await assert.rejects(connectPort(path, 9, "task web"), {
+        code: "CONNECTION_FAILED",
+        message: "task web listens on 1, 2, 3, 4, not on 9",
+      });
+      await runProgram(path, "nft", [
+        "table inet t { chain c { type filter hook input priority 0; tcp dport 1 reject with tcp reset; }; }",
+      ]);
+      await assert.rejects(
+        connectPort(path, 1, "task web"),
+        /cannot connect to port 1 of task web: .*ECONNREFUSED/,
+      );
+    } finally {
+      await Promise.all(servers.map((server) => once(server.close(), "close")));
+    }
+  }));

@@ -1,0 +1,187 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, performServerHandshake, type ServerHttp2Stream } from "node:http2";
+import type { Socket } from "node:net";
+import { buffer, text } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Channel } from "../../src/api/client/channel.ts";
+import type { ChannelTarget } from "../../src/channels/serve-channel.ts";
+import { type AttachedProcess, systemClock, systemRandom, WeftError } from "../../src/core/index.ts";
+import { until } from "../e2e/until.ts";
+import { streamPair } from "../stream-pair.ts";
+import { channelTo, FakeProcess, serverFor } from "./fake-target.ts";
+
+const Size = { columns: 80, rows: 24 };
+const shell = { Program: { Args: ["sh"] }, Size };
+
+function open(t: TestContext, target: Partial<ChannelTarget>) {
+  const [line, ofDaemon] = streamPair();
+  channelTo(target).take(ofDaemon);
+  const channel = new Channel(line, "task web.1 on east");
+  t.after(() => line.destroy());
+  return { channel, line };
+}
+
+async function outputOf(process: AttachedProcess) {
+  const heard = { stdout: "", stderr: "" };
+  for await (const { stream, text } of process.output()) heard[stream] += Buffer.from(text).toString();
+  return heard;
+}
+
+test("a program gets its request, input, signals and sizes, and the client its output and status", async (t) => {
+  const fake = new FakeProcess();
+  const asked: unknown[] = [];
+  const { channel } = open(t, {
+    async exec({ Args, Env }, terminal) {
+      asked.push(Args, Env, terminal);
+      return fake;
+    },
+  });
+  const process = channel.exec({ Program: { Args: ["sh"], Env: ["A=ü"], Tty: true }, Size });
+  process.input.end("input");
+  process.resize({ columns: 100, rows: 50 });
+  process.kill("SIGINT");
+  assert.equal(await text(fake.input), "input");
+  await until("the messages have come", () => fake.events.length === 2);
+  fake.stdout.write("out");
+  fake.stderr.write("err");
+  fake.exit(3);
+  assert.deepEqual(await outputOf(process), { stdout: "out", stderr: "err" });
+  assert.equal(await process.exitStatus(), 3);
+  assert.deepEqual(asked, [["sh"], ["A=ü"], Size]);
+  assert.deepEqual(fake.events, ["100x50", "SIGINT", "leave"]);
+});
+
+test("an input that has ended before the program starts ends for it too", async (t) => {
+  const fake = new FakeProcess();
+  const { channel } = open(t, {
+    async exec(_request, terminal) {
+      assert.equal(terminal, undefined);
+      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      return fake;
+    },
+  });
+  channel.exec(shell).input.end();
+  assert.equal(await text(fake.input), "");
+});
+
+test("when the connection breaks, the program is left, and its input does not end in order", async (t) => {
+  const fake = new FakeProcess();
+  const { channel, line } = open(t, { exec: async () => fake });
+  const process = channel.exec(shell);
+  process.input.write("half");
+  await once(fake.input, "data");
+  line.destroy();
+  const broke = { code: "ANSWER_LOST", message: /the connection to task web.1 on east broke/ };
+  await assert.rejects(outputOf(process).then(process.exitStatus), broke);
+  await until("it is left", () => fake.events.includes("leave"));
+  assert.equal(fake.input.writableEnded, false);
+});
+
+test("a program that starts after its client has gone is left at once", async (t) => {
+  const fake = new FakeProcess();
+  const { channel, line } = open(t, {
+    async exec() {
+      await once(line.destroy(), "close");
+      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      return fake;
+    },
+  });
+  channel.exec(shell);
+  await until("it is left", () => fake.events.includes("leave"));
+});
+
+test("a client that does not read holds the program back", async (t) => {
+  const fake = new FakeProcess();
+  const process = open(t, { exec: async () => fake }).channel.exec(shell);
+  for (let count = 0; count < 128; count++) fake.stdout.write(Buffer.alloc(65_536, "x"));
+  for (let turn = 0; turn < 1000; turn++) await nextTurn();
+  assert.ok(fake.stdout.writableLength > 4_000_000, `${fake.stdout.writableLength} bytes wait`);
+  fake.exit(0);
+  assert.equal((await outputOf(process)).stdout.length, 128 * 65_536);
+});
+
+test("the client gets the daemon's errors with their codes", async (t) => {
+  const { channel } = open(t, {
+    attach: () => Promise.reject(new WeftError("COMMAND_NOT_FOUND", "no sh")),
+    connect: (port) => Promise.reject(new WeftError("CONNECTION_FAILED", `not on ${port}`)),
+  });
+  const process = channel.attach({ Start: true, Size });
+  assert.deepEqual(await outputOf(process), { stdout: "", stderr: "" });
+  await assert.rejects(process.exitStatus(), { code: "COMMAND_NOT_FOUND", message: "no sh" });
+  await assert.rejects(channel.connect(80), { code: "CONNECTION_FAILED", message: "not on 80" });
+  for (const port of [0, 65_536, 1.5])
+    await assert.rejects(channel.connect(port), { code: "ROUTE_NOT_FOUND" });
+  await assert.rejects(channel.exec({ Program: { Args: [] }, Size }).exitStatus(), {
+    code: "INVALID_REQUEST",
+  });
+  const huge = channel.exec({ Program: { Args: ["x".repeat(4_200_000)] }, Size });
+  await assert.rejects(huge.exitStatus(), /it has more than 4194304 bytes/);
+});
+
+test("connections carry bytes both ways, and each direction ends by itself", async (t) => {
+  const connect = await serverFor(t, async (socket) => {
+    const chunks: Buffer[] = [];
+    socket.on("data", (chunk) => chunks.push(chunk)).on("end", () => socket.end(Buffer.concat(chunks)));
+  });
+  const { channel } = open(t, { connect });
+  const sent = [Buffer.from(systemRandom.bytes(3_000_000)), Buffer.from("small"), Buffer.alloc(0)];
+  const answers = await Promise.all(sent.map(async (bytes) => buffer((await channel.connect(7)).end(bytes))));
+  assert.ok(answers.every((answer, at) => sent[at]?.equals(answer)));
+});
+
+test("both ends can send much at once", async (t) => {
+  const { channel } = open(t, { connect: await serverFor(t, (socket) => socket.pipe(socket)) });
+  assert.equal((await buffer((await channel.connect(7)).end(Buffer.alloc(20_000_000)))).length, 20_000_000);
+});
+
+test("a reset at either end is no orderly end at the other", async (t) => {
+  const accepted: Socket[] = [];
+  const { channel, line } = open(t, {
+    connect: await serverFor(t, (socket) => accepted.push(socket.resume())),
+  });
+  const first = await channel.connect(7);
+  await channel.connect(7);
+  await until("both are accepted", () => accepted.length === 2);
+  accepted[0]?.resetAndDestroy();
+  await assert.rejects(buffer(first));
+  line.destroy();
+  assert.equal((await once(accepted[1] ?? assert.fail(), "error"))[0].code, "ECONNRESET");
+});
+
+test("the daemon pings an idle channel", async () => {
+  const [line, ofDaemon] = streamPair();
+  const clock = {
+    ...systemClock,
+    sleep: (_ms: number, signal?: AbortSignal) => systemClock.sleep(1, signal),
+  };
+  channelTo({}, "", clock).take(ofDaemon);
+  const session = connect("http://weft", { createConnection: () => line });
+  await once(session, "ping");
+  session.destroy();
+});
+
+for (const [what, answer, expected] of [
+  [
+    "an answer without an end",
+    (stream: ServerHttp2Stream) => stream.write(Buffer.alloc(70_000)),
+    /cannot read the answer/,
+  ],
+  [
+    "a status that is none",
+    (stream: ServerHttp2Stream) => stream.end('{"StatusCode":"0"}'),
+    /cannot read the answer/,
+  ],
+  ["no status", (stream: ServerHttp2Stream) => stream.end(), /broke/],
+] as const)
+  test(`it is an error if a hostile node sends ${what}`, async () => {
+    const [line, ofNode] = streamPair();
+    performServerHandshake(ofNode).on("stream", (stream, headers) => {
+      stream.on("error", () => {}).respond();
+      if (headers[":path"] === "/exec") answer(stream);
+    });
+    const channel = new Channel(line, "the task");
+    await assert.rejects(channel.exec(shell).exitStatus(), expected);
+    channel.close();
+  });

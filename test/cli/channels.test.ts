@@ -1,0 +1,179 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import type { Writable } from "node:stream";
+import { text } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { CliContext } from "../../src/cli/context.ts";
+import { type ErrorCode, WeftError } from "../../src/core/index.ts";
+import { channelTo, FakeProcess, serverFor } from "../channels/fake-target.ts";
+import { until } from "../e2e/until.ts";
+import { type Use, weft } from "./cli-fixture.ts";
+
+const refuse = (code: ErrorCode, message: string) => (): never => {
+  throw new WeftError(code, message);
+};
+const noSandbox = refuse("SANDBOX_NOT_FOUND", "no such sandbox");
+
+/** Returns a program that prints its input, and ends with `status`. */
+function cat(status: number): FakeProcess {
+  const fake = new FakeProcess();
+  fake.input.on("data", (chunk) => fake.stdout.write(chunk)).on("end", () => fake.exit(status));
+  return fake;
+}
+
+test("service exec needs no root, passes input only with -i, and has the program's status", async () => {
+  const service = { taskChannel: async () => channelTo({ exec: async () => cat(3) }) };
+  const use = { service, input: "in", isRoot: false };
+  const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], use);
+  assert.deepEqual(outcome, { status: 3, stdout: "in", stderr: "", calls: [["taskChannel", "web"]] });
+  assert.equal((await weft(["service", "exec", "web", "cat"], use)).stdout, "");
+  const refused = await weft(["service", "exec", "web", "cat"], {
+    service: { taskChannel: refuse("NODE_SILENT", "silent") },
+  });
+  assert.deepEqual([refused.status, refused.stderr], [125, "weft: silent\n"]);
+});
+
+test("a program with a terminal gets its sizes and this process's signals", async () => {
+  const fake = new FakeProcess();
+  let size = { columns: 100, rows: 30 };
+  let stdout: Writable | undefined;
+  const channel = channelTo({
+    async exec(_request, terminal) {
+      fake.resize(terminal ?? assert.fail());
+      size = { columns: 120, rows: 40 };
+      stdout?.emit("resize");
+      process.emit("SIGTERM", "SIGTERM");
+      void until("both have come", () => fake.events.length === 3).then(() => fake.exit(0));
+      return fake;
+    },
+  });
+  await weft(["service", "exec", "-it", "web", "sh"], {
+    service: { taskChannel: async () => channel },
+    terminal: { stdin: true, stdout: true },
+    size: () => size,
+    onStdout: (stream) => {
+      stdout = stream;
+    },
+  });
+  assert.deepEqual(fake.events, ["100x30", "120x40", "SIGTERM", "leave"]);
+});
+
+test("exec, run and attach use a channel if the daemon is remote", async (t) => {
+  t.mock.getter(CliContext.prototype, "isRemote", () => true);
+  const starts: boolean[] = [];
+  const channel = channelTo({
+    exec: async () => cat(3),
+    async attach({ Start }) {
+      starts.push(Start);
+      return new FakeProcess().exit(4);
+    },
+  });
+  const use = { service: { sandboxChannel: () => channel }, isRoot: false, input: "in" };
+  const outcomes = [
+    await weft(["exec", "-i", "db", "cat"], use),
+    await weft(["run", "--rootfs", "/", "true"], use),
+    await weft(["attach", "db"], use),
+  ];
+  assert.deepEqual(
+    outcomes.map(({ status, stdout, stderr }) => `${status} ${stdout}${stderr}`),
+    ["3 in", "4 weft: warning: slow\n", "4 "],
+  );
+  assert.deepEqual(starts, [true, false]);
+});
+
+test("exec and logs go to a task of another node, but only for the name of a task", async () => {
+  const service = {
+    execSandbox: noSandbox,
+    logs: noSandbox,
+    taskChannel: async () => channelTo({ exec: async () => cat(3) }),
+  };
+  assert.equal((await weft(["exec", "web.2", "cat"], { service })).status, 3);
+  const { stdout, calls } = await weft(["logs", "-f", "-n", "5", "web.2"], { service });
+  assert.deepEqual([stdout, calls.at(-1)], ["hello\n", ["serviceLogs", "web.2", { follow: true, tail: 5 }]]);
+  assert.equal((await weft(["logs", "--until", "1000", "web.2"], { service })).stdout, "");
+  assert.equal((await weft(["logs", "web"], { service })).stderr, "weft: no such sandbox\n");
+  const ofWorker = { ...service, serviceLogs: refuse("NOT_A_MANAGER", "a worker") };
+  assert.equal((await weft(["logs", "web.2"], { service: ofWorker })).stderr, "weft: no such sandbox\n");
+});
+
+/** Runs `weft port-forward` while `work` runs. `get` returns what a connection to the forwarded port receives. */
+async function forwarding(
+  service: NonNullable<Use["service"]>,
+  work: (get: () => Promise<string>) => Promise<void>,
+) {
+  let stdout = { text: "" };
+  const onStdout = (stream: Writable) => {
+    stdout = stream as Writable & typeof stdout; // the fixture collects the text
+  };
+  const outcome = weft(["port-forward", "0:web:80"], { service, onStdout });
+  await until("it listens", () => stdout.text !== "");
+  const port = Number(/127\.0\.0\.1:(\d+)/.exec(stdout.text)?.[1]);
+  await work(() => text(connect(port, "127.0.0.1"))).finally(() => process.emit("SIGINT", "SIGINT"));
+  return outcome;
+}
+
+const saying = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
+
+test("port-forward keeps its channel when a port is closed, and takes another task when the task has ended", async (t) => {
+  const steps = [
+    await saying(t, "one"),
+    refuse("CONNECTION_FAILED", "it listens on no port"),
+    refuse("TASK_NOT_RUNNING", "it has stopped"),
+    await saying(t, "two"),
+  ];
+  let opened = 0;
+  const taskChannel = async () =>
+    channelTo({ connect: async () => (steps.shift() ?? assert.fail())() }, `task ${++opened}`);
+  const { status, stdout, stderr } = await forwarding({ taskChannel }, async (get) => {
+    assert.equal(await get(), "one");
+    await assert.rejects(get(), { code: "ECONNRESET" });
+    assert.equal(await get(), "two");
+  });
+  assert.match(stdout, /^Forwarding 127\.0\.0\.1:\d+.* to port 80 of task 1\nForwarding to task 2 now\n$/);
+  assert.deepEqual([status, stderr], [0, "weft: cannot forward a connection: it listens on no port\n"]);
+});
+
+test("port-forward takes a sandbox if there is no such task", async (t) => {
+  const connect = await saying(t, "box");
+  const service = {
+    taskChannel: refuse("NOT_IN_CLUSTER", "alone"),
+    sandboxChannel: () => channelTo({ connect }),
+  };
+  await forwarding(service, async (get) => assert.equal(await get(), "box"));
+});
+
+for (const [code, message] of [
+  ["SERVICE_NOT_FOUND", "no such service, task or sandbox: web"],
+  ["NOT_A_MANAGER", "no such sandbox: web; if it is a service or a task, why"],
+  ["NOT_IN_CLUSTER", "no such sandbox"],
+  ["TASK_NOT_RUNNING", "why"],
+] as const)
+  test(`port-forward explains ${code}`, async () => {
+    const service = { taskChannel: refuse(code, "why"), sandboxChannel: noSandbox };
+    const { status, stderr } = await weft(["port-forward", "0:web:80"], { service });
+    assert.deepEqual([status, stderr], [1, `weft: ${message}\n`]);
+  });
+
+for (const [operand, message] of [
+  ["web:80", /it should be \[ADDRESS:\]LOCALPORT:TARGET:PORT/],
+  ["1:web:0", /a port should be 1 to 65535/],
+  ["65536:web:80", /a port should be 1 to 65535/],
+  ["53:web:53/udp", /only TCP/],
+  ["host:1:web:80", /host is not an IP address/],
+] as const)
+  test(`port-forward refuses ${operand}`, async () => {
+    const { status, stderr, calls } = await weft(["port-forward", "0:web:80", operand]);
+    assert.deepEqual([status, calls], [2, []]);
+    assert.match(stderr, message);
+  });
+
+test("port-forward says that a port is in use, and begins no other forward", async (t) => {
+  const server = createServer();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const { port } = server.address() as AddressInfo; // it listens on a port
+  const { status, stdout, stderr } = await weft(["port-forward", "0:web:80", `127.0.0.1:${port}:web:81`]);
+  assert.deepEqual([status, stdout], [1, ""]);
+  assert.match(stderr, /cannot listen on port \d+ of 127.0.0.1: another program uses it/);
+});

@@ -1,0 +1,74 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { json } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { ExecCreate } from "../../../src/api/index.ts";
+import { EngineApi } from "../../../src/engines/index.ts";
+import { execByEngine } from "../../../src/services/agent/engine-exec.ts";
+import { everythingOf } from "../../api/fake-service.ts";
+import { temporaryFolder } from "../../store/temporary-folder.ts";
+
+const program = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
+const frame = (stream: number, text: string) =>
+  Buffer.from([stream, 0, 0, 0, 0, 0, 0, text.length, ...Buffer.from(text)]);
+
+/** Returns an engine with one program in `state`. `serve` gets the program's connection. */
+async function engineWith(t: TestContext, state: object, serve: (connection: Duplex) => void) {
+  const posts = new Map<string, unknown>();
+  const server = createServer(async (request, response) => {
+    if (request.method === "POST") posts.set(request.url ?? "", await json(request).catch(() => undefined));
+    response.end(JSON.stringify({ Id: "e1", ...state }));
+  }).on("upgrade", (_request, connection) => {
+    connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
+    t.after(() => connection.destroy());
+    serve(connection);
+  });
+  const socket = join(temporaryFolder(t), "docker.sock");
+  await once(server.listen(socket), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return { api: new EngineApi(socket), posts };
+}
+
+test("the engine gets the program and the end of its input, and its frames become the two outputs", async (t) => {
+  const { api, posts } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 3 }, (connection) =>
+    connection.resume().once("end", () => {
+      const frames = Buffer.concat([frame(1, "out"), frame(2, "err")]);
+      connection.write(frames.subarray(0, 13), () => connection.end(frames.subarray(13)));
+    }),
+  );
+  const process = await execByEngine(api, "c1", program, undefined);
+  process.input.end();
+  const pieces = await everythingOf(process.output());
+  assert.deepEqual(
+    pieces.map(({ stream, text }) => `${stream} ${text}`),
+    ["stdout out", "stderr err"],
+  );
+  assert.equal(await process.exitStatus(), 3);
+  assert.deepEqual(posts.get("/containers/c1/exec"), {
+    ...{ Cmd: ["sh"], Env: ["A=b"], User: "7", WorkingDir: "", Privileged: false, Tty: false },
+    ...{ AttachStdin: true, AttachStdout: true, AttachStderr: true },
+  });
+});
+
+test("a program with a terminal gets sizes and signals, and SIGHUP when its client goes", async (t) => {
+  const script = "trap 'echo usr1' USR1; echo ready; while :; do sleep 0.02; done";
+  const child = spawn("sh", ["-c", script], { detached: true });
+  t.after(() => child.kill("SIGKILL"));
+  await once(child.stdout, "data");
+  const { api, posts } = await engineWith(
+    t,
+    { Running: true, Pid: child.pid, ExitCode: null },
+    (connection) => child.stdout.pipe(connection),
+  );
+  const process = await execByEngine(api, "c1", program, { columns: 90, rows: 30 });
+  await process.resize({ columns: 100, rows: 50 });
+  assert.ok(posts.has("/exec/e1/resize?h=50&w=100"));
+  await process.kill("SIGUSR1");
+  for await (const { text } of process.output()) if (String(text) === "usr1\n") break;
+  await process.leave();
+  assert.equal(child.signalCode, "SIGHUP");
+});
