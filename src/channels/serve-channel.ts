@@ -51,8 +51,8 @@ export function serveChannel(connection: Duplex, target: ChannelTarget, clock: C
   const closed = new AbortController();
   const streams: ProcessStreams = new Map();
   session.on("error", () => {}); // `close` follows
-  session.once("close", () => closed.abort());
-  connection.once("end", () => session.destroy());
+  session.once("close", () => connection.destroy());
+  connection.once("end", () => connection.destroy()).once("close", () => closed.abort());
   session.on("stream", (stream, { ":path": path = "" }) => {
     stream.on("error", () => {}); // as above
     answer(stream, path, target, streams).catch((error: unknown) =>

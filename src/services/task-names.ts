@@ -44,5 +44,5 @@ export function whereTasksRun(node: ClusterNode, reference: string): string | un
       const hostname = records.nodes.find(({ id }) => id === task.node)?.hostname;
       return `task ${task.name} runs on ${isOwn(task) ? "this node" : hostname}`;
     });
-  return `${places.join(", ")}: use a task's whole name on its node, or ${commands}`;
+  return `${places.join(", ")}: use weft service exec, or a task's whole name on its node, or ${commands}`;
 }

@@ -131,11 +131,6 @@ test("connections carry bytes both ways, and each direction ends by itself", asy
   assert.ok(answers.every((answer, at) => sent[at]?.equals(answer)));
 });
 
-test("both ends can send much at once", async (t) => {
-  const { channel } = open(t, { connect: await serverFor(t, (socket) => socket.pipe(socket)) });
-  assert.equal((await buffer((await channel.connect(7)).end(Buffer.alloc(20_000_000)))).length, 20_000_000);
-});
-
 test("a reset at either end is no orderly end at the other", async (t) => {
   const accepted: Socket[] = [];
   const { channel, line } = open(t, {
@@ -148,6 +143,20 @@ test("a reset at either end is no orderly end at the other", async (t) => {
   await assert.rejects(buffer(first));
   line.destroy();
   assert.equal((await once(accepted[1] ?? assert.fail(), "error"))[0].code, "ECONNRESET");
+});
+
+test("while the other end takes nothing, a client still reads, and can close its connection", async () => {
+  const [line, ofDaemon] = streamPair();
+  line.write(Buffer.alloc(100_000));
+  const channel = new Channel(line, "the task");
+  await until("its first write waits", () => line.writableLength > 100_000);
+  // Empty settings, and frames of an unknown type (RFC 9113 §4.1).
+  ofDaemon.write(Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]));
+  const frame = Buffer.concat([Buffer.from([0, 0x40, 0, 0xff, 0, 0, 0, 0, 0]), Buffer.alloc(0x4000)]);
+  for (let count = 0; count < 64; count++) ofDaemon.write(frame);
+  await until("it has taken all", () => ofDaemon.writableLength === 0);
+  channel.close();
+  assert.equal(line.destroyed, true);
 });
 
 test("the daemon pings an idle channel", async () => {

@@ -90,6 +90,13 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
     [0, "", large.length, true],
   );
 
+  const early = await runWeft(
+    manager.socketPath,
+    [...exec, "-i", task, "sh", "-c", "head -c 5; exit 3"],
+    large,
+  );
+  assert.deepEqual([early.status, early.stdout], [3, large.slice(0, 5)]); // Podman also reports the unread input
+
   const trap = "trap 'echo caught; exit 9' INT; echo ready; while :; do sleep 0.1; done";
   const trapping = new RunningWeft(manager, ...exec, task, "sh", "-c", trap);
   await trapping.prints("ready");
@@ -118,8 +125,8 @@ export async function checkTerminal(daemon: { readonly socketPath: string }, com
   terminal.type("stty size\n");
   await terminal.shows("31 97");
   terminal.resize(40, 120);
-  terminal.type("until [ \"$(stty size)\" != '31 97' ]; do sleep 0.1; done; stty size\n");
-  await terminal.shows("40 120");
+  terminal.type("until [ \"$(stty size)\" = '40 120' ]; do sleep 0.1; done; echo size$((1+1))\n");
+  await terminal.shows("size2");
   terminal.type("sh -c 'echo sleep$((1+1)); exec sleep 1000'\n");
   await terminal.shows("sleep2");
   terminal.type("\x03");

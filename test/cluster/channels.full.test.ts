@@ -13,6 +13,7 @@ import {
   untilGone,
 } from "./channel-steps.ts";
 import { clusterTests, type TestNode } from "./test-cluster.ts";
+import { byLeadership } from "./test-managers.ts";
 import { settled } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -163,4 +164,13 @@ test("a program ends when the manager's daemon dies, and a client hears of a wor
     );
     await untilGone(manager, "box", "sleep 4321 1");
   }
+});
+
+test("each of two managers reaches a task, also the one that does not lead", async ({
+  nodes: [one, two],
+}) => {
+  const task = await serve(one, "==node3");
+  await one.ok("node", "promote", "node2");
+  for (const manager of await byLeadership([one, two]))
+    assert.equal(await manager.ok("service", "exec", "box", "hostname"), task);
 });

@@ -13,6 +13,7 @@ export class Channel {
   /** What is at the other end, such as `task web.1.0123456789ab on node2`. */
   readonly peer: string;
   readonly #session: ClientHttp2Session;
+  readonly #connection: Duplex;
 
   /** `connection` has been upgraded. `signal` closes the channel. */
   constructor(connection: Duplex, peer: string, signal?: AbortSignal) {
@@ -27,7 +28,9 @@ export class Channel {
     signal?.addEventListener("abort", close);
     session.on("error", () => {}); // each stream fails too
     session.once("connect", () => session.destroyed || widenWindow(session));
-    session.once("close", () => signal?.removeEventListener("abort", close));
+    connection.once("close", () => signal?.removeEventListener("abort", close));
+    session.once("close", close);
+    this.#connection = connection;
     this.#session = session;
   }
 
@@ -56,6 +59,7 @@ export class Channel {
   /** Closes the channel at once. */
   close(): void {
     this.#session.destroy();
+    this.#connection.destroy(); // the session would first wait until the other end has taken all
   }
 
   #process(path: string, request: ChannelExecInput | ChannelAttach): AttachedProcess {

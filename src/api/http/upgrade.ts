@@ -29,7 +29,7 @@ export function responseToUpgrade(
   }
   upgrading.add(incoming);
   socket.unshift(head);
-  socket.once("end", () => socket.destroySoon());
+  socket.once("end", () => socket.destroy()); // as Node does: a client that ends its half has gone
   outgoing.shouldKeepAlive = false;
   outgoing.once("finish", () => {
     socket.end();

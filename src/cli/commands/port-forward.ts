@@ -64,7 +64,7 @@ async function forwardPorts(context: CliContext, forwards: readonly Forward[]): 
         forward,
         (socket) => void forwardConnection(context, socket, target, forward.port),
       );
-      servers.push(...own);
+      servers.push(...own.map((server) => server.on("error", (error) => context.printError(error))));
       lines.push(`Forwarding ${own.map(placeOf).join(" and ")} to port ${forward.port} of ${peer}\n`);
     }
     signals = new SignalForwarder();

@@ -10,6 +10,7 @@ import { ExecCreate } from "../../../src/api/index.ts";
 import { EngineApi } from "../../../src/engines/index.ts";
 import { execByEngine } from "../../../src/services/agent/engine-exec.ts";
 import { everythingOf } from "../../api/fake-service.ts";
+import { until } from "../../e2e/until.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
 
 const program = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
@@ -54,6 +55,19 @@ test("the engine gets the program and the end of its input, and its frames becom
   });
 });
 
+test("a program that ends before its input does loses no output", async (t) => {
+  const { api } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 0 }, (connection) =>
+    connection.once("readable", () => connection.write(frame(1, "last"), () => connection.destroy())),
+  );
+  const process = await execByEngine(api, "c1", program, undefined);
+  process.input.write(Buffer.alloc(2_000_000));
+  await once(process.input, "error");
+  assert.deepEqual(
+    (await everythingOf(process.output())).map(({ text }) => String(text)),
+    ["last"],
+  );
+});
+
 test("a program with a terminal gets sizes and signals, and SIGHUP when its client goes", async (t) => {
   const script = "trap 'echo usr1' USR1; echo ready; while :; do sleep 0.02; done";
   const child = spawn("sh", ["-c", script], { detached: true });
@@ -65,6 +79,7 @@ test("a program with a terminal gets sizes and signals, and SIGHUP when its clie
     (connection) => child.stdout.pipe(connection),
   );
   const process = await execByEngine(api, "c1", program, { columns: 90, rows: 30 });
+  await until("it has its first size", () => posts.has("/exec/e1/resize?h=30&w=90"));
   await process.resize({ columns: 100, rows: 50 });
   assert.ok(posts.has("/exec/e1/resize?h=50&w=100"));
   await process.kill("SIGUSR1");

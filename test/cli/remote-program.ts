@@ -1,0 +1,17 @@
+// `weft` as on a laptop: it knows its daemon only as a source of byte streams, and it is not root. WEFT_HOST has the socket.
+import { connect } from "node:net";
+import { Duplex } from "node:stream";
+import { CliContext, processEnvironment } from "../../src/cli/context.ts";
+import { runCli } from "../../src/cli/program.ts";
+
+const open = async () => {
+  const socket = connect({ path: process.env.WEFT_HOST ?? "", allowHalfOpen: true });
+  return Duplex.from({ readable: socket, writable: socket });
+};
+Object.defineProperty(CliContext.prototype, "clientOptions", {
+  value: { name: "the far host", connect: open },
+});
+process.exitCode = await runCli(
+  process.argv.slice(2),
+  Object.create(processEnvironment, { isRoot: { value: () => false } }),
+);
