@@ -85,15 +85,23 @@ const command = await build({
 // See src/cli/code-cache.ts. Both names have the same length, so the source map stays true.
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
+// The client's parts share no files with the daemon's, because these load the native modules, which a client may lack.
+const isClients = ([, source]) => source.startsWith(resolve("src/cli"));
+const buildParts = (isWanted) =>
+  build({
+    ...modules,
+    entryPoints: Object.fromEntries(Object.entries(parts).filter(isWanted)),
+    splitting: true,
+  });
+const builtParts = [await buildParts(isClients), await buildParts((part) => !isClients(part))];
 // Programs do not share files with the library or each other: a shared file also has code that only the others use.
-const { metafile } = await build({ ...modules, entryPoints: parts, splitting: true });
 await build({ ...modules, entryPoints: programs });
 await build({ ...modules, entryPoints: entrances, splitting: true });
 
 // The licenses of the bundled packages ask for a copy of their text.
 const packages = new Set(
-  [command.metafile, metafile]
-    .flatMap(({ inputs }) => Object.keys(inputs))
+  [command, ...builtParts]
+    .flatMap(({ metafile }) => Object.keys(metafile.inputs))
     .flatMap((file) => file.match(/^.*node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []),
 );
 writeFileSync(`${outdir}/licenses.txt`, [...packages].sort().map(licenseOf).join("\n"));

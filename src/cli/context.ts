@@ -1,7 +1,7 @@
 import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
 import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
-import { defaultFolders, socketPath } from "../core/index.ts";
+import { SelectedDaemon } from "./contexts/selected-daemon.ts";
 import { ExitError, lineOf, UsageError } from "./failures.ts";
 import { type Line, linesText } from "./text/colour.ts";
 import { printable } from "./text/printable.ts";
@@ -26,6 +26,8 @@ export interface CliEnvironment {
   readonly isRoot: () => boolean;
   /** Returns the current time in ms since 1970. */
   readonly now: () => number;
+  /** {@link CliContext.isRemote}, for the code that reads paths. CliContext adds it. */
+  readonly isRemote?: boolean;
 }
 
 /** The environment of this process. */
@@ -50,34 +52,33 @@ export const processEnvironment: CliEnvironment = {
 /** Gives commands their environment and a client of the daemon. */
 export class CliContext {
   readonly environment: CliEnvironment;
-  /** The daemon that the option --host names. */
-  host: string | undefined;
+  readonly daemon: SelectedDaemon;
   #client: WeftClient | undefined;
 
-  constructor(environment: CliEnvironment, client?: WeftClient) {
-    this.environment = environment;
+  constructor(environment: CliEnvironment, daemon = new SelectedDaemon(environment), client?: WeftClient) {
+    // A spread would call the getter `stdin`, which opens standard input.
+    this.environment = Object.create(environment, { isRemote: { get: () => this.isRemote } });
+    this.daemon = daemon;
     this.#client = client;
   }
 
-  /** The path of the daemon's socket. Throws UsageError if the user has named a daemon elsewhere. */
+  /** The path of the daemon's socket. Throws UsageError if the daemon is on another host. */
   get socketPath(): string {
-    const { WEFT_HOST, WEFT_SOCKET } = this.environment.env; // WEFT_SOCKET is the former name
-    const host = this.host || WEFT_HOST || WEFT_SOCKET || socketPath(defaultFolders.run);
-    const path = host.replace(/^unix:\/\//, "");
-    if (!/^\w+:\/\//.test(path)) return path;
+    const { address } = this.daemon;
+    if (typeof address === "string") return address;
     throw new UsageError(
-      `cannot connect to ${host}: weft's daemon has only a Unix socket, such as unix://${socketPath(defaultFolders.run)}`,
+      `this command needs a daemon on this machine, but you have selected ${address.host}`,
     );
   }
 
   /** True if the daemon is on another host, which weft reaches by ssh. Its paths and processes are then not ours. */
   get isRemote(): boolean {
-    return "connect" in this.clientOptions;
+    return typeof this.daemon.address !== "string";
   }
 
   /** How to reach the daemon, for a command that needs a client of its own. */
   get clientOptions(): ClientOptions {
-    return { socketPath: this.socketPath };
+    return this.daemon.clientOptions;
   }
 
   /** The client of the daemon. */
@@ -94,8 +95,11 @@ export class CliContext {
   /** Returns a context whose commands send their changes to `client` and print nothing. */
   forPlanning(client: PlanningClient): CliContext {
     const stdout = new Writable({ write: (_chunk, _encoding, done) => done() });
-    // A spread would call the getter `stdin`, which opens standard input.
-    return new CliContext(Object.create(this.environment, { stdout: { value: stdout } }), client);
+    return new CliContext(
+      Object.create(this.environment, { stdout: { value: stdout } }),
+      this.daemon,
+      client,
+    );
   }
 
   /** Writes to standard output. Escapes the control characters in a text, except tabs and line ends. */

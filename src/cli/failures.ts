@@ -23,6 +23,9 @@ export function lineOf(error: unknown): string {
     .trim()
     .replace(/\s*\n\s*/g, "; ");
   if (isWeftError(error) || error instanceof UsageError || error instanceof ExitError) return line;
+  const native = /^Cannot find .*\b(koffi|lmdb)\b/i.exec(line)?.[1]?.toLowerCase();
+  if (native !== undefined)
+    return `this command needs the package ${native}, which is not installed: this weft can only talk to daemons; on Linux, install it again with its optional dependencies`;
   // Other errors are unexpected. Their class helps in a bug report.
   return error instanceof Error && error.name !== "Error" ? `${error.name}: ${line}` : line;
 }

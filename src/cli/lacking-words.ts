@@ -20,9 +20,9 @@ const topLevel: Advice = {
   cp: "weft copies no files: mount a directory with -v, or use weft exec with tar",
   "pause unpause": "use weft kill with --signal SIGSTOP or SIGCONT",
   "rename update": "weft cannot change a sandbox: remove it, and run it again",
-  "context --context -c": "weft has no contexts: -H selects the socket of a daemon on this host",
   "--debug -D --log-level -l": "set log-level in the daemon's configuration",
-  "--tls --tlscacert --tlscert --tlskey --tlsverify": "weft's daemon has only a Unix socket",
+  "--tls --tlscacert --tlscert --tlskey --tlsverify":
+    "weft's daemon has only a Unix socket: reach other hosts by -H ssh://USER@HOST",
   "checkpoint diff prune": lacksCommand,
   "--config": "the command line has no configuration; the daemon's is named by weft up --config",
 };
@@ -111,6 +111,11 @@ const lacking: Readonly<Record<string, Advice>> = {
     "--cert-expiry": "use weft cluster update --cert-expiry",
     "--detach -d --quiet -q": "weft always replaces the authority in the background",
   },
+  "weft context": {
+    update: "remove the context, and create it again",
+    "export import": "a context is only an address: see weft context ls",
+  },
+  "weft context create": { "--docker --from": "use --host ssh://USER@HOST" },
   "weft node inspect": inspect,
   "weft node ps": taskList,
   "weft service create": { ...service, "--image": "the image is the first word after the options" },

@@ -1,6 +1,7 @@
 import { cni } from "../engines/cni/index.ts";
 import { netavark } from "../engines/netavark/index.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
+import { defaultContext } from "./contexts/context-file.ts";
 
 /**
  * Runs `weft cni` or `weft netavark`, the commands that container engines start. Returns the exit status. Errors are answers
@@ -11,5 +12,6 @@ export function runPlugin(
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
   const context = new CliContext(environment);
+  context.daemon.context = defaultContext; // the engine's containers are on this host, whatever context root has chosen
   return name === "cni" ? cni(context) : netavark(context, args);
 }

@@ -1,10 +1,11 @@
-import { type Command, CommanderError } from "commander";
+import { type Command, CommanderError, Option } from "commander";
 import { defaultFolders, socketPath, startFailureNumber, weftVersion } from "../core/index.ts";
 import { attachCommand } from "./commands/attach.ts";
 import { captureCommand } from "./commands/capture.ts";
 import { clusterCommand } from "./commands/cluster.ts";
 import { completeCommand } from "./commands/complete.ts";
 import { completionCommand } from "./commands/completion.ts";
+import { contextCommand } from "./commands/context.ts";
 import { daemonCommand } from "./commands/daemon.ts";
 import { doctorCommand } from "./commands/doctor.ts";
 import { downCommand, purgeCommand } from "./commands/down.ts";
@@ -48,6 +49,7 @@ import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
 import { ExitError, UsageError } from "./failures.ts";
+import { serveConnections } from "./ssh/serve-connections.ts";
 import { WeftCommand } from "./weft-command.ts";
 
 interface CommandEntry {
@@ -142,6 +144,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "daemon", summary: "Run the daemon in the foreground", configure: daemonCommand },
     { name: "store", summary: "Back up, restore and check the store", configure: storeCommand },
     { name: "info", summary: "Print information about the daemon", configure: infoCommand },
+    { name: "context", summary: "Choose the daemon, here or on another host", configure: contextCommand },
     { name: "engine", summary: "Let Docker and Podman use weft's networks", configure: engineCommand },
   ],
   [otherHeading]: [
@@ -154,6 +157,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
 /** Commands that only weft itself and its completion scripts use. */
 const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
   __complete: (command, context) => completeCommand(command, context, weftProgram),
+  __connect: (command, { environment }) =>
+    command
+      .argument("[socket]")
+      .action((socket = socketPath(defaultFolders.run)) =>
+        serveConnections(socket, environment.stdin, environment.stdout),
+      ),
   __purge: purgeCommand,
 };
 
@@ -174,6 +183,8 @@ export async function runCli(
     if (["run", "exec"].includes((name === "lab" || name === "service" ? subcommand : name) ?? ""))
       return startFailureNumber(error);
     return error instanceof UsageError ? 2 : 1;
+  } finally {
+    context.daemon.close();
   }
 }
 
@@ -212,9 +223,12 @@ export function weftProgram(context: CliContext, only?: string, isAlone = false)
   const program = new WeftCommand("weft")
     .description("Networks, names and published ports for commands and containers on Linux")
     .usage("[options] COMMAND [ARG…]")
-    .option(
-      "-H, --host <socket>",
-      `Socket of the daemon (default: $WEFT_HOST or unix://${socketPath(defaultFolders.run)})`,
+    .option("-H, --host <socket>", "Daemon: unix://PATH or ssh://[USER@]HOST[:PORT] (default: $WEFT_HOST)")
+    .addOption(
+      new Option(
+        "-c, --context <context>",
+        "Context of the daemon (default: $WEFT_CONTEXT, or the current one)",
+      ).conflicts("host"),
     )
     .version(`weft version ${weftVersion}`, "-v, --version", "Print the version")
     .helpOption("-h, --help", "Print the help")
@@ -225,7 +239,10 @@ export function weftProgram(context: CliContext, only?: string, isAlone = false)
     .configureOutput({ writeOut: print, writeErr: print })
     .configureHelp({ showGlobalOptions: false, minWidthToWrap: 30 })
     .on("option:host", (host: string) => {
-      context.host = host;
+      context.daemon.host = host;
+    })
+    .on("option:context", (name: string) => {
+      context.daemon.context = name;
     })
     .addHelpText("after", topExamples);
   const isWanted = ({ name, alias }: CommandEntry) => only === undefined || only === name || only === alias;
@@ -280,7 +297,7 @@ function withUsualCommand(argv: readonly string[]): readonly string[] {
 function commandsIn(argv: readonly string[]): readonly string[] {
   for (let at = 0; at < argv.length; at++) {
     const word = argv[at] ?? "";
-    if (word === "-H" || word === "--host") at++;
+    if (["-H", "--host", "-c", "--context"].includes(word)) at++;
     else if (!word.startsWith("-")) return argv.slice(at);
   }
   return [];

@@ -345,6 +345,14 @@ export const errorCatalogue = {
     "Forbidden",
     "This user may not open the daemon's socket. Use root, or join the group of the socket.",
   ),
+  SSH_FAILED: entry(
+    "Unavailable",
+    "ssh cannot log in to a host or start weft there, or its connection has broken. The message has ssh's reason.",
+  ),
+  HOST_SETUP: entry(
+    "Unavailable",
+    "`weft node add` cannot install or start weft on a host. Remove the cause, and run the command again.",
+  ),
   ANSWER_LOST: entry(
     "Unavailable",
     "The connection ended before the answer. The operation may or may not have been carried out.",

@@ -47,7 +47,8 @@ export async function startNode(launcher: Launcher, folder: string, node: LabNod
     },
     command: [process.execPath, program],
     cwd: dirname(program), // shows the node weft's own files, even if they are below /tmp
-    environment: { PATH: `/run/weft-lab:${process.env.PATH ?? ""}` },
+    // A node has a copy of root's contexts, but has to talk to its own daemon.
+    environment: { PATH: `/run/weft-lab:${process.env.PATH ?? ""}`, WEFT_CONTEXT: "default" },
     privileged: true,
     mounts: [
       // The node's own containers need a disk: an overlay, such as the node's root, cannot hold their changes.

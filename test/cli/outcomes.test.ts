@@ -84,7 +84,7 @@ test("the URL of a daemon elsewhere is refused", async () => {
   assert.equal(status, 2);
   assert.equal(
     stderr,
-    "weft: cannot connect to tcp://10.0.0.1:2375: weft's daemon has only a Unix socket, such as unix:///run/weft/weft.sock\n",
+    "weft: cannot connect to tcp://10.0.0.1:2375: weft's daemon has only a Unix socket, such as unix:///run/weft/weft.sock; for another host, use ssh://USER@HOST\n",
   );
   assert.equal((await weftAt("/not/there", ["__complete", "--", "network", "rm", ""], { env })).status, 0);
 });

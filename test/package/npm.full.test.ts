@@ -31,9 +31,11 @@ function install(folder: string): void {
   const modules = path.join(folder, "node_modules");
   mkdirSync(path.join(modules, "weft"), { recursive: true });
   execFileSync("tar", ["-xf", path.join(folder, archive), "--strip=1", "-C", path.join(modules, "weft")]);
-  const { dependencies } = JSON.parse(readFileSync(path.join(modules, "weft/package.json"), "utf8"));
+  const { dependencies, optionalDependencies } = JSON.parse(
+    readFileSync(path.join(modules, "weft/package.json"), "utf8"),
+  );
   mkdirSync(path.join(modules, "@types"));
-  for (const name of [...Object.keys(dependencies), "@types/node"])
+  for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), "@types/node"])
     symlinkSync(path.join(repository, "node_modules", name), path.join(modules, name));
 }
 

@@ -76,7 +76,7 @@ function aptFor(suite: string, parent: string) {
 }
 
 /** Returns the address of the Debian archive that this machine uses. */
-function mirror(): string {
+export function mirror(): string {
   const sources = run("/", "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)");
   const found = sources.split("\n").find((address) => /\/debian\/?$/.test(address));
   if (found === undefined) throw new Error("apt has no source that is a Debian archive");

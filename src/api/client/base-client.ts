@@ -60,7 +60,7 @@ export class BaseClient {
 /** Parses an answer as `T`, the type of the route's schema. An empty answer is undefined. */
 function parse<T>(text: string): T {
   try {
-    // The answer comes from this host's own daemon. A check would load zod, which slows the start of every command.
+    // The answer comes from the user's own daemon. A check would load zod, which slows the start of every command.
     return (text === "" ? undefined : JSON.parse(text)) as T;
   } catch (cause) {
     throw new WeftError("BAD_ANSWER", "the daemon's answer is not valid JSON", { cause });

@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { NodeRole } from "./cluster.ts";
 import { Time } from "./fields.ts";
 
 /** Versions of the daemon, its API and its host. */
@@ -25,6 +26,8 @@ export const Info = z
     StartedAt: Time,
     MemoryBytes: z.number().int().meta({ description: "The daemon's resident memory in bytes." }),
     StoreRevision: z.number().int(),
+    NodeId: z.string().optional().meta({ description: "The host's id in its cluster, if it is in one." }),
+    NodeRole: NodeRole.optional(),
   })
   .meta({ id: "Info" });
 export type Info = z.infer<typeof Info>;

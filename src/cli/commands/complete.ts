@@ -1,6 +1,7 @@
 import type { Command, Option } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
-import { CliContext } from "../context.ts";
+import type { CliContext } from "../context.ts";
+import { defaultContext, readContexts } from "../contexts/context-file.ts";
 import { optionOf } from "../weft-command.ts";
 
 /** How long to wait for the daemon, ms. The user has pressed a key and waits too. */
@@ -27,10 +28,16 @@ async function complete(
 ): Promise<Completion> {
   const current = words.at(-1) ?? "";
   const before = words.slice(0, -1).filter((word, at) => word !== "help" || at !== 0);
-  const completed = new CliContext(context.environment);
-  const program = createProgram(completed);
-  completed.host = hostIn(before) ?? context.host;
-  const names = namesFrom(completed);
+  const { daemon } = context;
+  const program = createProgram(context);
+  // Only before the command: `stack deploy -c` and `context create --host` are other options.
+  const commandNames = program.commands.map((command) => command.name());
+  const end = before.findIndex((word) => commandNames.includes(word));
+  const ownOptions = end < 0 ? before : before.slice(0, end);
+  daemon.host = valueIn(ownOptions, "-H", "--host") ?? daemon.host;
+  daemon.context = valueIn(ownOptions, "-c", "--context") ?? daemon.context;
+  daemon.isBatch = true;
+  const names = namesFrom(context);
   const position = positionAfter(program, before);
   if (position.command.name() !== "plan") return completionAt(position, current, names);
   // The arguments of `weft plan` are another command line of weft.
@@ -39,10 +46,10 @@ async function complete(
   return completionAt(current.startsWith("-") ? position : positionAfter(program, []), current, names);
 }
 
-/** Returns the value of `--host` before the cursor. */
-function hostIn(words: readonly string[]): string | undefined {
-  const at = words.findIndex((word) => word === "-H" || word === "--host");
-  const assigned = words.find((word) => word.startsWith("--host="))?.slice("--host=".length);
+/** Returns the value of an option before the cursor. */
+function valueIn(words: readonly string[], short: string, long: string): string | undefined {
+  const at = words.findIndex((word) => word === short || word === long);
+  const assigned = words.find((word) => word.startsWith(`${long}=`))?.slice(long.length + 1);
   return at < 0 ? assigned : words[at + 1];
 }
 
@@ -69,6 +76,10 @@ function namesFrom(context: CliContext): NameSource {
         (await client.images()).flatMap(({ RepoTags }) => RepoTags.map((Name) => ({ Name }))),
       ),
     volumes: () => namesOf((client) => client.volumes()),
+    contexts: () => [
+      defaultContext,
+      ...readContexts(context.environment.env).Contexts.map(({ Name }) => Name),
+    ],
   };
 }
 
@@ -93,6 +104,7 @@ interface NameSource {
   readonly sandboxes: () => Promise<readonly string[]>;
   readonly images: () => Promise<readonly string[]>;
   readonly volumes: () => Promise<readonly string[]>;
+  readonly contexts: () => readonly string[];
 }
 
 /** The state of a command line before the word at the cursor. */
@@ -211,6 +223,7 @@ async function valuesOf(
   if (kind === "sandbox") return among((await names.sandboxes()).map(candidate), current, prefix);
   if (kind === "image") return among((await names.images()).map(candidate), current, prefix);
   if (kind === "volume") return among((await names.volumes()).map(candidate), current, prefix);
+  if (kind === "context") return among(names.contexts().map(candidate), current, prefix);
   const known = knownValues[kind];
   if (known !== undefined) return among(known.map(candidate), current, prefix);
   return { candidates: [], shellWords: shellWordsOf[kind] ?? "none" };

@@ -2,6 +2,8 @@ import { resolve } from "node:path";
 import type { Command } from "commander";
 import { isWeftError, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
+import { defaultContext } from "../contexts/context-file.ts";
+import { markLocalOnly } from "../contexts/local-only.ts";
 import { ServiceManager } from "../daemon-process/service-manager.ts";
 import { ReadinessReport, spawnDaemon } from "../daemon-process/spawn-weft.ts";
 import { ExitError, lineOf, UsageError } from "../failures.ts";
@@ -14,7 +16,11 @@ import {
 
 /** `weft daemon`. */
 export function daemonCommand(command: Command, context: CliContext): void {
-  addDaemonOptions(command)
+  // After `weft context use`, the daemon still has to start at the next boot.
+  command.hook("preAction", () => {
+    context.daemon.context ??= defaultContext;
+  });
+  addDaemonOptions(markLocalOnly(command, context))
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
       "after",

@@ -102,7 +102,8 @@ async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
   try {
     return await context.client.doctor();
   } catch (error) {
-    if (!isWeftError(error, "DAEMON_UNREACHABLE")) throw error;
+    if (!isWeftError(error, "DAEMON_UNREACHABLE") || context.isRemote || process.platform !== "linux")
+      throw error;
     const { examineHost } = await import("../../daemon/index.ts");
     return examineHost(context.socketPath);
   }

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { defaultFolders, type Folders, isWeftError, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
+import { markLocalOnly } from "../contexts/local-only.ts";
 import { endOf, spawnWeft } from "../daemon-process/spawn-weft.ts";
 import { ExitError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
@@ -18,7 +19,7 @@ interface DownOptions extends FolderOptions {
 
 /** `weft down`. */
 export function downCommand(command: Command, context: CliContext): void {
-  addFolderOptions(command)
+  addFolderOptions(markLocalOnly(command, context))
     .option("--purge", "Remove all sandboxes, networks, images, volumes and other data of weft")
     .option("-f, --force", "Do not ask for confirmation of --purge")
     .option("--shutdown", "Prepare the host's shutdown: let its tasks move at once, and end all commands")
@@ -29,7 +30,7 @@ export function downCommand(command: Command, context: CliContext): void {
     )
     .action(async (options: DownOptions) => {
       requireRoot(context.environment, "weft down needs root to stop the daemon: use sudo");
-      context.host = socketOf(options, context);
+      context.daemon.host = socketOf(options, context);
       const daemon = await runningDaemon(context);
       if (options.purge === true) await purge(daemon, options, context);
       else if (daemon !== undefined) await stopDaemon(daemon.pid, options.shutdown ? "SIGPWR" : "SIGTERM");

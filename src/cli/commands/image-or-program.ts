@@ -4,6 +4,7 @@ import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
+import { shellWord } from "../options/shell-words.ts";
 import { commandPath } from "../weft-command.ts";
 
 /** Splits the words after the options into an image and its command. */
@@ -12,8 +13,12 @@ export function imageAndCommand(words: readonly string[], rootfs: string | undef
   return rootfs === undefined && Image !== undefined ? { Image, Args } : { Args: [...words] };
 }
 
-/** Returns the path of the host's program that a word names. Undefined if there is none. */
-export async function hostProgram(word: string, { env, cwd }: CliEnvironment): Promise<string | undefined> {
+/** Returns the path of the host's program that a word names. Undefined if there is none, or if the daemon's host is another one. */
+export async function hostProgram(
+  word: string,
+  { env, cwd, isRemote }: CliEnvironment,
+): Promise<string | undefined> {
+  if (isRemote) return undefined;
   const { findExecutable } = await import("../../runtime/index.ts"); // other commands start sooner without it
   return word.includes("/")
     ? findExecutable(resolve(cwd(), word), ["/"])
@@ -30,8 +35,6 @@ export async function withRootfsAdvice(
   const [name = ""] = words;
   if ((await hostProgram(name, environment)) === undefined) return messageOf(problem);
   const options = (command.parent?.args ?? []).slice(1, -words.length).filter((word) => word !== "--");
-  const line = [...options, "--rootfs", "/", ...words].map((word) =>
-    /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`,
-  );
+  const line = [...options, "--rootfs", "/", ...words].map(shellWord);
   return `${messageOf(problem)}; to run this host's ${name} instead: ${commandPath(command)} ${line.join(" ")}`;
 }

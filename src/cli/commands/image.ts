@@ -7,6 +7,7 @@ import { byteSizeText, durationText, UnnamedFile, WeftError } from "../../core/i
 import { findLogin, parseImageName } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
+import { streamUserFile } from "../options/user-file.ts";
 import {
   addListingOptions,
   idText,
@@ -150,13 +151,19 @@ function loadCommand(command: Command, context: CliContext): void {
 
 /** Calls `use` with a path at which the daemon finds an archive. skopeo reads an archive several times, so standard input becomes a file. */
 async function withArchive<T>(
-  { environment }: CliContext,
+  { environment, daemon }: CliContext,
   file: string,
   use: (path: string) => Promise<T>,
 ): Promise<T> {
-  if (file !== "-") return use(resolve(environment.cwd(), file));
-  if (environment.terminals().stdin)
+  const { address } = daemon;
+  const path = file === "-" ? undefined : resolve(environment.cwd(), file);
+  if (path === undefined && environment.terminals().stdin)
     throw new UsageError("the archive is missing: name its file, or pipe it to weft");
+  if (typeof address !== "string") {
+    const content = path === undefined ? environment.stdin : streamUserFile(path);
+    return use(await daemon.connectionTo(address).upload(content));
+  }
+  if (path !== undefined) return use(path);
   const copy = new UnnamedFile("");
   try {
     await pipeline(environment.stdin, createWriteStream(copy.path));

@@ -5,6 +5,8 @@ import { compact, defaultLabFolder } from "../../core/index.ts";
 import type { Lab, LabNode, NodeState } from "../../lab/index.ts";
 import type { ExecInit } from "../../runtime/index.ts";
 import type { CliContext } from "../context.ts";
+import { requireLinux } from "../contexts/local-only.ts";
+import { localHost } from "../contexts/selected-daemon.ts";
 import { UsageError } from "../failures.ts";
 import { processOptions } from "../options/sandbox-options.ts";
 import {
@@ -20,7 +22,10 @@ import { execInForeground, foregroundProgram, type ProcessValues, requireRootToE
 
 /** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
 export function labCommand(command: Command, context: CliContext): void {
-  command.addHelpText("after", examples);
+  command.addHelpText("after", examples).hook("preAction", () => {
+    requireLinux(command);
+    context.daemon.host = localHost; // a lab is on this machine, whatever the context is
+  });
   const add = (name: string, description: string) => command.command(name).description(description);
   upCommand(add("up", "Create a lab whose nodes are a cluster"), context);
   psCommand(add("ps", "List the nodes"), context);

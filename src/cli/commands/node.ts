@@ -23,11 +23,13 @@ import {
 } from "../weft-command.ts";
 import { warnOfQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
+import { nodeAddCommand } from "./node-add.ts";
 import { nodePingCommand } from "./node-ping.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
 /** `weft node …`. */
 export function nodeCommand(command: Command, context: CliContext): void {
+  nodeAddCommand(command.command("add"), context);
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
   nodePingCommand(command.command("ping"), context);

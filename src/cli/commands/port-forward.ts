@@ -70,7 +70,7 @@ async function forwardPorts(context: CliContext, forwards: readonly Forward[]): 
     signals = new SignalForwarder();
     const signalled = new Promise((resolve) => signals?.forwardTo(resolve));
     await context.print(lines.join(""));
-    await signalled;
+    await Promise.race([signalled, context.daemon.untilBroken()]);
   } finally {
     signals?.close();
     for (const server of servers) server.close();

@@ -1,7 +1,7 @@
-import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { SandboxCreateInput } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
+import { daemonPath } from "../contexts/daemon-path.ts";
 import { UsageError } from "../failures.ts";
 import { addSandboxOptions, type SandboxValues, sandboxRequest } from "../options/sandbox-options.ts";
 import { addFormatOption } from "../text/template.ts";
@@ -47,7 +47,7 @@ function namespaceOf(
     throw new UsageError("conflicting options: cannot specify both --netns and --pid");
   if (pid === 0) throw new UsageError("invalid --pid 0: it should be the number of a process");
   if (pid !== undefined) return { Netns: `/proc/${pid}/ns/net` };
-  return netns === undefined ? {} : { Netns: resolve(environment.cwd(), netns) };
+  return netns === undefined ? {} : { Netns: daemonPath(netns, environment) };
 }
 
 function inspectCommand(command: Command, context: CliContext): void {

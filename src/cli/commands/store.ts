@@ -2,6 +2,7 @@ import { promises as files } from "node:fs"; // loads at its first use, unlike n
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
+import { markLocalOnly } from "../contexts/local-only.ts";
 import { addFolderOptions, type FolderOptions, foldersOf } from "../options/daemon-options.ts";
 import { fieldLines } from "../text/printable.ts";
 
@@ -50,7 +51,7 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
-  addFolderOptions(command)
+  addFolderOptions(markLocalOnly(command, context))
     .description("Replace the store of a stopped daemon by a backup")
     .argument("<file>", "File from `weft store backup`")
     .action(async (file: string, options: FolderOptions) => {
@@ -60,7 +61,7 @@ function restoreCommand(command: Command, context: CliContext): void {
 }
 
 function checkCommand(command: Command, context: CliContext): void {
-  addFolderOptions(command)
+  addFolderOptions(markLocalOnly(command, context))
     .description("Check the store for damage")
     .addOption(new Option("-f, --format <format>", "Output format").choices(["json"]))
     .action(async (options: FolderOptions & { readonly format?: string }) => {

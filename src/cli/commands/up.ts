@@ -10,6 +10,7 @@ import {
   socketPath,
 } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
+import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnDaemon } from "../daemon-process/spawn-weft.ts";
 import { ExitError, lineOf } from "../failures.ts";
 import {
@@ -21,7 +22,7 @@ import {
 
 /** `weft up`: starts a daemon that continues to run, and waits until it is ready. */
 export function upCommand(command: Command, context: CliContext): void {
-  addDaemonOptions(command)
+  addDaemonOptions(markLocalOnly(command, context))
     .addHelpText("after", examples)
     .action(async (options: DaemonOptions) => {
       const folders = foldersOf(options, context);

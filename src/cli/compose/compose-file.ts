@@ -24,7 +24,7 @@ export interface Translation {
 export async function readComposeFiles(
   stack: string | undefined,
   options: ProjectOptions,
-  environment: Pick<CliEnvironment, "cwd" | "env" | "stdin">,
+  environment: Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">,
 ): Promise<Translation> {
   const remarks: Remark[] = [];
   const places = new Map<string, string>();

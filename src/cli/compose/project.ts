@@ -6,6 +6,7 @@ import { dirname, isAbsolute, join, resolve } from "node:path";
 import { text as readStream } from "node:stream/consumers";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
+import { remotePathRemark } from "../contexts/daemon-path.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   type ComposeNode,
@@ -29,11 +30,13 @@ export interface ProjectOptions {
   readonly profile?: readonly string[];
 }
 
-type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin">;
+type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">;
 
 /** What reading a file needs. */
 interface Reading {
   readonly cwd: string;
+  /** Whether the daemon is on another host than the files. */
+  readonly isRemote: boolean;
   readonly variables: Variables;
   readonly remark: (remark: Remark) => void;
 }
@@ -59,10 +62,11 @@ export async function readProject(
   for (const path of [first, ...others]) {
     const text =
       path === "-" ? await readStream(environment.stdin) : readUserFile(resolve(cwd, path)).toString();
-    const reading = { cwd, variables, remark };
+    const reading = { cwd, variables, remark, isRemote: environment.isRemote ?? false };
     const file = withAbsolutePaths(
       parseCompose(text, path === "-" ? "stdin" : path, variables, remark),
       folder,
+      reading,
     );
     const whole = changeAt(file, ["services", "*"], (service, name) =>
       extended(service, name, file, folder, reading),
@@ -98,12 +102,21 @@ function variablesOf(files: readonly string[] | undefined, folder: string, shell
   return { ...found, ...shell };
 }
 
-function withAbsolutePaths(file: ComposeNode, folder: string): ComposeNode {
+function withAbsolutePaths(file: ComposeNode, folder: string, { isRemote }: Reading): ComposeNode {
   const absolute = (path: string) => path && resolve(folder, path.replace(/^~(?=\/|$)/, homedir));
   const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
+  /** For a path that the nodes read, and not this command. `pattern` finds it in the text. */
+  const nodePath = (node: ComposeNode, pattern: RegExp): ComposeNode => {
+    const [source] = pattern.exec(textOf(node) ?? "") ?? [];
+    if (node.form !== "text" || source === undefined) return node;
+    const remark = isRemote ? remotePathRemark(source, folder) : undefined;
+    const text = source.startsWith("/") ? node.text : node.text.replace(pattern, absolute);
+    return { ...node, text, ...(remark && { remarks: [...(node.remarks ?? []), remark] }) };
+  };
   const volume = (node: ComposeNode) => {
-    if (node.form === "text") return { ...node, text: node.text.replace(/^[.~][^:]*(?=:)/, absolute) };
-    return textOf(memberOf(node, "type")) === "bind" ? changeAt(node, ["source"], path) : node;
+    if (node.form === "text") return nodePath(node, /^[.~/][^:]*(?=:)/);
+    const isBind = textOf(memberOf(node, "type")) === "bind";
+    return isBind ? changeAt(node, ["source"], (source) => nodePath(source, /^.+/)) : node;
   };
   const changes = [
     ["services * volumes []", volume],
@@ -111,10 +124,7 @@ function withAbsolutePaths(file: ComposeNode, folder: string): ComposeNode {
     ["services * env_file [] path", path],
     ["secrets * file", path],
     ["configs * file", path],
-    [
-      "volumes * driver_opts device",
-      (node: ComposeNode) => (/^[.~]/.test(textOf(node) ?? "") ? path(node) : node),
-    ],
+    ["volumes * driver_opts device", (node: ComposeNode) => nodePath(node, /^[.~/].*/)],
   ] as const;
   return changes.reduce((tree, [steps, change]) => changeAt(tree, steps.split(" "), change), file);
 }
@@ -152,7 +162,7 @@ function extended(
         reading.variables,
         reading.remark,
       );
-      parentFile = withAbsolutePaths(tree, parentFolder);
+      parentFile = withAbsolutePaths(tree, parentFolder, reading);
     }
   } catch (error) {
     return refuse(messageOf(error));

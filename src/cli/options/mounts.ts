@@ -1,7 +1,7 @@
-import { resolve } from "node:path";
 import type { SandboxCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
+import { daemonPath } from "../contexts/daemon-path.ts";
 import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
 
@@ -10,7 +10,7 @@ type CommandFields = NonNullable<SandboxCreateInput["Command"]>;
 export type Mount = NonNullable<CommandFields["Mounts"]>[number];
 
 /** Reads `-v [SOURCE:]TARGET[:OPTIONS]`. SOURCE is a volume's name, or a path with a slash or a dot at its beginning. Throws UsageError. */
-export function volumeMount(text: string, { cwd }: CliEnvironment): Mount {
+export function volumeMount(text: string, environment: CliEnvironment): Mount {
   const [whole, source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
   try {
@@ -21,7 +21,7 @@ export function volumeMount(text: string, { cwd }: CliEnvironment): Mount {
       return { Type: "volume", Source: source, Target, ...mountOptionsOf("volume", options) };
     return {
       Type: "bind",
-      Source: resolve(cwd(), source),
+      Source: daemonPath(source, environment),
       Target,
       CreateSource: true,
       ...mountOptionsOf("bind", options),
@@ -86,7 +86,7 @@ const keyAliases: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Reads `--mount type=bind|volume|tmpfs,source=…,target=…[,readonly]`. Throws UsageError. */
-export function longMount(text: string, { cwd }: CliEnvironment): Mount {
+export function longMount(text: string, environment: CliEnvironment): Mount {
   const invalid = (why: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
   const fields = csvFields(text)
     .map(splitAtEquals)
@@ -114,7 +114,7 @@ export function longMount(text: string, { cwd }: CliEnvironment): Mount {
     if (source === undefined) throw invalid("the source is missing");
     return {
       Type: "bind",
-      Source: resolve(cwd(), source),
+      Source: daemonPath(source, environment),
       ...place,
       ...(propagation && { Options: [propagation] }),
     };

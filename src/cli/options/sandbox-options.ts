@@ -3,6 +3,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import type { SandboxCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
+import { daemonPath } from "../contexts/daemon-path.ts";
 import { UsageError } from "../failures.ts";
 import {
   addFieldOptions,
@@ -124,7 +125,8 @@ const fileOptions = {
   Rootfs: {
     flags: "--rootfs <dir>",
     help: "Use a copy of this directory, such as /, in place of an image",
-    parse: (path: string, _former: string | undefined, { cwd }: CliEnvironment) => resolve(cwd(), path),
+    parse: (path: string, _former: string | undefined, environment: CliEnvironment) =>
+      daemonPath(path, environment),
   },
   ReadonlyRootfs: flag("--read-only", "Make the root directory read-only"),
   Mounts: [
@@ -194,14 +196,14 @@ export function sandboxRequest(given: SandboxValues): SandboxCreateInput {
 export function commandFields(
   args: readonly string[],
   given: CommandValues,
-  { cwd }: CliEnvironment,
+  { cwd, isRemote }: CliEnvironment,
 ): CommandFields {
   const { EnvFile = [], Env = [], ...fields } = givenFields(commandOptions, given);
   return {
     Args: [...args],
     ...(EnvFile.length + Env.length > 0 && { Env: [...EnvFile, ...Env] }),
     // A program on the host's file system starts in the current directory, as without weft.
-    ...(fields.Rootfs === "/" && { WorkingDir: cwd() }),
+    ...(fields.Rootfs === "/" && !isRemote && { WorkingDir: cwd() }),
     ...fields,
   };
 }

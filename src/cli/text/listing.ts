@@ -74,7 +74,7 @@ export async function filteredByColumns<Item>(
   { filter }: ListingOptions,
 ): Promise<readonly Item[]> {
   if (filter === undefined) return items;
-  const { filterBy, identityKeys } = await import("../../api/index.ts"); // commands start sooner without the schemas
+  const { filterBy, identityKeys } = await import("../api-checks.ts"); // commands start sooner without the schemas
   const keys = columns.map(({ name, value }) => {
     const key = name.toLowerCase();
     const holds = (item: Item, wanted: string) => {

@@ -66,7 +66,7 @@ import type { DaemonConfig } from "../config.ts";
 /** The parts of a daemon that {@link Host} uses. */
 export interface HostInit {
   readonly controller: Controller;
-  readonly cluster: Pick<ClusterNode, "health">;
+  readonly cluster: Pick<ClusterNode, "health" | "member">;
   readonly checkTraffic: () => Promise<readonly Finding[]>;
   readonly checkNames: () => Promise<readonly Finding[]>;
   readonly jobs: Pick<Jobs, "failing">;
@@ -105,7 +105,7 @@ export class Host implements HostOperations {
   }
 
   info(): Info {
-    const { controller, registry, folders } = this.#init;
+    const { controller, registry, folders, cluster } = this.#init;
     let running = 0;
     for (const record of registry.all()) if (record.process !== undefined) running++;
     return {
@@ -118,6 +118,10 @@ export class Host implements HostOperations {
       StartedAt: timeText(this.#startedAt),
       MemoryBytes: process.memoryUsage.rss(),
       StoreRevision: controller.revision,
+      ...(cluster.member && {
+        NodeId: cluster.member.node,
+        NodeRole: cluster.member.management === undefined ? "worker" : "manager",
+      }),
     };
   }
 

@@ -36,7 +36,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     jobs: testJobs(),
     checkTraffic: async () => [],
     checkNames: async () => [],
-    cluster: { health: async () => undefined },
+    cluster: { member: undefined, health: async () => undefined },
   };
 }
 

@@ -1,0 +1,134 @@
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import type { CliContext } from "../context.ts";
+import { defaultContext, type NamedContext, readContexts, writeContexts } from "../contexts/context-file.ts";
+import { parseHost } from "../contexts/selected-daemon.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
+import { addFormatOption } from "../text/template.ts";
+import { printObjects } from "./inspect.ts";
+
+/** `weft context …`. None of these commands asks a daemon, so a context can exist before its host has weft. */
+export function contextCommand(command: Command, context: CliContext): void {
+  createCommand(command.command("create"), context);
+  useCommand(command.command("use"), context);
+  listCommand(command.command("ls").alias("list"), context);
+  command
+    .command("show")
+    .description("Print the name of the current context")
+    .action(() => context.print(`${context.daemon.contextName}\n`));
+  inspectCommand(command.command("inspect"), context);
+  removeCommand(command.command("rm").alias("remove"), context);
+}
+
+interface CreateOptions {
+  readonly host?: string;
+  readonly description?: string;
+}
+
+function createCommand(command: Command, context: CliContext): void {
+  command
+    .description("Give a daemon's address a name")
+    .argument("<name>", "Name of the new context")
+    .option("--host <address>", "ssh://[USER@]HOST[:PORT], or unix://PATH")
+    .option("--description <text>", "Note for the list of contexts")
+    .addHelpText("after", examples)
+    .action(async (Name: string, { host, description: Description = "" }: CreateOptions) => {
+      const { env, cwd } = context.environment;
+      if (!/^[a-z\d][\w.+-]*$/i.test(Name))
+        throw new UsageError(`invalid name ${JSON.stringify(Name)}: use letters, digits and _.+-`);
+      if (!host)
+        throw new UsageError("--host is missing: a context needs an address, such as ssh://root@HOST");
+      const address = parseHost(host);
+      if (typeof address === "string" && !address.includes("/"))
+        throw new UsageError(`invalid --host ${host}: for another host, write ssh://${host}`);
+      const Host = typeof address === "string" ? `unix://${resolve(cwd(), address)}` : host;
+      const { Current, Contexts } = readContexts(env);
+      if (Name === defaultContext || Contexts.some((one) => one.Name === Name))
+        throw new ExitError(1, `context "${Name}" already exists`);
+      writeContexts(env, { Current, Contexts: [...Contexts, { Name, Host, Description }] });
+      await context.print(`${Name}\n`);
+    });
+}
+
+const examples = `
+Examples:
+  weft context create prod --host ssh://root@a.example.org && weft context use prod
+  weft context create test --host 'ssh://admin@b.example.org?sudo'      runs weft there by sudo`;
+
+function useCommand(command: Command, context: CliContext): void {
+  command
+    .description("Send later commands to the daemon of a context")
+    .argument("<context>", `Name; ${defaultContext} is this host`)
+    .action(async (name: string) => {
+      const { env } = context.environment;
+      writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
+      await context.print(`${name}\n`);
+      const variable = ["WEFT_HOST", "WEFT_SOCKET", "WEFT_CONTEXT"].find((one) => env[one]);
+      if (variable !== undefined)
+        await context.printWarnings([`the variable ${variable} overrides the context: unset it`]);
+    });
+}
+
+const listing: Listing<NamedContext & { readonly Current: boolean }> = {
+  columns: [
+    { name: "Name", header: "NAME", value: ({ Name }) => Name },
+    { name: "Current", header: "CURRENT", value: ({ Current }) => String(Current) },
+    { name: "Host", header: "HOST", value: ({ Host }) => Host },
+    { name: "Description", header: "DESCRIPTION", value: ({ Description }) => Description },
+  ],
+  shown: ["Name", "Current", "Host", "Description"],
+  id: ({ Name }) => Name,
+};
+
+function listCommand(command: Command, context: CliContext): void {
+  addFormatOption(addColumnFilter(command, listing))
+    .description("List the contexts")
+    .option("-q, --quiet", "Print only the names")
+    .action(async (options: ListingOptions) => {
+      const render = listingRenderer(listing, options);
+      const { daemon, environment } = context;
+      const all = [daemon.defaultContext, ...readContexts(environment.env).Contexts];
+      const rows = all.map((one) => ({ ...one, Current: one.Name === daemon.contextName }));
+      await context.print(render(await filteredByColumns(listing, rows, options), 0));
+    });
+}
+
+function inspectCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .description("Print contexts as JSON")
+    .argument("[context...]", "Names (default: the current context)")
+    .action((names: readonly string[], { format }: { readonly format?: string }) => {
+      const { daemon } = context;
+      const wanted = names.length > 0 ? names : [daemon.contextName];
+      return printObjects(context, wanted, format, async (name) => daemon.find(name));
+    });
+}
+
+function removeCommand(command: Command, context: CliContext): void {
+  command
+    .description("Remove contexts; their hosts stay as they are")
+    .argument("<context...>", "Names")
+    .option("-f, --force", "Also remove the current context")
+    .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
+      context.forEach(names, async (name) => {
+        const { env } = context.environment;
+        const { Current, Contexts } = readContexts(env);
+        if (context.daemon.find(name).Name === defaultContext)
+          throw new ExitError(1, `the context ${defaultContext} cannot be removed`);
+        if (name === Current && !force)
+          throw new ExitError(1, `context "${name}" is in use: use another one first, or add --force`);
+        writeContexts(env, {
+          Current: name === Current ? defaultContext : Current,
+          Contexts: Contexts.filter(({ Name }) => Name !== name),
+        });
+        await context.print(`${name}\n`);
+      }),
+    );
+}

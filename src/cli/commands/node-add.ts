@@ -1,0 +1,68 @@
+import { resolve } from "node:path";
+import { type Command, Option } from "commander";
+import type { CliContext } from "../context.ts";
+import { UsageError } from "../failures.ts";
+import { addNode } from "../node-add/add-node.ts";
+import { ownPackage, packageFile } from "../node-add/weft-package.ts";
+import { parseSshAddress } from "../ssh/ssh-address.ts";
+import { idText } from "../text/listing.ts";
+import { warnOfQuorum } from "./cluster.ts";
+
+interface NodeAddOptions {
+  readonly init?: boolean;
+  readonly wireguard?: boolean;
+  readonly manager?: boolean;
+  readonly advertiseAddr?: string;
+  readonly package?: string;
+  readonly reinstall?: boolean;
+  readonly ignoreProblems?: boolean;
+}
+
+/** `weft node add`. */
+export function nodeAddCommand(command: Command, context: CliContext): void {
+  command
+    .description("Install weft on a host by ssh, start it, and let it join the cluster")
+    .argument("<host>", "[USER@]HOST[:PORT]; the user is root, or may use sudo without a password")
+    .option("--init", "Create a cluster with this host as its first manager")
+    .option("--wireguard", "With --init: connect the cluster's nodes by WireGuard")
+    .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
+    .option("--advertise-addr <address>", "Address or interface at which the other hosts reach this host")
+    .option("--package <file>", "A .deb or .tar.xz of weft (default: this machine's installed weft)")
+    .option("--reinstall", "Install also over the same or a newer version")
+    .option("--ignore-problems", "Install also if weft doctor finds problems on the host")
+    .addHelpText("after", examples)
+    .action(async (host: string, options: NodeAddOptions) => {
+      const { init, manager, wireguard = false, reinstall = false, ignoreProblems = false } = options;
+      if (wireguard && !init)
+        throw new UsageError("--wireguard needs --init: a host that joins does as its cluster does");
+      const address = parseSshAddress(host.startsWith("ssh://") ? host : `ssh://${host}`);
+      if (address.socket !== undefined)
+        throw new UsageError(
+          `invalid host ${host}: the installed daemon has the usual socket, so leave the path out`,
+        );
+      const source =
+        options.package === undefined
+          ? ownPackage(process.argv[1] ?? "")
+          : packageFile(resolve(context.environment.cwd(), options.package));
+      const { Id, Role, Address, Status, Message } = await addNode(context, address, {
+        role: init ? "first" : manager ? "manager" : "worker",
+        advertiseAddr: options.advertiseAddr,
+        wireguard,
+        source,
+        reinstall,
+        ignoreProblems,
+      });
+      await context.print(`${address.host} is node ${idText(Id, false)}, a ${Role} at ${Address}.\n`);
+      if (Status !== "ready") await context.printWarnings([`the node is ${Status}: ${Message}`]);
+      if (manager) await warnOfQuorum(context);
+    });
+}
+
+const examples = `
+Without --init, the host joins the cluster of the current context. Run the command again to
+upgrade a host, or after a failure.
+
+Examples:
+  weft context create prod --host ssh://root@a.example.org && weft context use prod
+  weft node add root@a.example.org --init --wireguard
+  weft node add root@b.example.org --package weft_0.1.0_arm64.deb`;

@@ -1,0 +1,35 @@
+import type { Command } from "commander";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+import { sshLine } from "../ssh/ssh-address.ts";
+import { commandPath } from "../weft-command.ts";
+import { defaultContext } from "./context-file.ts";
+
+/** Marks a command that acts on this machine without the API. If the user has selected another host, it refuses and shows the line for ssh. */
+export function markLocalOnly(command: Command, { daemon }: CliContext): Command {
+  return command.hook("preAction", (_command, action) => {
+    const { address, contextName } = daemon;
+    if (typeof address === "string") return requireLinux(action);
+    const sudo = address.usesSudo ? ["sudo"] : [];
+    const line = sshLine(address, [...sudo, "weft", ...programOf(action).args]);
+    const here =
+      contextName === defaultContext ? "" : `; for this machine, use weft --context ${defaultContext}`;
+    throw new ExitError(
+      1,
+      `${commandPath(action)} acts on the machine where it runs, but you have selected ${address.host}: run \`${line}\`${here}`,
+    );
+  });
+}
+
+/** Throws ExitError on other systems, where weft is only a client. */
+export function requireLinux(command: Command): void {
+  if (process.platform !== "linux")
+    throw new ExitError(
+      1,
+      `${commandPath(command)} needs Linux: on this system, weft only talks to other hosts`,
+    );
+}
+
+function programOf(command: Command): Command {
+  return command.parent === null ? command : programOf(command.parent);
+}

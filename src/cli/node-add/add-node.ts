@@ -1,0 +1,137 @@
+import { WeftClient } from "../../api/client/index.ts";
+import type { Node, NodeRole } from "../../api/index.ts";
+import { isWeftError, systemClock, WeftError, waitUntil } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
+import { inspectHost, type Membership } from "./inspect-host.ts";
+import {
+  findingText,
+  type InstallOptions,
+  installPrograms,
+  installWeft,
+  startDaemon,
+  step,
+} from "./install-weft.ts";
+import { reachedAddress } from "./reached-address.ts";
+import { RootShell } from "./root-shell.ts";
+
+/** What `weft node add` is to do with a host. */
+export interface AddOptions extends InstallOptions {
+  /** `first` makes a new cluster. The others join the cluster of the selected daemon. */
+  readonly role: "first" | NodeRole;
+  readonly wireguard: boolean;
+  readonly advertiseAddr: string | undefined;
+}
+
+/**
+ * Installs weft on a host, starts it, and makes the host a node. Returns the node. Each step first looks at what is there, so a second
+ * run finishes the work of one that has failed. Throws HOST_SETUP, SSH_FAILED, and the errors of both daemons.
+ */
+export async function addNode(context: CliContext, address: SshAddress, options: AddOptions): Promise<Node> {
+  const { role } = options;
+  const nodes = role === "first" ? undefined : await nodesOfCluster(context);
+  const shell = new RootShell(address, context.environment);
+  try {
+    await shell.login();
+    const host = await step(context, shell, "inspecting", () => inspectHost(shell));
+    refuseOtherCluster(address, host.membership, nodes);
+    await installWeft(context, shell, host, options);
+    if (host.hasApt) await installPrograms(context, shell, role !== "worker");
+    await step(context, shell, "starting the daemon", () => startDaemon(shell));
+
+    const connection = shell.becomeConnection();
+    const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
+    const { NodeId, NodeRole } = await daemon.info(); // a daemon that was down has not told them yet
+    refuseOtherCluster(address, { NodeId, NodeRole }, nodes);
+    await warnOfFindings(context, daemon, address);
+    if (role === "first") {
+      if (NodeId === undefined)
+        await step(context, shell, "creating the cluster", () =>
+          createCluster(context, daemon, address, options),
+        );
+      return await readyNode(daemon, "self");
+    }
+    const id =
+      NodeId ??
+      (await step(context, shell, "joining the cluster", () => join(context, daemon, role, options)));
+    const node = await readyNode(context.client, id);
+    if (role !== "manager" || node.Role === role) return node;
+    await step(context, shell, "promoting", () => context.client.updateNode(id, { Role: role }));
+    return await readyNode(context.client, id);
+  } finally {
+    shell.close();
+  }
+}
+
+/** Comes first, so that a host stays untouched if there is no cluster to join. */
+async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonly Node[]> {
+  try {
+    return await client.nodes();
+  } catch (cause) {
+    const isMissing =
+      isWeftError(cause, "NOT_IN_CLUSTER") || (!isRemote && isWeftError(cause, "DAEMON_UNREACHABLE"));
+    if (!isMissing) throw cause;
+    const message =
+      "there is no cluster to join: add --init for its first host, or select a manager with `weft context use`";
+    throw new WeftError("NOT_IN_CLUSTER", message, { cause });
+  }
+}
+
+/** `nodes` are those of the cluster to join. Without them, the host should be the manager of its own cluster. */
+function refuseOtherCluster(
+  address: SshAddress,
+  { NodeId, NodeRole }: Membership,
+  nodes: readonly Node[] | undefined,
+): void {
+  const isOurs = nodes === undefined ? NodeRole === "manager" : nodes.some(({ Id }) => Id === NodeId);
+  if (NodeId === undefined || isOurs) return;
+  const what =
+    nodes === undefined
+      ? "is a worker of a cluster already"
+      : "belongs to another cluster, or was removed from this one";
+  const line = sshLine(address, ["weft", "cluster", "leave", "--force"]);
+  throw new WeftError("IN_CLUSTER", `${address.host} ${what}: to take it out, run \`${line}\` as root`);
+}
+
+/** Leaves out what the daemon finds about its cluster, which is about to change. */
+async function warnOfFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
+  const findings = (await daemon.doctor()).filter(
+    ({ Check, Level }) => (Level === "problem" || Level === "warning") && !Check.startsWith("cluster"),
+  );
+  await context.printWarnings(findings.map((finding) => `${host}: ${findingText(finding)}`));
+}
+
+async function createCluster(
+  { environment }: CliContext,
+  daemon: WeftClient,
+  address: SshAddress,
+  { wireguard, advertiseAddr }: AddOptions,
+): Promise<void> {
+  // Without WireGuard, the address has to be on one of the host's links, so the daemon knows best.
+  const AdvertiseAddr = advertiseAddr ?? (wireguard ? await reachedAddress(address, environment) : undefined);
+  await daemon.initCluster({ AdvertiseAddr }); // LEAD: pass Wireguard
+}
+
+/** The token goes from one API to the other, so it is in no command line and in no file. Returns the new node's id. */
+async function join(
+  context: CliContext,
+  daemon: WeftClient,
+  role: NodeRole,
+  { advertiseAddr }: AddOptions,
+): Promise<string> {
+  const invitation = await context.client.joinToken({ role });
+  const { NodeId, Warnings = [] } = await daemon.joinCluster({ ...invitation, AdvertiseAddr: advertiseAddr });
+  await context.printWarnings(Warnings);
+  return NodeId;
+}
+
+/** Returns a node when it is ready, or as it is after 30 s. A manager that an upgrade has restarted first has to find its quorum. */
+async function readyNode(manager: WeftClient, id: string): Promise<Node> {
+  const isReady = () =>
+    manager.node(id).then(
+      ({ Status }) => Status === "ready",
+      (error: unknown) => !isWeftError(error, "NO_QUORUM"), // the request below throws it again
+    );
+  await waitUntil(systemClock, { withinMs: 30_000, everyMs: 250 }, isReady);
+  return manager.node(id);
+}

@@ -1,0 +1,75 @@
+import { architectureOf, WeftError } from "../../core/index.ts";
+import { localHost } from "../contexts/selected-daemon.ts";
+import type { RootShell } from "./root-shell.ts";
+import { programFile } from "./weft-package.ts";
+
+/** Packages wait here, on the disk that gets them. /tmp may be small, or may forbid programs. */
+export const stagingPrefix = "/usr/lib/weft-staging.";
+
+/** Makes a script wait for an installation that has outlived its connection. */
+export const takeInstallLock = "exec 9> /run/weft-install.lock; flock 9";
+
+/** What a daemon's `weft info` says about its cluster. */
+export interface Membership {
+  readonly NodeId?: string | undefined;
+  readonly NodeRole?: string | undefined;
+}
+
+/** What `weft node add` has found on a host. */
+export interface InspectedHost {
+  /** As Debian names it, such as amd64. */
+  readonly architecture: string;
+  readonly freeBytes: number;
+  readonly hasApt: boolean;
+  /** Whether dpkg owns weft's files. */
+  readonly hasDeb: boolean;
+  /** The version of a weft that is completely installed. */
+  readonly version: string | undefined;
+  /** Empty unless the host's daemon runs, and is in a cluster. */
+  readonly membership: Membership;
+}
+
+const script = `
+  ${takeInstallLock}
+  rm -rf ${stagingPrefix}*
+  set +e
+  echo "machine=$(uname -m)"
+  echo "free=$(df -Pk /usr/lib | { read -r _; read -r _ _ _ free _; echo "$free"; })"
+  echo "apt=$(command -v apt-get)"
+  echo "deb=$(dpkg-query --showformat '\${db:Status-Status}' --show weft 2> /dev/null)"
+  echo "program=$(readlink -e "$(command -v weft)")"
+  echo "version=$(weft --version 2> /dev/null)"
+  echo "unit=$(systemctl is-active weft.service)"
+  echo "info=$(weft --host ${localHost} info --format json 2> /dev/null)"`;
+
+/** Looks at a host, and removes what an earlier run has left. Throws HOST_SETUP if weft cannot be installed there, and SSH_FAILED. */
+export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promise<InspectedHost> {
+  const refuse = (why: string) => new WeftError("HOST_SETUP", `${shell.host} ${why}`);
+  // The test of sd_booted(3).
+  if ((await shell.run("look for systemd", "test ! -d /run/systemd/system || echo yes")) !== "yes")
+    throw refuse("does not run Linux with systemd: install weft by hand, and start it with `weft up`");
+  const output = await shell.run("inspect the system", script);
+  const found = (key: string) => new RegExp(`^${key}=(.*)$`, "m").exec(output)?.[1] ?? "";
+  const inInfo = (field: string) => new RegExp(`"${field}":"(\\w+)"`).exec(found("info"))?.[1];
+  if (!["", programFile].includes(found("program")))
+    throw refuse(`has a weft that no package has installed (${found("program")}): remove it first`);
+  if (found("info") !== "" && found("unit") !== "active")
+    throw refuse(
+      "runs a daemon that systemd has not started: stop it with `weft down`; its containers go on",
+    );
+  const hasDeb = !["", "not-installed", "config-files"].includes(found("deb"));
+  const isComplete = !hasDeb || found("deb") === "installed";
+  return {
+    architecture: architectureOf(found("machine")),
+    freeBytes: Number(found("free")) * 1024,
+    hasApt: found("apt") !== "",
+    hasDeb,
+    version: isComplete ? versionIn(found("version")) : undefined,
+    membership: { NodeId: inInfo("NodeId"), NodeRole: inInfo("NodeRole") },
+  };
+}
+
+/** Reads the output of `weft --version`. */
+export function versionIn(output: string): string | undefined {
+  return /^weft version (\S+)$/m.exec(output)?.[1];
+}

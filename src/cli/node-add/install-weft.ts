@@ -1,0 +1,184 @@
+import type { Finding } from "../../api/index.ts";
+import { byteSizeText, WeftError, weftVersion } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { shellWord } from "../options/shell-words.ts";
+import { lastWords } from "../ssh/ssh-failure.ts";
+import { Progress } from "../text/progress.ts";
+import { type InspectedHost, stagingPrefix, takeInstallLock, versionIn } from "./inspect-host.ts";
+import type { RootShell } from "./root-shell.ts";
+import { isOlder, programFile, programFolder, type WeftPackage } from "./weft-package.ts";
+
+/** What the user wants installed. */
+export interface InstallOptions {
+  /** Undefined if the user has named none, and this weft cannot copy itself. */
+  readonly source: WeftPackage | undefined;
+  /** Replace also the same or a newer version. */
+  readonly reinstall: boolean;
+  /** Install although `weft doctor` finds problems. */
+  readonly ignoreProblems: boolean;
+}
+
+/** The operations of a {@link RootShell} that an installation needs. */
+type Shell = Pick<RootShell, "host" | "run" | "temporaryFolder" | "upload">;
+
+/** Room for the unpacked package, and for the programs that it needs. */
+const installedBytes = 400_000_000;
+
+/**
+ * apt on a new machine. Its lists are empty, and its first automatic upgrade may hold the lock. A source that fails is no reason to give
+ * up: the installation says what it lacks.
+ */
+const aptInstall = `dpkg --configure --pending || true
+  apt-get update || true
+  apt-get install --yes --no-remove -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold`;
+
+/** Shows one step of `weft node add` while it runs. */
+export function step<T>(
+  { environment }: CliContext,
+  shell: Shell,
+  what: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  return new Progress(environment).during(`${shell.host}: ${what}`, work);
+}
+
+/** Installs weft on a host, unless it has this version or a newer one. Checks the host with the new weft first. Throws HOST_SETUP and SSH_FAILED. */
+export async function installWeft(
+  context: CliContext,
+  shell: Shell,
+  host: InspectedHost,
+  { source, reinstall, ignoreProblems }: InstallOptions,
+): Promise<void> {
+  const keeps = (offered: string | undefined) =>
+    !reinstall && host.version !== undefined && offered !== undefined && !isOlder(host.version, offered);
+  const sayKept = () =>
+    new Progress(context.environment).show([], `${shell.host}: keeping its weft ${host.version}`);
+  if (keeps(source === undefined ? weftVersion : source.version)) return sayKept();
+  requireFit(shell.host, host, source);
+
+  const staging = shellWord(await shell.temporaryFolder(`${stagingPrefix}XXXXXX`));
+  const archive = `${staging}/weft.${source.format}`;
+  await step(context, shell, `copying ${source.name}`, () => shell.upload(source.read(), archive));
+  const staged = await step(context, shell, "checking the host with weft doctor", () =>
+    tryPackage(shell, source, archive, `${staging}/root`),
+  );
+  if (keeps(staged.version)) await sayKept();
+  else {
+    if (!ignoreProblems) refuseProblems(shell.host, staged.findings);
+    const what = `installing weft ${staged.version}${host.version ? ` in place of ${host.version}` : ""}`;
+    const script = source.format === "deb" ? installDeb(archive, staging) : installFiles(staging);
+    await step(context, shell, what, () => shell.run("install weft", `${takeInstallLock}\n${script}`));
+  }
+  await shell.run("remove the package", `rm -rf ${staging}`);
+}
+
+function requireFit(name: string, host: InspectedHost, source: WeftPackage | undefined): asserts source {
+  const refuse = (why: string) => new WeftError("HOST_SETUP", why);
+  const { architecture } = host;
+  const wanted = host.hasApt
+    ? `weft_VERSION_${architecture}.deb`
+    : `weft-VERSION-linux-${architecture}.tar.xz`;
+  const advice = `add --package ${wanted}`;
+  if (source === undefined)
+    throw refuse(`this weft is not from a package, so it cannot copy itself to ${name}: ${advice}`);
+  if ((source.architecture ?? architecture) !== architecture)
+    throw refuse(`${source.name} is for ${source.architecture}, but ${name} is ${architecture}: ${advice}`);
+  if (source.format === "deb" && !host.hasApt) throw refuse(`${name} has no apt: ${advice}`);
+  if (source.format !== "deb" && host.hasDeb)
+    throw refuse(`${name} has weft's Debian package, which only another one can replace: ${advice}`);
+  const needed = source.bytes + installedBytes;
+  if (host.freeBytes < needed)
+    throw refuse(
+      `the disk of ${name} is too full: /usr has ${byteSizeText(host.freeBytes)} free, and the installation needs ${byteSizeText(needed)}`,
+    );
+}
+
+/** Unpacks a package into `root`, and runs its `weft doctor` from there. */
+async function tryPackage(
+  shell: Shell,
+  { format, name }: WeftPackage,
+  archive: string,
+  root: string,
+): Promise<{ readonly version: string; readonly findings: readonly Finding[] }> {
+  const unpack =
+    format === "deb"
+      ? `dpkg-deb --extract ${archive} ${root}`
+      : `tar --no-same-owner -xf ${archive} -C ${root}`;
+  await shell.run(`unpack ${name}`, `mkdir ${root}; ${unpack}`);
+  // A package without Node needs the host's, and its .deb would install that anyway.
+  const weft = `"$node" -- ${root}${programFile}`;
+  const output = await shell.run(
+    `run ${name}`,
+    `node=${root}${programFolder}/node/bin/node
+    if [ ! -e "$node" ]; then node=/usr/bin/node; fi
+    ${format === "deb" ? `if [ ! -e "$node" ]; then ${aptInstall} nodejs; fi` : ""}
+    ${weft} --version
+    ${weft} --host ${root}/no-daemon doctor --format json || true`,
+  );
+  const { Finding } = await import("../api-checks.ts"); // other commands start sooner without the schemas
+  const version = versionIn(output);
+  const [json] = /^\[\{.*/m.exec(output) ?? [];
+  if (version === undefined || json === undefined)
+    throw new WeftError("HOST_SETUP", `cannot run weft doctor on ${shell.host}: ${lastWords(output, 3)}`);
+  return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
+}
+
+function refuseProblems(name: string, findings: readonly Finding[]): void {
+  const problems = findings.filter(({ Level }) => Level === "problem").map(findingText);
+  if (problems.length > 0)
+    throw new WeftError(
+      "HOST_SETUP",
+      `weft doctor finds problems on ${name}, so weft was not installed: ${problems.join("; ")}; mend that, or add --ignore-problems`,
+    );
+}
+
+/** Returns a finding of `weft doctor` as one line. */
+export function findingText({ Check, Found, Advice }: Finding): string {
+  return `${Check}: ${Found}${Advice && ` (${Advice})`}`;
+}
+
+/** The package restarts a daemon that runs. */
+function installDeb(archive: string, staging: string): string {
+  return `rm -r ${staging}/root
+    ${aptInstall} --reinstall --allow-downgrades ${archive}`;
+}
+
+/** The program comes last, and by a rename. So a weft that tells its version is complete. */
+function installFiles(staging: string): string {
+  return `mv ${staging}/root${programFolder} ${staging}/new
+    cp -RP --remove-destination ${staging}/root/usr/. /usr
+    if [ -e ${programFolder} ]; then mv ${programFolder} ${staging}/old; fi
+    mv ${staging}/new ${programFolder}
+    sync -f ${programFolder}
+    systemctl daemon-reload
+    systemctl try-restart weft.service || true`; // startDaemon() says why it fails
+}
+
+/** Installs what the daemon needs for containers, and for several managers, where apt can. On other hosts, `weft doctor` names what lacks. */
+export async function installPrograms(context: CliContext, shell: Shell, isManager: boolean): Promise<void> {
+  const search = `has() { command -v "$1" > /dev/null; }
+    has runc || has crun || echo runc
+    has conmon || echo conmon
+    has skopeo || echo skopeo
+    has tini-static || echo tini
+    ${isManager ? "has etcd || echo etcd-server" : ""}`;
+  const missing = (await shell.run("look for programs", search)).split("\n").filter(Boolean);
+  if (missing.length === 0) return;
+  // Debian's package starts an etcd of its own, which weft does not use.
+  const script = `${takeInstallLock}
+    ${aptInstall} --no-install-recommends ${missing.map(shellWord).join(" ")}
+    ${missing.includes("etcd-server") ? "systemctl disable --now etcd.service" : ""}`;
+  const names = missing.join(", ");
+  await step(context, shell, `installing ${names}`, () => shell.run(`install ${names}`, script));
+}
+
+/** Lets systemd start the daemon, now and at each boot. Throws HOST_SETUP with the daemon's last words. */
+export async function startDaemon(shell: Shell): Promise<void> {
+  await shell.run(
+    "start the daemon",
+    `systemctl daemon-reload
+    systemctl --quiet enable weft.service
+    systemctl reset-failed weft.service || true
+    systemctl start weft.service || { journalctl --output cat --lines 3 _SYSTEMD_UNIT=weft.service; exit 1; }`,
+  );
+}

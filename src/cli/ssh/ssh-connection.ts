@@ -1,0 +1,128 @@
+import { once } from "node:events";
+import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
+import type { Duplex, Readable } from "node:stream";
+import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { shellWord } from "../options/shell-words.ts";
+import {
+  adviceHeader,
+  connectionOver,
+  errnoHeader,
+  fileRoute,
+  greeting,
+  loadHttp2,
+  pathHeader,
+  sessionOptions,
+  sessionWindowBytes,
+  socketRoute,
+} from "./protocol.ts";
+import { destinationOf, type SshAddress, sshAddressText } from "./ssh-address.ts";
+import { connectionFailure } from "./ssh-failure.ts";
+import type { SshProcess } from "./ssh-process.ts";
+
+/** Returns the command for the host's shell that answers an {@link SshConnection}. */
+export function connectCommand({ socket, usesSudo }: SshAddress): string {
+  return `${usesSudo ? "sudo -n " : ""}weft __connect${socket === undefined ? "" : ` ${shellWord(socket)}`}`;
+}
+
+/** Many connections to a daemon over one login by ssh. */
+export class SshConnection {
+  readonly #ssh: SshProcess;
+  #session: Promise<ClientHttp2Session> | undefined;
+  /** Why the session has ended. */
+  #failure: WeftError | undefined;
+
+  /** `ssh` runs {@link connectCommand}. Whoever has started it closes it. */
+  constructor(ssh: SshProcess) {
+    this.#ssh = ssh;
+  }
+
+  /** Opens a connection to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE and DAEMON_FORBIDDEN. */
+  async connect(): Promise<Duplex> {
+    const stream = await this.#request(socketRoute);
+    const headers = await this.#answerTo(stream);
+    // Node 20 sends freed memory when it writes a text and a buffer at once, as node:http does. So each chunk goes by itself.
+    if (headers[errnoHeader] === undefined) return Object.assign(stream, { _writev: null });
+    stream.destroy();
+    throw daemonFailure(this.#ssh.address, String(headers[errnoHeader]), String(headers[adviceHeader]));
+  }
+
+  /** Copies `content` to the host. Returns a path at which the daemon finds it until ssh ends. Throws SSH_FAILED, and as `content` does. */
+  async upload(content: Readable): Promise<string> {
+    const stream = await this.#request(fileRoute);
+    try {
+      const { [pathHeader]: path, [errnoHeader]: errno } = await new Promise<IncomingHttpHeaders>(
+        (resolve, reject) => {
+          content.on("error", reject).pipe(stream);
+          this.#answerTo(stream).then(resolve, reject);
+        },
+      );
+      if (typeof path === "string") return path;
+      const reason = errno === "ENOSPC" ? "its disk is full" : errno;
+      throw new WeftError(
+        "SSH_FAILED",
+        `cannot copy the file to /tmp on ${this.#ssh.address.host}: ${reason}`,
+      );
+    } finally {
+      content.destroy();
+      stream.destroy();
+    }
+  }
+
+  async #request(route: string): Promise<ClientHttp2Stream> {
+    this.#session ??= this.#open();
+    const session = await this.#session;
+    if (this.#failure !== undefined) throw this.#failure;
+    // The stream's user may not listen yet, or not any more. It then finds a stream that is destroyed.
+    return session.request({ ":method": "POST", ":path": route }).on("error", () => {});
+  }
+
+  async #answerTo(stream: ClientHttp2Stream): Promise<IncomingHttpHeaders> {
+    try {
+      const [headers] = await once(stream, "response");
+      return headers;
+    } catch (error) {
+      throw this.#failure ?? this.#garbled(error);
+    }
+  }
+
+  async #open(): Promise<ClientHttp2Session> {
+    const ssh = this.#ssh;
+    const http2 = loadHttp2(); // while ssh logs in
+    await ssh.login(greeting);
+    const session = http2.connect("http://weft", {
+      ...sessionOptions,
+      createConnection: () => connectionOver(ssh.output, ssh.input),
+    });
+    session.on("connect", () => session.setLocalWindowSize(sessionWindowBytes));
+    session.on("error", (error) => {
+      this.#failure ??= this.#garbled(error);
+    });
+    void ssh.ended.then((end) => {
+      const { code, message } = connectionFailure(ssh.address, end);
+      this.#failure ??= new WeftError(code, `${message}: a request may have been carried out or not`);
+      session.destroy(this.#failure);
+    });
+    return session;
+  }
+
+  #garbled(cause: unknown): WeftError {
+    if (isWeftError(cause)) return cause;
+    const message = `cannot read what ${this.#ssh.address.host} sends (${messageOf(cause)}): a program of its shell profile may print into the ssh connection`;
+    return new WeftError("SSH_FAILED", message, { cause });
+  }
+}
+
+function daemonFailure(address: SshAddress, errno: string, advice: string): WeftError {
+  const daemon = `the daemon at ${sshAddressText(address)}`;
+  if (errno === "EACCES" || errno === "EPERM")
+    return new WeftError(
+      "DAEMON_FORBIDDEN",
+      `${destinationOf(address)} may not use the socket of its daemon: log in as root, join the group that owns the socket, or use the address '${sshAddressText({ ...address, usesSudo: true })}'`,
+    );
+  return new WeftError(
+    "DAEMON_UNREACHABLE",
+    errno === "EAGAIN"
+      ? `${daemon} accepts no more connections: try again later`
+      : `cannot reach ${daemon}: is it running? On that host, ${advice}`,
+  );
+}

@@ -1,0 +1,63 @@
+import { WeftError } from "../../core/index.ts";
+import { shellWord } from "../options/shell-words.ts";
+import { shorten } from "../text/printable.ts";
+import { destinationOf, type SshAddress, sshAddressText, sshLine } from "./ssh-address.ts";
+
+/** How ssh has ended. */
+export interface SshEnd {
+  /** 255 is ssh's own failure, and any other status is the remote command's (ssh(1)). Undefined after a signal. */
+  readonly status: number | undefined;
+  /** The end of what ssh and the remote command have printed on standard error. */
+  readonly errors: string;
+}
+
+/** Returns the last lines of a program's output, where it says why it has failed, as one short line. */
+export function lastWords(output: string, lines = 1): string {
+  const all = output.split(/[\r\n]+/).filter((line) => line.trim() !== "");
+  return shorten(all.slice(-lines).join("; "), 300 * lines).replace(/\.$/, "");
+}
+
+/** Returns the error for an ssh that has ended before the remote command answered. `output` is what came in place of the answer. */
+export function loginFailure(address: SshAddress, end: SshEnd, output: string): WeftError {
+  return new WeftError("SSH_FAILED", ownProblem(address, end) ?? remoteProblem(address, end, output));
+}
+
+/** Returns the error for an ssh that has ended while weft used it. */
+export function connectionFailure(address: SshAddress, { errors }: SshEnd): WeftError {
+  const reason = lastWords(errors);
+  return new WeftError(
+    "SSH_FAILED",
+    `the ssh connection to ${destinationOf(address)} broke${reason && ` (${reason})`}`,
+  );
+}
+
+function ownProblem(address: SshAddress, { status, errors }: SshEnd): string | undefined {
+  const { host } = address;
+  if (/^(env: .?ssh.?: No such file|spawn ssh ENOENT)/.test(errors))
+    return `weft needs the program ssh to reach ${host}: install OpenSSH's client`;
+  if (status === undefined) return `the login at ${host} has been cancelled`;
+  if (status !== 255) return undefined;
+  if (errors.includes("HOST IDENTIFICATION HAS CHANGED")) {
+    const [, place = "your known_hosts"] = /^Offending .* in (\S+)/m.exec(errors) ?? [];
+    const [, name = host] = /^Host key for (\S+) has changed/m.exec(errors) ?? [];
+    return `the host key of ${host} differs from the one in ${place}, so another machine may pose as it: if the host was installed anew, remove the old key with \`ssh-keygen -R ${shellWord(name)}\``;
+  }
+  if (errors.includes("Host key verification failed"))
+    return `ssh does not know the host key of ${host}: run \`${sshLine(address)}\` in a terminal, and compare the fingerprint`;
+  if (/Permission denied \(|Too many authentication failures/.test(errors))
+    return `${host} refuses the login (${lastWords(errors)}): check the user and your key with \`${sshLine(address)}\``;
+  return `cannot reach ${host} by ssh: ${lastWords(errors).replace(/^ssh: /, "") || "the connection was closed"}`;
+}
+
+function remoteProblem(address: SshAddress, { status, errors }: SshEnd, output: string): string {
+  const { host } = address;
+  const plain = sshAddressText({ ...address, socket: undefined, usesSudo: false }).slice("ssh://".length);
+  const reason = lastWords(errors) || lastWords(output);
+  if (/\bweft\b.*not found|not found: weft|Unknown command.* weft/i.test(errors))
+    return `${host} has no weft: install it with \`weft node add ${plain}\``;
+  if (errors.includes("unknown command '__connect'"))
+    return `the weft on ${host} is too old for ssh: upgrade it with \`weft node add --reinstall ${plain}\``;
+  if (/\bsudo\b/.test(reason))
+    return `${destinationOf(address)} is not root, and cannot use sudo without a password (${reason}): log in as root, or allow that in sudoers`;
+  return `${host} did not run weft's command: its login ended with status ${status}${reason && `, and said: ${reason}`}`;
+}

@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { fakeService, sampleImage } from "../api/fake-service.ts";
+import { withServer } from "../api/http-fixture.ts";
+import { installClient } from "./client-installation.ts";
+import { withFakeSsh } from "./ssh/fake-ssh.ts";
+import { WeftProcess } from "./weft-program.ts";
+
+test("without koffi and lmdb, weft is a client by ssh, and the daemon says what it lacks", () => {
+  const archives: string[] = [];
+  const { service } = fakeService({
+    importImage: async ({ Path }) => {
+      archives.push(readFileSync(Path, "utf8"));
+      return sampleImage;
+    },
+  });
+  return withServer(service, ({ socketPath }) =>
+    withFakeSsh("", async ({ env, folder }) => {
+      const program = installClient(path.join(folder, "client"));
+      const weft = (host: string, line: string) =>
+        new WeftProcess(host, line.split(" "), { cwd: folder, env, program }).end();
+      writeFileSync(path.join(folder, "box.tar"), "the laptop's file");
+      assert.equal(
+        (await weft(`ssh://east${socketPath}`, "image import box.tar box")).stdout,
+        `${sampleImage.Id}\n`,
+      );
+      assert.deepEqual(archives, ["the laptop's file"]);
+      assert.match(
+        (await weft(socketPath, "store check")).stderr,
+        /^weft: this command needs the package (koffi|lmdb), /,
+      );
+
+      // All that a command may load later is either the daemon's, or needs no native module.
+      const bundle = path.dirname(program);
+      const parts =
+        readFileSync(path.join(bundle, "program.cjs"), "utf8").match(/(?<=loadIt\("\.\/)[^"]+/g) ?? [];
+      const failing: string[] = [];
+      for (const part of new Set([...parts, "client.js"]))
+        await import(path.join(bundle, part)).catch(() => failing.push(part));
+      assert.deepEqual(failing.sort(), [
+        "command-streams.js",
+        "daemon.js",
+        "kernel.js",
+        "lab.js",
+        "runtime.js",
+      ]);
+    }),
+  );
+});

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { hostProgram } from "../../../src/cli/commands/image-or-program.ts";
+import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
+import { remotePathRemark } from "../../../src/cli/contexts/daemon-path.ts";
+import { commandFields } from "../../../src/cli/options/sandbox-options.ts";
+import { weftAt } from "../cli-fixture.ts";
+
+for (const line of [
+  "run -d -v ./site:/site nginx",
+  "run -d --mount type=bind,source=site,target=/site nginx",
+  "run -d --rootfs site sh",
+  "plan run -v ./site:/site nginx",
+  "service create --name web --mount type=bind,source=site,target=/site nginx",
+  "sandbox create --netns site",
+])
+  test(`weft ${line} is refused for a daemon on another host`, async () => {
+    const { stderr } = await weftAt("ssh://east", line.split(" "), { env: { PATH: "/nowhere" } });
+    assert.match(stderr, /^weft: .*site is on this machine, but the daemon is on another host.*\n$/);
+  });
+
+test("an absolute path gets a warning only if it is in the user's folder", () => {
+  const levels = ["/home/me", "/home/me/site", "/home/meg", "/srv"].map(
+    (path) => remotePathRemark(path, "/home/me")?.level,
+  );
+  assert.deepEqual(levels, ["warning", "warning", undefined, undefined]);
+  assert.equal(remotePathRemark("/srv", "/"), undefined);
+});
+
+test("a stack for another host cannot mount a folder of this machine", async () => {
+  const input = `services:
+  web:
+    image: nginx
+    volumes:
+      - ./site:/site
+      - { type: bind, source: "~/keys", target: /keys }
+      - /home/me/here/logs:/logs
+      - /srv:/srv
+      - data:/data
+volumes:
+  data: { driver_opts: { type: none, o: bind, device: ./data } }`;
+  const { status, stderr } = await weftAt("ssh://east", ["stack", "config", "-c", "-"], { input });
+  assert.equal(status, 1);
+  assert.match(stderr, /^weft: warning: stdin:7: .*logs means a path on the daemon's host/);
+  assert.deepEqual(stderr.match(/(?<=stdin:)\d+(?=.* is on this machine)/g), ["5", "6", "11"]);
+  assert.equal((await weftAt("/socket", ["stack", "config", "-c", "-"], { input })).stderr, "");
+});
+
+test("this machine's folder and programs say nothing about another host", async () => {
+  const context = new CliContext(processEnvironment);
+  context.daemon.host = "ssh://east";
+  assert.equal(commandFields(["sh"], { Rootfs: "/" }, context.environment).WorkingDir, undefined);
+  assert.equal(await hostProgram("sh", context.environment), undefined);
+});

@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { runPlugin } from "../../../src/cli/plugins.ts";
+import { type Use, weftAt } from "../cli-fixture.ts";
+import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
+
+type Weft = (line: string, use?: Use) => ReturnType<typeof weftAt>;
+
+/** Runs `work` for a user with the contexts east, which is the current one, and west. Each login fails with its host's name. */
+function withContexts(work: (weft: Weft, ssh: FakeSsh) => Promise<void>): Promise<void> {
+  return withFakeSsh("exit 255", async (ssh) => {
+    const weft: Weft = (line, use) =>
+      weftAt("", line.split(" "), { ...use, env: { ...ssh.env, ...use?.env } });
+    for (const line of [
+      "create east --host ssh://me@east",
+      "create west --host ssh://west --description far",
+      "use east",
+    ])
+      assert.equal((await weft(`context ${line}`)).status, 0);
+    await work(weft, ssh);
+  });
+}
+
+test("an option comes before WEFT_HOST, that before WEFT_CONTEXT, and that before the current context", () =>
+  withContexts(async (weft) => {
+    const both = { WEFT_HOST: "ssh://north", WEFT_CONTEXT: "west" };
+    for (const [line, env, host] of [
+      ["ps", {}, "east"],
+      ["ps", { WEFT_CONTEXT: "west" }, "west"],
+      ["ps", both, "north"],
+      ["-c east images", both, "east"],
+      ["-H ssh://south plan rm web", both, "south"],
+    ] as const)
+      assert.match(
+        (await weft(line, { env })).stderr,
+        new RegExp(`^weft: cannot reach ${host} by ssh`),
+        line,
+      );
+    assert.match((await weft("-H ssh://south --context east ps")).stderr, /cannot be used with/);
+    assert.match((await weft("--context nope ps")).stderr, /context "nope" does not exist/);
+  }));
+
+test("contexts are listed, inspected, completed and removed without a login", () =>
+  withContexts(async (weft, { logins }) => {
+    const list = async () => (await weft("context ls --format {{.Name}},{{.Current}},{{.Host}}")).stdout;
+    const local = "unix:///run/weft/weft.sock";
+    assert.equal(await list(), `default,false,${local}\neast,true,ssh://me@east\nwest,false,ssh://west\n`);
+    assert.equal((await weft("context ls -q --filter name=west")).stdout, "west\n");
+    assert.equal((await weft("context show")).stdout, "east\n");
+    assert.equal((await weft("context inspect --format {{.Description}} west")).stdout, "far\n");
+    assert.equal((await weft("__complete -- context use w")).stdout, "west\n:none\n");
+    assert.match(
+      (await weft("context use east", { env: { WEFT_HOST: "/s" } })).stderr,
+      /WEFT_HOST overrides/,
+    );
+    for (const [line, message] of [
+      ["create east --host ssh://x", /already exists/],
+      ["create default --host ssh://x", /already exists/],
+      ["create a/b --host ssh://x", /invalid name/],
+      ["create x", /--host is missing/],
+      ["create x --host root@x", /write ssh:\/\/root@x/],
+      ["create x --host tcp://x", /only a Unix socket/],
+      ["use x", /does not exist/],
+      ["rm default", /cannot be removed/],
+      ["rm east", /is in use/],
+    ] as const)
+      assert.match((await weft(`context ${line}`)).stderr, message);
+    await weft("context create lab --host run/weft.sock");
+    assert.equal((await weft("context rm -f east west")).stdout, "east\nwest\n");
+    assert.equal(await list(), `default,true,${local}\nlab,false,unix:///home/me/here/run/weft.sock\n`);
+    assert.deepEqual(logins(), []);
+  }));
+
+test("a damaged file of contexts sends no command to this host's daemon", () =>
+  withContexts(async (weft, { folder }) => {
+    for (const content of ["{", '{"Current":"east","Contexts":[{"Name":"east"}]}']) {
+      writeFileSync(path.join(folder, ".config/weft/contexts.json"), content);
+      assert.match((await weft("rm web")).stderr, /^weft: cannot read the contexts in .*contexts.json/);
+    }
+  }));
+
+test("commands that act on this machine refuse another host, and show the line for ssh", () =>
+  withContexts(async (weft, { logins }) => {
+    for (const words of [
+      "up --config /no/file",
+      "down --run /no/folder",
+      "store check",
+      "store restore /no/file",
+    ]) {
+      const { status, stderr } = await weft(words);
+      assert.ok(
+        stderr.endsWith(`run \`ssh me@east weft ${words}\`; for this machine, use weft --context default\n`),
+        stderr,
+      );
+      assert.equal(status, 1);
+    }
+    assert.match(
+      (await weft("-H ssh://x?sudo daemon --check-config")).stderr,
+      /`ssh x sudo weft daemon --check-config`\n$/,
+    );
+    assert.deepEqual(logins(), []);
+  }));
+
+test("the daemon, the lab and the engines' plugins ignore the current context", () =>
+  withContexts(async (weft, { logins, folder }) => {
+    assert.match((await weft("daemon --check-config")).stderr, /needs --config/);
+    assert.match(
+      (await weft("lab ps", { env: { WEFT_LAB: path.join(folder, "lab") } })).stderr,
+      /weft lab up/,
+    );
+    const input = JSON.stringify({ cniVersion: "1.1.0", name: "web", type: "weft-cni" });
+    const { stdout } = await weft("cni", { run: runPlugin, input, env: { CNI_COMMAND: "STATUS" } });
+    assert.doesNotMatch(stdout, /east/);
+    assert.deepEqual(logins(), []);
+  }));

@@ -1,0 +1,181 @@
+// The decisions of `weft node add`, with a host that only answers. test/package/laptop.full.test.ts runs its scripts.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import net from "node:net";
+import path from "node:path";
+import { type TestContext, test } from "node:test";
+import type { Finding } from "../../../src/api/index.ts";
+import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
+import { WeftError, weftVersion } from "../../../src/core/index.ts";
+import { type AllOperations, fakeService, sampleNode, sampleToken } from "../../api/fake-service.ts";
+import { withServer } from "../../api/http-fixture.ts";
+import { weft } from "../cli-fixture.ts";
+import { withFakeSsh } from "../ssh/fake-ssh.ts";
+
+interface Scene {
+  /** Changes to what the inspection finds on a new Debian. */
+  readonly found?: Readonly<Record<string, string>>;
+  /** Answers of other scripts, by what they do. */
+  readonly answers?: Readonly<Record<string, string>>;
+  readonly finding?: Finding;
+  readonly daemon?: Partial<AllOperations>;
+  readonly manager?: Partial<AllOperations>;
+}
+
+const ok: Finding = { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" };
+
+/** Runs `weft node add east OPTIONS`. A package has the version 2.0.0. */
+async function add(t: TestContext, options: string, scene: Scene = {}) {
+  const found = { machine: "x86_64", free: "9000000", apt: "/usr/bin/apt-get", ...scene.found };
+  const scripts = new Map<string, string>();
+  const answer = async (what: string, script: string) => {
+    scripts.set(what, script);
+    if (what.startsWith("run ")) return `weft version 2.0.0\n${JSON.stringify([scene.finding ?? ok])}`;
+    if (what === "inspect the system")
+      return Object.entries(found)
+        .map((pair) => pair.join("="))
+        .join("\n");
+    return { "look for systemd": "yes", ...scene.answers }[what] ?? "";
+  };
+  const { service, calls } = fakeService(scene.daemon);
+  let outcome: Awaited<ReturnType<typeof weft>> | undefined;
+  await withServer(service, ({ socketPath }) =>
+    withFakeSsh('[ "$1" = -G ] && echo hostname 203.0.113.7; exit', async ({ env, folder }) => {
+      t.mock.method(RootShell.prototype, "login", async () => {});
+      t.mock.method(RootShell.prototype, "run", answer);
+      t.mock.method(RootShell.prototype, "temporaryFolder", async () => "/staging");
+      t.mock.method(RootShell.prototype, "upload", () => answer("upload", ""));
+      t.mock.method(RootShell.prototype, "becomeConnection", () => ({
+        connect: async () => net.connect(socketPath),
+      }));
+      const words = options
+        .split(" ")
+        .filter(Boolean)
+        .map((word) => {
+          if (!word.startsWith("weft")) return word;
+          writeFileSync(path.join(folder, word), "");
+          return `--package=${path.join(folder, word)}`;
+        });
+      outcome = await weft(["node", "add", "east", ...words], { env, service: scene.manager ?? {} });
+      t.mock.restoreAll();
+    }),
+  );
+  const changes = calls.filter(([name]) => name === "init" || name === "join");
+  return { ...(outcome ?? assert.fail()), scripts, changes };
+}
+
+const deb = "weft_2.0.0_amd64.deb";
+const installed = (version: string) => ({ version: `weft version ${version}`, deb: "installed" });
+const member = (NodeId: string, NodeRole = "manager") => ({
+  ...installed("2.0.0"),
+  unit: "active",
+  info: JSON.stringify({ NodeId, NodeRole }),
+});
+const daemonOf = (NodeId: string) => ({
+  info: () => ({ ...fakeService().service.host.info(), NodeId, NodeRole: "manager" as const }),
+});
+const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
+
+test("a new host is checked, gets weft, and joins with a token that is in no script", async (t) => {
+  const { stdout, stderr, scripts, changes } = await add(t, `${deb} --advertise-addr eth1`);
+  assert.match(stderr, /^east: inspecting.*copying.*checking.*installing weft 2\.0\.0.*starting.*joining/s);
+  assert.match(stdout, /^east is node \w+, a manager at 192\.0\.2\.1\.\n$/);
+  assert.deepEqual(changes, [
+    ["join", { Token: sampleToken, Manager: "192.0.2.1:2377", AdvertiseAddr: "eth1" }],
+  ]);
+  assert.ok(![...scripts.values(), stdout, stderr].join().includes(sampleToken));
+  assert.doesNotMatch(scripts.get("look for programs") ?? "", /etcd/);
+});
+
+test("a first manager gets etcd, and with WireGuard the address that ssh has reached", async (t) => {
+  const advertised = async (options: string) => {
+    const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
+      answers: { "look for programs": "etcd-server" },
+    });
+    assert.match(scripts.get("install etcd-server") ?? "", /disable --now etcd/);
+    return Object(changes[0]?.[1]).AdvertiseAddr;
+  };
+  assert.equal(await advertised(""), undefined);
+  assert.equal(await advertised("--wireguard"), "203.0.113.7");
+  assert.equal(await advertised("--wireguard --advertise-addr eth1"), "eth1");
+});
+
+for (const [options, found, isCopied, isInstalled] of [
+  [deb, installed("1.9.0"), true, true],
+  [deb, installed("2.0.0"), false, false],
+  [deb, { ...installed("2.0.0"), deb: "unpacked" }, true, true],
+  [deb, installed("3.0.0"), false, false],
+  ["weft.deb", installed("3.0.0"), true, false],
+  [`${deb} --reinstall`, installed("3.0.0"), true, true],
+  ["", installed(weftVersion), false, false],
+] as const)
+  test(`${options || "no package"} ${isInstalled ? "replaces" : "keeps"} ${found.version}, ${found.deb}`, async (t) => {
+    const { status, stderr, scripts } = await add(t, options, { found });
+    assert.deepEqual(
+      [status, scripts.has("upload"), scripts.has("install weft")],
+      [0, isCopied, isInstalled],
+    );
+    assert.equal(stderr.includes("keeping its weft"), !isInstalled);
+  });
+
+const problem: Finding = { Check: "cgroups", Level: "problem", Found: "read-only", Advice: "mount them" };
+
+for (const [options, scene, message] of [
+  ["--wireguard", {}, /--wireguard needs --init/],
+  [deb, { manager: { nodes: noCluster } }, /no cluster to join: add --init/],
+  [deb, { answers: { "look for systemd": "" } }, /does not run Linux with systemd/],
+  [deb, { found: { program: "/opt/weft" } }, /no package has installed \(\/opt\/weft\)/],
+  [deb, { found: { info: "{}", unit: "inactive" } }, /a daemon that systemd has not started/],
+  [deb, { found: { ...member("other"), ...installed("1.0.0") } }, /belongs to another cluster/],
+  [deb, { found: installed("2.0.0"), daemon: daemonOf("other") }, /belongs to another cluster/],
+  ["--init", { found: member("x", "worker") }, /is a worker/],
+  ["", { found: installed("0.0.1") }, /cannot copy itself to east: add --package weft_VERSION_amd64.deb/],
+  [deb, { found: { machine: "aarch64" } }, /is for amd64, but east is arm64/],
+  [deb, { found: { apt: "" } }, /has no apt: add --package weft-VERSION-linux-amd64.tar.xz/],
+  ["weft.tar.xz", { found: installed("1.0.0") }, /only another one can replace/],
+  [deb, { found: { free: "300000" } }, /disk of east is too full/],
+  [
+    deb,
+    { finding: problem },
+    /problems on east, so weft was not installed: cgroups: read-only \(mount them\)/,
+  ],
+] as const satisfies readonly (readonly [string, Scene, RegExp])[])
+  test(`nothing is installed or joined, because: ${message.source}`, async (t) => {
+    const { status, stderr, scripts, changes } = await add(t, options, scene);
+    assert.match(stderr, message);
+    assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);
+  });
+
+test("--ignore-problems installs in spite of them, and shows what the daemon finds", async (t) => {
+  const { status, stderr } = await add(t, `${deb} --ignore-problems`, {
+    finding: problem,
+    daemon: { doctor: async () => [problem] },
+  });
+  assert.equal(status, 0);
+  assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
+});
+
+test("a node of this cluster does not join again, and only --manager changes its role", async (t) => {
+  const { Id } = sampleNode;
+  const scene = {
+    found: member(Id),
+    daemon: daemonOf(Id),
+    manager: { node: async () => ({ ...sampleNode, Role: "worker" as const }) },
+  };
+  for (const [options, updates] of [
+    ["", []],
+    ["--init", []],
+    ["--manager", [["updateNode", Id, { Role: "manager" }]]],
+  ] as const) {
+    const { status, changes, calls } = await add(t, options, scene);
+    assert.deepEqual([status, changes, calls.filter(([name]) => name === "updateNode")], [0, [], updates]);
+  }
+});
+
+test("the command waits for a manager that has no quorum yet", async (t) => {
+  let asked = 0;
+  const node = async () =>
+    asked++ === 0 ? Promise.reject(new WeftError("NO_QUORUM", "not yet")) : sampleNode;
+  assert.equal((await add(t, deb, { manager: { node } })).status, 0);
+});

@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { reachedAddress } from "../../../src/cli/node-add/reached-address.ts";
+import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
+import { withFakeSsh } from "../ssh/fake-ssh.ts";
+
+for (const [configuration, address] of [
+  ["hostname 203.0.113.7", "203.0.113.7"],
+  ["hostname 2001:db8::7", "2001:db8::7"],
+  ["hostname 127.0.0.1", undefined],
+  ["hostname 10.0.0.7\nproxyjump gate", undefined],
+] as const)
+  test(`with ${JSON.stringify(configuration)}, ssh reaches ${address ?? "no address that others could use"}`, () =>
+    withFakeSsh(`echo 'user me\n${configuration}'; exit`, async (ssh) => {
+      assert.equal(await reachedAddress(parseSshAddress("ssh://east"), ssh), address);
+    }));

@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { PassThrough, Readable } from "node:stream";
+import { test } from "node:test";
+import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
+import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
+import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
+
+function withShell(work: (shell: RootShell, ssh: FakeSsh) => Promise<void>): Promise<void> {
+  return withFakeSsh("echo Welcome", async (ssh) => {
+    const environment = { env: ssh.env, stderr: new PassThrough(), terminals: () => ({ stderr: false }) };
+    const shell = new RootShell(parseSshAddress("ssh://me@east"), environment);
+    try {
+      await shell.login();
+      await work(shell, ssh);
+    } finally {
+      shell.close();
+    }
+  });
+}
+
+test("a script ends at its first failure, reads nothing of the connection, and leaves the shell usable", () =>
+  withShell(async (shell) => {
+    await assert.rejects(shell.run("try", "echo one; echo two >&2; false; echo three"), {
+      code: "HOST_SETUP",
+      message: "cannot try on east: one; two",
+    });
+    assert.equal(await shell.run("read", "cat; echo 'it is \"here\"'"), 'it is "here"');
+  }));
+
+test("a file arrives in several parts, and its folder ends with the shell", () =>
+  withShell(async (shell, { folder }) => {
+    const staging = await shell.temporaryFolder(`${folder}/staging.XXXXXX`);
+    const chunks = [Buffer.alloc(17_000_000, "exit\n"), randomBytes(1000)];
+    await shell.upload(Readable.from(chunks), `${staging}/file`);
+    assert.ok(readFileSync(`${staging}/file`).equals(Buffer.concat(chunks)));
+    await assert.rejects(shell.run("write to a closed connection", "kill -PIPE $$"));
+    assert.equal(existsSync(staging), false);
+  }));
+
+test("if the disk gets full, the rest of the file is not run as commands", () =>
+  withShell(async (shell, { folder }) => {
+    const content = Buffer.alloc(1_000_000, `\n: > ${folder}/ran\n`);
+    await assert.rejects(
+      shell.upload(Readable.from(content), "/dev/full"),
+      /cannot copy the package on east: its disk is full/,
+    );
+    assert.equal(existsSync(path.join(folder, "ran")), false);
+  }));
+
+test("a connection that breaks says how to go on", () =>
+  withShell((shell) =>
+    assert.rejects(shell.run("try", "kill -KILL $$"), {
+      code: "SSH_FAILED",
+      message: /^the ssh connection to me@east broke: run the command again/,
+    }),
+  ));

@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { isOlder, ownPackage, packageFile, programFile } from "../../../src/cli/node-add/weft-package.ts";
+import { withFolder } from "../../api/http-fixture.ts";
+import { weftProgram } from "../weft-program.ts";
+
+test("versions are in the order of semantic versioning", () => {
+  const versions = ["0.9.0", "0.10.0-rc.2", "0.10.0-rc.10", "0.10.0", "1.0.0"];
+  for (const [i, a] of versions.entries())
+    for (const [j, b] of versions.entries()) assert.equal(isOlder(a, b), i < j, `${a} ${b}`);
+});
+
+test("a package's name tells its version and its architecture, unless it was renamed", () =>
+  withFolder(async (folder) => {
+    const read = (name: string) => {
+      writeFileSync(path.join(folder, name), "");
+      const { format, version, architecture } = packageFile(path.join(folder, name));
+      return [format, version, architecture];
+    };
+    assert.deepEqual(read("weft_0.2.0_arm64.deb"), ["deb", "0.2.0", "arm64"]);
+    assert.deepEqual(read("weft-1.0.0-rc.1-linux-amd64.tar.xz"), ["tar.xz", "1.0.0-rc.1", "amd64"]);
+    assert.deepEqual(read("new.deb"), ["deb", undefined, undefined]);
+    assert.throws(() => read("weft.tgz"), /should be a .deb or a .tar.xz/);
+    assert.throws(() => packageFile("/no/weft.deb"), /there is no file/);
+  }));
+
+test("only a weft from a package copies itself, and it copies no other file", () =>
+  withFolder(async (folder) => {
+    assert.equal(ownPackage(weftProgram), undefined);
+    mkdirSync(path.dirname(folder + programFile), { recursive: true });
+    for (const file of [programFile, "/usr/lib/other"]) writeFileSync(folder + file, "");
+    const input = await buffer(ownPackage(folder + programFile)?.read() ?? assert.fail());
+    const files = execFileSync("tar", ["-tz"], { input, encoding: "utf8" }).match(/^.*[^/\n]$/gm);
+    assert.deepEqual(files, [`.${programFile}`]);
+  }));

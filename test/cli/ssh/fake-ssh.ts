@@ -1,0 +1,37 @@
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { withFolder } from "../../api/http-fixture.ts";
+import { weftProgram } from "../weft-program.ts";
+
+/** A program `ssh` that runs its command on this machine. */
+export interface FakeSsh {
+  /** A temporary folder, which is HOME. */
+  readonly folder: string;
+  /** The variables with which weft finds it. */
+  readonly env: { readonly PATH: string; readonly HOME: string };
+  /** The process id and the arguments of each login. */
+  readonly logins: () => readonly { readonly pid: number; readonly args: string }[];
+  /** Puts a shell script on the PATH. */
+  readonly addProgram: (name: string, script: string) => void;
+}
+
+/** Runs `work` with a fake ssh. It runs the shell commands in `before` first, which may end it. */
+export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void>): Promise<void> {
+  return withFolder(async (folder) => {
+    const [bin, log] = [path.join(folder, "bin"), path.join(folder, "logins")];
+    mkdirSync(bin);
+    const addProgram = (name: string, script: string) =>
+      writeFileSync(path.join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    addProgram(
+      "ssh",
+      `printf '%s\\n' "$$ $*" >> ${log}\n${before}\nfor command; do :; done\nexec sh -c "exec $command"`,
+    );
+    addProgram("weft", `exec ${process.execPath} -- ${weftProgram} "$@"`);
+    const logins = () =>
+      (existsSync(log) ? readFileSync(log, "utf8").trimEnd().split("\n") : []).map((line) => ({
+        pid: Number.parseInt(line, 10),
+        args: line.replace(/^\d+ /, ""),
+      }));
+    await work({ folder, env: { PATH: `${bin}:/usr/bin:/bin`, HOME: folder }, logins, addProgram });
+  });
+}

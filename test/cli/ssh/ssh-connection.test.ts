@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import net from "node:net";
+import path from "node:path";
+import { PassThrough, Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { WeftClient } from "../../../src/api/client/index.ts";
+import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
+import { connectCommand, SshConnection } from "../../../src/cli/ssh/ssh-connection.ts";
+import { SshProcess } from "../../../src/cli/ssh/ssh-process.ts";
+import { fakeService, sampleNetwork } from "../../api/fake-service.ts";
+import { withServer } from "../../api/http-fixture.ts";
+import { withFakeSsh } from "./fake-ssh.ts";
+
+/** Runs `work` with a connection to a socket on a host whose shell profile prints. */
+function withConnection(
+  socket: string | undefined,
+  work: (connection: SshConnection, socket: string, ssh: SshProcess) => Promise<void>,
+) {
+  return withFakeSsh("echo Welcome; printf 'no line end'", async ({ env, folder, logins }) => {
+    const socketPath = socket ?? path.join(folder, "socket");
+    const address = parseSshAddress(`ssh://me@east${socketPath}`);
+    const environment = { env, stderr: new PassThrough(), terminals: () => ({ stderr: false }) };
+    const ssh = new SshProcess(address, connectCommand(address), environment);
+    try {
+      await work(new SshConnection(ssh), socketPath, ssh);
+    } finally {
+      ssh.close();
+      await ssh.ended;
+    }
+    assert.equal(logins().length, 1);
+  });
+}
+
+test("one login carries requests with bodies, several at a time, and files", () => {
+  const { service, calls } = fakeService();
+  return withServer(service, ({ socketPath }) =>
+    withConnection(socketPath, async (connection) => {
+      const client = new WeftClient({ name: "east", connect: () => connection.connect() });
+      const names = ["a", "b", "c", "d"];
+      await Promise.all(names.map((AdvertiseAddr) => client.initCluster({ AdvertiseAddr })));
+      assert.deepEqual(calls.map(([, request]) => Object(request).AdvertiseAddr).sort(), names);
+      assert.deepEqual(await client.networks(), [sampleNetwork]);
+
+      const content = randomBytes(3_000_000);
+      assert.ok(readFileSync(await connection.upload(Readable.from(content))).equals(content));
+      const broken = new Readable({ read: () => broken.destroy(new Error("unreadable")) });
+      await assert.rejects(connection.upload(broken), /unreadable/);
+    }),
+  );
+});
+
+test("a connection passes the end of each direction on, is not held up by another, and says why it has broken", () =>
+  withConnection(undefined, async (connection, socket, ssh) => {
+    await assert.rejects(connection.connect(), {
+      code: "DAEMON_UNREACHABLE",
+      message: /^cannot reach the daemon at ssh:\/\/me@east\/.*On that host, start it with `weft up`$/,
+    });
+    const server = net.createServer({ allowHalfOpen: true }, (client) => {
+      const chunks: Buffer[] = [];
+      client.on("error", () => {}); // the test breaks it
+      client.on("data", (chunk) => chunks.push(chunk)).on("end", () => client.end(Buffer.concat(chunks)));
+    });
+    await once(server.listen(socket), "listening");
+    try {
+      const [unread, stream, idle] = [
+        await connection.connect(),
+        await connection.connect(),
+        await connection.connect(),
+      ];
+      const content = randomBytes(3_000_000); // more than a stream's window
+      await once(unread.end(content), "readable");
+      assert.ok((await buffer(stream.end(content))).equals(content));
+
+      const failure = { code: "SSH_FAILED", message: /^the ssh connection to me@east broke/ };
+      const reading = assert.rejects(buffer(idle), failure);
+      ssh.close();
+      await reading;
+      await assert.rejects(connection.connect(), failure);
+    } finally {
+      server.close();
+    }
+  }));

@@ -1,0 +1,104 @@
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { until } from "../e2e/until.ts";
+import type { TestNetns } from "../netns-fixture.ts";
+import { removeCgroupsCalled } from "./cgroups.ts";
+import { debianSystem } from "./debian-system.ts";
+
+/** A new Debian whose systemd has booted in namespaces, and whose sshd answers. */
+export interface SystemdHost {
+  /** Runs a shell command as root, without ssh. Returns its output. Throws if it fails. */
+  run(command: string): string;
+  /** Kills all its processes. */
+  close(): Promise<void>;
+}
+
+/** These units would change the kernel, which the host shares with this machine. */
+const maskedUnits = [
+  "systemd-sysctl.service",
+  "systemd-binfmt.service",
+  "proc-sys-fs-binfmt_misc.automount",
+  "systemd-modules-load.service",
+  "systemd-pstore.service",
+  "getty.target",
+  "timers.target",
+];
+
+/**
+ * Boots a host called as its namespace is. Its changes are in memory, on a mount of its own over the new `folder`. Root, `admin` (who may
+ * use sudo) and `guest` (who may not) log in by `publicKey`.
+ */
+export async function bootSystemdHost(
+  netns: TestNetns,
+  folder: string,
+  publicKey: string,
+): Promise<SystemdHost> {
+  const cgroup = `weft-test-${process.pid}-${netns.name}`;
+  const [, hierarchy = ""] = /^\S+ (\S+) cgroup2 /m.exec(readFileSync("/proc/self/mounts", "utf8")) ?? [];
+  const env = {
+    PATH: "/usr/sbin:/usr/bin:/sbin:/bin",
+    SYSTEM: debianSystem(),
+    KEY: publicKey,
+    NAME: netns.name,
+  };
+  mkdirSync(path.join(hierarchy, cgroup));
+  mkdirSync(folder);
+  const enter = `echo $$ > ${hierarchy}/${cgroup}/cgroup.procs
+    exec unshare --mount --uts --ipc --cgroup --pid --fork --kill-child sh -ec "$0"`;
+  const child = netns.start("sh", ["-ec", enter, boot], {
+    cwd: folder,
+    env,
+    stdio: ["ignore", "ignore", "inherit"],
+  });
+  const ended = once(child, "exit");
+  const init = () => readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, "utf8").trim();
+  const shell = (command: string) =>
+    spawnSync("nsenter", ["--all", "--target", init(), "sh", "-ec", command], { encoding: "utf8", env });
+  const close = async () => {
+    child.kill("SIGKILL");
+    await ended;
+    await removeCgroupsCalled(cgroup);
+  };
+  try {
+    await until(
+      `${netns.name} has booted`,
+      () =>
+        shell("grep -qx systemd /proc/1/comm; systemctl is-active multi-user.target ssh").stdout ===
+        "active\nactive\n",
+    );
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  const run = (command: string) => {
+    const { status, stdout, stderr } = shell(command);
+    if (status !== 0) throw new Error(`${netns.name}: ${command}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  return { run, close };
+}
+
+/** /var/lib is a plain folder, because weft keeps overlays below it. systemd starts no udev where /sys is read-only. */
+const boot = `
+  mount -t tmpfs -o size=2g none "$PWD" && cd "$PWD"
+  mkdir changes work root
+  mount -t overlay -o "lowerdir=$SYSTEM,upperdir=$PWD/changes,workdir=$PWD/work" none root
+  cp -a "$SYSTEM/var/lib" lib && mount --bind lib root/var/lib
+  cd root
+  mount -t proc none proc
+  mount -t sysfs -o ro none sys
+  mount -t cgroup2 none sys/fs/cgroup
+  mount -t tmpfs -o mode=755 none dev
+  for device in null zero full random urandom tty; do cp -a /dev/$device dev; done
+  mkdir dev/pts && mount -t devpts -o newinstance,ptmxmode=666,gid=5 none dev/pts && ln -s pts/ptmx dev/ptmx
+  pivot_root . mnt && umount --lazy /mnt
+  echo "$NAME" > /etc/hostname && echo "127.0.0.1 localhost $NAME" > /etc/hosts && : > /etc/resolv.conf
+  : > /etc/machine-id && rm -f /var/lib/dbus/machine-id /etc/ssh/ssh_host_*
+  ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_key
+  for user in admin guest; do useradd --create-home --password "*" $user; done
+  echo "admin ALL=(ALL) NOPASSWD: ALL" > /etc/sudoers.d/admin
+  for home in /root /home/admin /home/guest; do mkdir -p $home/.ssh && echo "$KEY" > $home/.ssh/authorized_keys; done
+  for unit in ${maskedUnits.join(" ")}; do ln -s /dev/null /etc/systemd/system/$unit; done
+  exec env -i container=weft-test /lib/systemd/systemd`;
