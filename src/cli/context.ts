@@ -1,3 +1,4 @@
+import { closeSync, openSync } from "node:fs";
 import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
 import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
@@ -21,6 +22,8 @@ export interface CliEnvironment {
   readonly stdout: Writable;
   readonly stderr: Writable;
   readonly terminals: () => Terminals;
+  /** Whether the process has a controlling terminal, whatever its streams are. Default: it has none. */
+  readonly hasTerminal?: () => boolean;
   /** Returns the current directory. */
   readonly cwd: () => string;
   readonly isRoot: () => boolean;
@@ -43,6 +46,14 @@ export const processEnvironment: CliEnvironment = {
   terminals: () => {
     const { columns = 80, rows = 24 } = process.stdout;
     return { stdin: isatty(0), stdout: isatty(1), stderr: isatty(2), size: { columns, rows } };
+  },
+  hasTerminal: () => {
+    try {
+      closeSync(openSync("/dev/tty", "r"));
+      return true;
+    } catch {
+      return false; // ENXIO says that there is none (tty(4))
+    }
   },
   cwd: () => process.cwd(),
   isRoot: () => process.geteuid?.() === 0,

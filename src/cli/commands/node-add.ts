@@ -6,11 +6,13 @@ import { addNode } from "../node-add/add-node.ts";
 import { ownPackage, packageFile } from "../node-add/weft-package.ts";
 import { parseSshAddress } from "../ssh/ssh-address.ts";
 import { idText } from "../text/listing.ts";
+import { count } from "../weft-command.ts";
 import { warnOfQuorum } from "./cluster.ts";
 
 interface NodeAddOptions {
   readonly init?: boolean;
   readonly wireguard?: boolean;
+  readonly wireguardPort?: number;
   readonly manager?: boolean;
   readonly advertiseAddr?: string;
   readonly package?: string;
@@ -25,6 +27,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
     .argument("<host>", "[USER@]HOST[:PORT]; the user is root, or may use sudo without a password")
     .option("--init", "Create a cluster with this host as its first manager")
     .option("--wireguard", "With --init: connect the cluster's nodes by WireGuard")
+    .option("--wireguard-port <port>", "UDP port of WireGuard on this host (default: 51820)", count)
     .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
     .option("--advertise-addr <address>", "Address or interface at which the other hosts reach this host")
     .option("--package <file>", "A .deb or .tar.xz of weft (default: this machine's installed weft)")
@@ -44,15 +47,18 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         options.package === undefined
           ? ownPackage(process.argv[1] ?? "")
           : packageFile(resolve(context.environment.cwd(), options.package));
-      const { Id, Role, Address, Status, Message } = await addNode(context, address, {
+      const { Id, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
         role: init ? "first" : manager ? "manager" : "worker",
         advertiseAddr: options.advertiseAddr,
         wireguard,
+        wireguardPort: options.wireguardPort,
         source,
         reinstall,
         ignoreProblems,
       });
-      await context.print(`${address.host} is node ${idText(Id, false)}, a ${Role} at ${Address}.\n`);
+      await context.print(
+        `${address.host} is node ${idText(Id, false)}, a ${Role} at ${Wireguard?.Endpoint ?? Address}.\n`,
+      );
       if (Status !== "ready") await context.printWarnings([`the node is ${Status}: ${Message}`]);
       if (manager) await warnOfQuorum(context);
     });

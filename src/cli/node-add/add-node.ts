@@ -20,6 +20,7 @@ export interface AddOptions extends InstallOptions {
   /** `first` makes a new cluster. The others join the cluster of the selected daemon. */
   readonly role: "first" | NodeRole;
   readonly wireguard: boolean;
+  readonly wireguardPort: number | undefined;
   readonly advertiseAddr: string | undefined;
 }
 
@@ -49,11 +50,14 @@ export async function addNode(context: CliContext, address: SshAddress, options:
         await step(context, shell, "creating the cluster", () =>
           createCluster(context, daemon, address, options),
         );
+      else if (options.wireguard) await requireWireguard(daemon, address);
       return await readyNode(daemon, "self");
     }
     const id =
       NodeId ??
-      (await step(context, shell, "joining the cluster", () => join(context, daemon, role, options)));
+      (await step(context, shell, "joining the cluster", () =>
+        join(context, daemon, address, role, options),
+      ));
     const node = await readyNode(context.client, id);
     if (role !== "manager" || node.Role === role) return node;
     await step(context, shell, "promoting", () => context.client.updateNode(id, { Role: role }));
@@ -102,25 +106,49 @@ async function warnOfFindings(context: CliContext, daemon: WeftClient, { host }:
 }
 
 async function createCluster(
-  { environment }: CliContext,
+  context: CliContext,
   daemon: WeftClient,
   address: SshAddress,
-  { wireguard, advertiseAddr }: AddOptions,
+  { wireguard, wireguardPort, advertiseAddr }: AddOptions,
 ): Promise<void> {
   // Without WireGuard, the address has to be on one of the host's links, so the daemon knows best.
-  const AdvertiseAddr = advertiseAddr ?? (wireguard ? await reachedAddress(address, environment) : undefined);
-  await daemon.initCluster({ AdvertiseAddr }); // LEAD: pass Wireguard
+  const AdvertiseAddr =
+    advertiseAddr ?? (wireguard ? await reachedAddress(address, context.environment) : undefined);
+  const { Warnings = [] } = await daemon.initCluster({
+    AdvertiseAddr,
+    Wireguard: wireguard || undefined,
+    WireguardPort: wireguardPort,
+  });
+  await context.printWarnings(Warnings);
+}
+
+async function requireWireguard(manager: WeftClient, address: SshAddress): Promise<void> {
+  if ((await readyNode(manager, "self")).Wireguard !== undefined) return;
+  const line = sshLine(address, ["weft", "cluster", "leave", "--force"]);
+  throw new WeftError(
+    "IN_CLUSTER",
+    `${address.host} has a cluster without WireGuard already, and that cannot change: leave --wireguard out, or end the cluster by \`${line}\``,
+  );
 }
 
 /** The token goes from one API to the other, so it is in no command line and in no file. Returns the new node's id. */
 async function join(
   context: CliContext,
   daemon: WeftClient,
+  address: SshAddress,
   role: NodeRole,
-  { advertiseAddr }: AddOptions,
+  { advertiseAddr, wireguardPort }: AddOptions,
 ): Promise<string> {
   const invitation = await context.client.joinToken({ role });
-  const { NodeId, Warnings = [] } = await daemon.joinCluster({ ...invitation, AdvertiseAddr: advertiseAddr });
+  // Hosts join at a manager's address, before they have WireGuard. The cluster finds a worker's address by itself.
+  const isSought = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
+  const AdvertiseAddr =
+    advertiseAddr ?? (isSought ? await reachedAddress(address, context.environment) : undefined);
+  const { NodeId, Warnings = [] } = await daemon.joinCluster({
+    ...invitation,
+    AdvertiseAddr,
+    WireguardPort: wireguardPort,
+  });
   await context.printWarnings(Warnings);
   return NodeId;
 }

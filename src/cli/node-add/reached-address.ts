@@ -1,5 +1,5 @@
-import { spawnSync } from "node:child_process";
-import { destinationOf, portOptionOf, type SshAddress } from "../ssh/ssh-address.ts";
+import type { SshAddress } from "../ssh/ssh-address.ts";
+import { sshConfigOf } from "../ssh/ssh-config.ts";
 import type { SshEnvironment } from "../ssh/ssh-process.ts";
 
 /**
@@ -10,13 +10,10 @@ export async function reachedAddress(
   address: SshAddress,
   { env }: Pick<SshEnvironment, "env">,
 ): Promise<string | undefined> {
-  // -G prints the configuration for a host, and does not connect.
-  const args = ["-G", ...portOptionOf(address), "--", destinationOf(address)];
-  const configuration = spawnSync("ssh", args, { env, encoding: "utf8" }).stdout ?? "";
-  const name = /^hostname (\S+)/m.exec(configuration)?.[1];
-  if (name === undefined || /^proxy(jump|command) /m.test(configuration)) return undefined;
+  const { hostname, usesProxy } = sshConfigOf(address, env);
+  if (hostname === undefined || usesProxy) return undefined;
   const { lookup } = await import("node:dns/promises");
-  const found = await lookup(name, { all: true }).catch(() => []); // the daemon then chooses an address
+  const found = await lookup(hostname, { all: true }).catch(() => []); // the daemon then chooses an address
   const usable = found.filter((one) => !/^(127\.|::1$)/.test(one.address));
   return (usable.find(({ family }) => family === 4) ?? usable[0])?.address;
 }

@@ -1,11 +1,7 @@
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { createReadStream, existsSync, realpathSync, statSync } from "node:fs";
 import { basename } from "node:path";
-import { text } from "node:stream/consumers";
-import { hostArchitecture, WeftError, weftVersion } from "../../core/index.ts";
+import { hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
-import { lastWords } from "../ssh/ssh-failure.ts";
 
 /** Where the packages of scripts/package.mjs put weft, and its program. */
 export const programFolder = "/usr/lib/weft";
@@ -70,17 +66,11 @@ export function ownPackage(program: string): WeftPackage | undefined {
 }
 
 async function* archiveOf(root: string, files: readonly string[]): AsyncGenerator<Buffer> {
-  const options = ["-cf", "-", "--use-compress-program", "gzip --fast", "-C", root];
-  const tar = spawn("tar", [...options, ...files], { stdio: ["ignore", "pipe", "pipe"] });
-  const ended = Promise.all([once(tar, "close"), text(tar.stderr)]);
-  ended.catch(() => {}); // it is awaited below, unless the reader gives up
+  const { tarArchive } = await import("./tar-archive.ts"); // other commands start sooner without the library
   try {
-    yield* tar.stdout;
-    const [[status], errors] = await ended;
-    if (status !== 0)
-      throw new WeftError("HOST_SETUP", `cannot pack this machine's weft: ${lastWords(errors, 2)}`);
-  } finally {
-    tar.kill();
+    yield* tarArchive(root, files);
+  } catch (cause) {
+    throw new WeftError("HOST_SETUP", `cannot pack this machine's weft: ${messageOf(cause)}`, { cause });
   }
 }
 

@@ -22,6 +22,12 @@ export function loginFailure(address: SshAddress, end: SshEnd, output: string): 
   return new WeftError("SSH_FAILED", ownProblem(address, end) ?? remoteProblem(address, end, output));
 }
 
+/** Whether an ssh with BatchMode has failed where it would have asked: for a password, a passphrase, or the word on a new host key. */
+export function asksUser({ status, errors }: SshEnd): boolean {
+  const isRefused = /Permission denied \(|Host key verification failed/.test(errors);
+  return status === 255 && isRefused && !errors.includes("HOST IDENTIFICATION HAS CHANGED");
+}
+
 /** Returns the error for an ssh that has ended while weft used it. */
 export function connectionFailure(address: SshAddress, { errors }: SshEnd): WeftError {
   const reason = lastWords(errors);
@@ -33,7 +39,7 @@ export function connectionFailure(address: SshAddress, { errors }: SshEnd): Weft
 
 function ownProblem(address: SshAddress, { status, errors }: SshEnd): string | undefined {
   const { host } = address;
-  if (/^(env: .?ssh.?: No such file|spawn ssh ENOENT)/.test(errors))
+  if (errors.startsWith("spawn ssh ENOENT"))
     return `weft needs the program ssh to reach ${host}: install OpenSSH's client`;
   if (status === undefined) return `the login at ${host} has been cancelled`;
   if (status !== 255) return undefined;

@@ -2,13 +2,15 @@ import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { printable } from "../text/printable.ts";
 import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
-import { loginFailure, type SshEnd } from "./ssh-failure.ts";
+import { sshConfigOf } from "./ssh-config.ts";
+import { asksUser, loginFailure, type SshEnd } from "./ssh-failure.ts";
 
 /** What ssh needs of weft's process. */
 export interface SshEnvironment {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stderr: Writable;
   readonly terminals: () => { readonly stderr: boolean };
+  readonly hasTerminal?: () => boolean;
 }
 
 /** All else is left to the user's configuration, above all the check of host keys. */
@@ -31,36 +33,59 @@ const endingSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
 /** Each of these has one listener for each of the ending signals. `weft node add` runs two. */
 const running = new Set<SshProcess>();
 
+/** One start of ssh. */
+interface Attempt {
+  /** Whether ssh gets a session of its own. It then gets no Ctrl-C, and cannot ask on the terminal. */
+  readonly isDetached: boolean;
+  /** Whether ssh fails where it would ask the user. */
+  readonly isBatch: boolean;
+}
+
+/**
+ * Returns how to start ssh: the second attempt follows if the first one needs the user. Ctrl-C goes to all processes in the terminal's
+ * foreground, and weft needs the connection to forward it. So ssh stays in the foreground only if it may have to ask.
+ */
+function attemptsFor(
+  address: SshAddress,
+  { env, hasTerminal }: SshEnvironment,
+  isBatch: boolean,
+): readonly [Attempt, Attempt?] {
+  const inForeground = { isDetached: false, isBatch };
+  if (process.platform === "win32") return [inForeground];
+  if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch }];
+  // The ssh for a jump host gets no BatchMode. Without a terminal it would send empty passwords, and the host might lock the user out.
+  if (sshConfigOf(address, env).usesProxy) return [inForeground];
+  return [{ isDetached: true, isBatch: true }, inForeground];
+}
+
 /** The user's ssh program, which runs one command on a host. It ends with this process at the latest. */
 export class SshProcess {
   readonly address: SshAddress;
-  /** Never rejects. */
-  readonly ended: Promise<SshEnd>;
-  readonly #child: ChildProcessWithoutNullStreams;
+  readonly #command: string;
   readonly #environment: SshEnvironment;
+  readonly #secondAttempt: Attempt | undefined;
+  #child: ChildProcessWithoutNullStreams;
+  #ended: Promise<SshEnd>;
   #errors = "";
   #isLoggedIn = false;
 
   /** The host's shell reads `command`. With `isBatch`, ssh fails where it would ask the user. */
   constructor(address: SshAddress, command: string, environment: SshEnvironment, isBatch = false) {
-    const options = [...sshOptions, ...(isBatch ? ["-o", "BatchMode=yes"] : []), ...portOptionOf(address)];
+    const [first, second] = attemptsFor(address, environment, isBatch);
     this.address = address;
+    this.#command = command;
     this.#environment = environment;
+    this.#secondAttempt = second;
     // Before ssh starts, or a signal could leave it behind. Before other listeners too, because one may remove itself.
     for (const signal of endingSignals) process.prependListener(signal, this.#onSignal);
-    this.#child = spawnSsh([...options, "--", destinationOf(address), command], environment.env);
-    this.#child.stdin.on("error", () => {}); // `ended` has the reason
-    this.#child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      this.#errors = (this.#errors + text).slice(-mostText);
-    });
-    this.ended = new Promise((resolve) => {
-      const end = (status: number | null) => resolve({ status: status ?? undefined, errors: this.#errors });
-      this.#child.on("error", ({ message }) => resolve({ status: 255, errors: message }));
-      this.#child.on("exit", (status) => setTimeout(end, lastErrorsMs, status).unref());
-      this.#child.on("close", end);
-    });
+    [this.#child, this.#ended] = this.#start(first);
     running.add(this);
     process.on("exit", this.close);
+  }
+
+  /** Never rejects. Read it after {@link login}, which may start ssh again. */
+  get ended(): Promise<SshEnd> {
+    return this.#ended;
   }
 
   /** The remote command's standard input. */
@@ -75,9 +100,18 @@ export class SshProcess {
 
   /** Waits until the remote command prints `greeting`. Skips what the host's shell profile prints before. Throws SSH_FAILED. */
   async login(greeting: string): Promise<void> {
-    const stopShowing = this.#showSlowLogin();
-    const { text, isFound } = await this.readUntil(greeting).finally(stopShowing);
-    if (!isFound) throw loginFailure(this.address, await this.ended, text);
+    const untilGreeted = () => this.readUntil(greeting).finally(this.#showSlowLogin());
+    let read = await untilGreeted();
+    if (
+      !read.isFound &&
+      this.#secondAttempt !== undefined &&
+      asksUser(await this.ended) &&
+      running.has(this)
+    ) {
+      [this.#child, this.#ended] = this.#start(this.#secondAttempt);
+      read = await untilGreeted();
+    }
+    if (!read.isFound) throw loginFailure(this.address, await this.ended, read.text);
     this.#isLoggedIn = true;
     this.#errors = "";
   }
@@ -109,6 +143,29 @@ export class SshProcess {
     for (const pipe of [this.#child.stdin, this.#child.stdout, this.#child.stderr]) pipe.destroy();
   };
 
+  #start({ isDetached, isBatch }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshEnd>] {
+    const { spawn } = process.getBuiltinModule("node:child_process"); // the engines' plugins start sooner without it
+    const options = [
+      ...sshOptions,
+      ...(isBatch ? ["-o", "BatchMode=yes"] : []),
+      ...portOptionOf(this.address),
+    ];
+    const args = [...options, "--", destinationOf(this.address), this.#command];
+    const child = spawn("ssh", args, { env: this.#environment.env, detached: isDetached });
+    this.#errors = "";
+    child.stdin.on("error", () => {}); // `ended` has the reason
+    child.stderr.setEncoding("utf8").on("data", (text: string) => {
+      this.#errors = (this.#errors + text).slice(-mostText);
+    });
+    const ended = new Promise<SshEnd>((resolve) => {
+      const end = (status: number | null) => resolve({ status: status ?? undefined, errors: this.#errors });
+      child.on("error", ({ message }) => resolve({ status: 255, errors: message }));
+      child.on("exit", (status) => setTimeout(end, lastErrorsMs, status).unref());
+      child.on("close", end);
+    });
+    return [child, ended];
+  }
+
   /** A command that handles a signal itself keeps its connection. Otherwise the signal ends ssh, and then weft. */
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     const isHandled = process.listenerCount(signal) > running.size;
@@ -131,15 +188,4 @@ export class SshProcess {
       this.#child.stderr.off("data", show);
     };
   }
-}
-
-/**
- * Starts ssh so that it ignores the terminal's signals. Ctrl-C goes to all processes in the foreground, and weft needs the connection to
- * forward it. ssh has to stay in the foreground to ask for a password. Node cannot make a child ignore a signal, but GNU's env can.
- */
-function spawnSsh(args: readonly string[], env: SshEnvironment["env"]): ChildProcessWithoutNullStreams {
-  const { spawn, spawnSync } = process.getBuiltinModule("node:child_process"); // the engines' plugins start sooner without it
-  const ignore = "--ignore-signal=HUP,INT,QUIT";
-  const canIgnore = spawnSync("env", [ignore], { env, stdio: "ignore" }).status === 0;
-  return canIgnore ? spawn("env", [ignore, "ssh", ...args], { env }) : spawn("ssh", args, { env });
 }

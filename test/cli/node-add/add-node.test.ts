@@ -94,6 +94,7 @@ test("a first manager gets etcd, and with WireGuard the address that ssh has rea
       answers: { "look for programs": "etcd-server" },
     });
     assert.match(scripts.get("install etcd-server") ?? "", /disable --now etcd/);
+    assert.equal(Object(changes[0]?.[1]).Wireguard, options === "" ? undefined : true);
     return Object(changes[0]?.[1]).AdvertiseAddr;
   };
   assert.equal(await advertised(""), undefined);
@@ -178,4 +179,13 @@ test("the command waits for a manager that has no quorum yet", async (t) => {
   const node = async () =>
     asked++ === 0 ? Promise.reject(new WeftError("NO_QUORUM", "not yet")) : sampleNode;
   assert.equal((await add(t, deb, { manager: { node } })).status, 0);
+});
+
+test("a cluster without WireGuard is not taken for one with it", async (t) => {
+  const { status, stderr } = await add(t, "--init --wireguard", {
+    found: member("x"),
+    daemon: daemonOf("x"),
+  });
+  assert.equal(status, 1);
+  assert.match(stderr, /has a cluster without WireGuard already/);
 });

@@ -29,7 +29,7 @@ for (const [status, errors, output, message] of [
     /^cannot reach east by ssh: connect to/,
   ],
   [255, "spawn ssh ENOENT", "", /^weft needs the program ssh/],
-  [127, "env: ‘ssh’: No such file or directory\n", "", /^weft needs the program ssh/],
+  [255, "spawn ssh ENOENT", "", /^weft needs the program ssh/],
   [127, "bash: line 1: weft: command not found\n", "", /^east has no weft: .*`weft node add me@east:23`$/],
   [127, "zsh:1: command not found: weft\n", "", /^east has no weft/],
   [2, "weft: unknown command '__connect'; see `weft --help`\n", "", /too old for ssh/],

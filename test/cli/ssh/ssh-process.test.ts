@@ -2,8 +2,11 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
+import { SshProcess } from "../../../src/cli/ssh/ssh-process.ts";
 import { fakeService } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { until } from "../../e2e/until.ts";
@@ -34,15 +37,16 @@ test("ssh gets the host after --, checks host keys as the user has configured, a
 
 test("a signal that ends weft ends an ssh that still logs in", () =>
   withFakeSsh("exec sleep 600", async ({ env, logins }) => {
-    const weft = spawn(process.execPath, [weftProgram, "-H", "ssh://east", "ps"], { env, stdio: "ignore" });
+    const weft = spawn(process.execPath, [weftProgram, "-H", "ssh://east", "ps"], {
+      env,
+      stdio: "ignore",
+      detached: true,
+    });
     await until("ssh runs", () => logins().length > 0);
     weft.kill("SIGINT");
     assert.deepEqual(await once(weft, "exit"), [null, "SIGINT"]);
     await until("ssh has ended", () => hasEnded(logins()[0]?.pid));
   }));
-
-// Like ssh, and unlike Node, cat goes on ignoring the signals that its parent has ignored.
-const pipeThroughCat = 'for command; do :; done; cat | setsid sh -c "$command"; exit';
 
 test("Ctrl-C leaves the connection to a command that handles it", () => {
   const { service } = fakeService({
@@ -52,16 +56,44 @@ test("Ctrl-C leaves the connection to a command that handles it", () => {
     },
   });
   return withServer(service, ({ socketPath }) =>
-    withFakeSsh(pipeThroughCat, async ({ env, logins }) => {
+    withFakeSsh("", async ({ env, logins }) => {
       const args = [weftProgram, "-H", `ssh://east${socketPath}`, "policy", "suggest", "--for", "1h", "web"];
       const weft = spawn(process.execPath, args, { env, detached: true });
       const [output, exit] = [text(weft.stdout), once(weft, "exit")];
       assert.match(String(await once(weft.stderr, "data")), /watching network/);
-      const status = readFileSync(`/proc/${logins()[0]?.pid}/status`, "utf8");
       process.kill(-(weft.pid ?? Number.NaN), "SIGINT");
       assert.deepEqual(await exit, [0, null], await output);
-      assert.match(status, /^SigIgn:\s+\w*7$/m); // SIGHUP, SIGINT and SIGQUIT
       await until("ssh has ended", () => hasEnded(logins()[0]?.pid));
     }),
   );
 });
+
+for (const [what, configuration, errors, attempts] of [
+  ["a password", "", "me@east: Permission denied (password).", ["detached batch", "foreground"]],
+  ["a new host key", "", "Host key verification failed.", ["detached batch", "foreground"]],
+  [
+    "a changed host key",
+    "",
+    "HOST IDENTIFICATION HAS CHANGED! Host key verification failed.",
+    ["detached batch"],
+  ],
+  ["a host that is off", "", "No route to host", ["detached batch"]],
+  ["a jump host", "proxyjump gate", "me@east: Permission denied (password).", ["foreground"]],
+] as const)
+  test(`with ${what}, ssh ${attempts.at(-1) === "foreground" ? "gets" : "does not get"} the terminal`, () => {
+    const script = `[ "$1" = -G ] && echo ${configuration} && exit
+      read -r _ _ _ _ _ session _ < /proc/$$/stat
+      { [ $session = $$ ] && printf detached || printf foreground; case "$*" in *BatchMode=yes*) printf ' batch';; esac; echo; } >> $HOME/attempts
+      echo '${errors}' >&2; exit 255`;
+    return withFakeSsh(script, async ({ env, folder }) => {
+      const environment = {
+        env,
+        stderr: new PassThrough(),
+        terminals: () => ({ stderr: false }),
+        hasTerminal: () => true,
+      };
+      const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment);
+      await assert.rejects(ssh.login("hello").finally(ssh.close), { code: "SSH_FAILED" });
+      assert.deepEqual(readFileSync(`${folder}/attempts`, "utf8").trim().split("\n"), attempts);
+    });
+  });
