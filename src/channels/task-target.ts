@@ -18,7 +18,12 @@ export async function taskTarget({ node, executors }: TaskParts, id: string): Pr
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
   if (task === undefined || container?.pid === undefined) throw notRunning();
   // A channel can outlive its task, and another process can get the pid.
-  const identity = identityOf(container.pid);
+  let identity: ReturnType<typeof identityOf>;
+  try {
+    identity = identityOf(container.pid);
+  } catch {
+    throw notRunning(); // the process has just ended
+  }
   const requireRunning = () => {
     const isWanted = ownTask(node.records, id)?.desiredState === "running";
     if (!isWanted || processState(identity).state !== "running") throw notRunning();

@@ -351,7 +351,7 @@ export const errorCatalogue = {
   ),
   HOST_SETUP: entry(
     "Unavailable",
-    "`weft node add` cannot install or start weft on a host. Remove the cause, and run the command again.",
+    "The command `weft node add` cannot install or start weft on a host. Remove the cause, and run the command again.",
   ),
   ANSWER_LOST: entry(
     "Unavailable",

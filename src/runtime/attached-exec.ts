@@ -1,6 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { constants } from "node:os";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { constants, tmpdir } from "node:os";
+import { join } from "node:path";
 import {
   type AttachedProcess,
   type Clock,
@@ -12,7 +14,7 @@ import {
   waitUntil,
 } from "../core/index.ts";
 import { closeFd, openPseudoTerminal, setTerminalSize } from "../kernel/index.ts";
-import { groupsBelow, hangUp } from "./hang-up.ts";
+import { groupsBelow, hangUp, signalGroups } from "./hang-up.ts";
 import { PolledFile, writerOf } from "./open-file.ts";
 
 /** How to start a program in a container, as the API describes it; see ExecCall in exec-process.ts. */
@@ -44,11 +46,14 @@ export function execAttached(
   const consoleSize = terminal && { height: terminal.rows, width: terminal.columns };
   const processFile = new UnnamedFile(JSON.stringify({ ...Process, consoleSize }));
   const log = new UnnamedFile("");
+  const folder = mkdtempSync(join(tmpdir(), "weft-exec-")); // the runtime renames its file into place
+  const pidFile = join(folder, "pid");
   const closeFiles = () => {
+    rmSync(folder, { recursive: true, force: true });
     processFile.close();
     log.close();
   };
-  const words = ["--log", log.path, ...Args, "--process", processFile.path, Id];
+  const words = ["--log", log.path, ...Args, "--pid-file", pidFile, "--process", processFile.path, Id];
   let runtime: Runtime;
   try {
     runtime =
@@ -58,6 +63,7 @@ export function execAttached(
     throw error;
   }
   const { child, ...streams } = runtime;
+  const groups = () => groupsOf(child, pidFile);
   const status = statusOf(child)
     .then((number) => startFailureIn(log.text()) ?? number)
     .finally(closeFiles);
@@ -65,8 +71,8 @@ export function execAttached(
   return {
     ...streams,
     exitStatus: () => status,
-    kill: (signal) => void child.kill(signal), // the runtime passes it on
-    leave: () => endProgram(child, clock).finally(() => streams.input.destroy()),
+    kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // until the program runs, the runtime keeps it
+    leave: () => endProgram(child, groups, clock).finally(() => streams.input.destroy()),
   };
 }
 
@@ -118,17 +124,25 @@ async function statusOf(child: ChildProcess): Promise<number> {
   return child.exitCode ?? 128 + constants.signals[child.signalCode ?? "SIGKILL"];
 }
 
+/** Returns the program's process group. The group can outlive its first process, and the runtime waits for all that hold the output. */
+function groupsOf(runtime: ChildProcess, pidFile: string): readonly number[] {
+  const led = groupsBelow(runtime.pid);
+  if (led.length > 0 || !existsSync(pidFile)) return led;
+  const pid = Number(readFileSync(pidFile, "latin1"));
+  return existsSync(`/proc/${pid}`) ? [] : [pid]; // another process may have got the number
+}
+
 /** Ends the program, and then the runtime. SIGKILL for the runtime alone would leave the program in the container. */
-async function endProgram(runtime: ChildProcess, clock: Clock): Promise<void> {
+async function endProgram(
+  runtime: ChildProcess,
+  groups: () => readonly number[],
+  clock: Clock,
+): Promise<void> {
   const hasEnded = () =>
     runtime.pid === undefined || runtime.exitCode !== null || runtime.signalCode !== null;
-  await waitUntil(
-    clock,
-    { withinMs: startMs, everyMs: 100 },
-    () => hasEnded() || groupsBelow(runtime.pid).length > 0,
-  );
+  await waitUntil(clock, { withinMs: startMs, everyMs: 100 }, () => hasEnded() || groups().length > 0);
   if (hasEnded()) return;
-  await hangUp(groupsBelow(runtime.pid), clock);
+  await hangUp(groups(), clock);
   // The runtime has to reap the program. But it also waits for every other process that holds the program's output.
   await waitUntil(clock, { withinMs: 1000, everyMs: 50 }, hasEnded);
   runtime.kill("SIGKILL");

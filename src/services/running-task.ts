@@ -1,5 +1,5 @@
 import { answers, type ManagerParts, statusOf } from "../cluster/index.ts";
-import { type Id, WeftError } from "../core/index.ts";
+import { type Id, shortId, WeftError } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { serviceNameOf, type TaskRecord } from "./records.ts";
 import { tasksCalled } from "./task-names.ts";
@@ -10,7 +10,12 @@ import { tasksCalled } from "./task-names.ts";
  */
 export function runningTask(manager: ManagerParts, reference: string): TaskRecord & { readonly node: Id } {
   const services = Services.of(manager);
-  const service = services.all().find(({ id, spec }) => spec.Name === reference || id === reference);
+  const service = services
+    .all()
+    .find(
+      ({ id, spec }) =>
+        spec.Name === reference || (id.startsWith(reference) && reference.startsWith(shortId(id))),
+    );
   const called =
     service === undefined ? tasksCalled(services.tasks(), reference) : services.index.tasksOf(service.id);
   if (service === undefined && called.length === 0)

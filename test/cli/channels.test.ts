@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer } from "node:net";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import type { Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { CliContext } from "../../src/cli/context.ts";
 import { type ErrorCode, WeftError } from "../../src/core/index.ts";
+import { sampleTask } from "../api/fake-service.ts";
 import { channelTo, FakeProcess, serverFor } from "../channels/fake-target.ts";
 import { until } from "../e2e/until.ts";
 import { type Use, weft } from "./cli-fixture.ts";
@@ -92,6 +93,12 @@ test("exec and logs go to a task of another node, but only for the name of a tas
   const { stdout, calls } = await weft(["logs", "-f", "-n", "5", "web.2"], { service });
   assert.deepEqual([stdout, calls.at(-1)], ["hello\n", ["serviceLogs", "web.2", { follow: true, tail: 5 }]]);
   assert.equal((await weft(["logs", "--until", "1000", "web.2"], { service })).stdout, "");
+  const task = (id: string, Created: string) => ({ ...sampleTask, Name: `web.2.${id}`, Created });
+  const tasks = async () => [task("old", "2026-01-01T00:00:00Z"), task("new", "2026-01-02T00:00:00Z")];
+  assert.equal(
+    (await weft(["logs", "web.2"], { service: { ...service, tasks } })).calls.at(-1)?.[1],
+    "web.2.new",
+  );
   assert.equal((await weft(["logs", "web"], { service })).stderr, "weft: no such sandbox\n");
   const ofWorker = { ...service, serviceLogs: refuse("NOT_A_MANAGER", "a worker") };
   assert.equal((await weft(["logs", "web.2"], { service: ofWorker })).stderr, "weft: no such sandbox\n");
@@ -100,7 +107,7 @@ test("exec and logs go to a task of another node, but only for the name of a tas
 /** Runs `weft port-forward` while `work` runs. `get` returns what a connection to the forwarded port receives. */
 async function forwarding(
   service: NonNullable<Use["service"]>,
-  work: (get: () => Promise<string>) => Promise<void>,
+  work: (get: () => Promise<string>, port: number) => Promise<void>,
 ) {
   let stdout = { text: "" };
   const onStdout = (stream: Writable) => {
@@ -109,7 +116,7 @@ async function forwarding(
   const outcome = weft(["port-forward", "0:web:80"], { service, onStdout });
   await until("it listens", () => stdout.text !== "");
   const port = Number(/127\.0\.0\.1:(\d+)/.exec(stdout.text)?.[1]);
-  await work(() => text(connect(port, "127.0.0.1"))).finally(() => process.emit("SIGINT", "SIGINT"));
+  await work(() => text(connect(port, "127.0.0.1")), port).finally(() => process.emit("SIGINT", "SIGINT"));
   return outcome;
 }
 
@@ -176,4 +183,33 @@ test("port-forward says that a port is in use, and begins no other forward", asy
   const { status, stdout, stderr } = await weft(["port-forward", "0:web:80", `127.0.0.1:${port}:web:81`]);
   assert.deepEqual([status, stdout], [1, ""]);
   assert.match(stderr, /cannot listen on port \d+ of 127.0.0.1: another program uses it/);
+});
+
+test("port-forward does not take a short name for the beginning of a sandbox's id", async () => {
+  const service = { taskChannel: refuse("SERVICE_NOT_FOUND", "none") };
+  const { status, stderr } = await weft(["port-forward", "0:ab:80"], { service });
+  assert.deepEqual([status, stderr], [1, "weft: no such service, task or sandbox: ab\n"]);
+});
+
+test("after many resets, port-forward takes a new channel, and the open connections go on", async (t) => {
+  const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
+  let channels = 0;
+  const taskChannel = async () => {
+    channels++;
+    return channelTo({ connect: echo });
+  };
+  const echoed = async (socket: Socket) => {
+    socket.write("x");
+    await once(socket, "data");
+    return socket;
+  };
+  const { stdout } = await forwarding({ taskChannel }, async (_get, port) => {
+    const open = () => echoed(connect(port, "127.0.0.1"));
+    const bystander = await open();
+    for (let round = 0; round < 11; round++)
+      for (const socket of await Promise.all(Array.from({ length: 50 }, open))) socket.resetAndDestroy();
+    (await open()).destroy();
+    (await echoed(bystander)).destroy();
+  });
+  assert.deepEqual([channels, stdout.includes("now")], [2, false]);
 });

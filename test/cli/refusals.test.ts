@@ -70,7 +70,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
   [
     "network ls --format {{.Foo}}",
     2,
-    "--format: no field .Foo: the fields are ID, Name, Driver, Scope, IPv4, IPv6, Internal, Labels, CreatedAt",
+    "--format: no field .Foo: the fields are ID, Name, Driver, Scope, IPv4, IPv6, Internal, Exposed, Labels, CreatedAt",
   ],
   ["network ls --format {{.Name.X}}", 2, "--format: .Name has no fields"],
   ["network ls --format {{.Name", 2, '--format: "{{.Name" has no closing }}'],

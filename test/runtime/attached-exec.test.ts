@@ -68,5 +68,12 @@ test("a program of a client has its streams, its terminal and its status, and en
     await stubborn.process.leave();
     assert.deepEqual([await stubborn.ended, stubborn.heard.stdout], [137, "ready\nhung up\n"]);
     await abandoned.ended;
+
+    const orphaning = shell("(while kill -0 $$; do sleep 0.02; done; echo orphan; exec sleep 1000) 2>&- &");
+    const [signalled, left] = [start(orphaning), start(orphaning)];
+    for (const { hears } of [signalled, left]) await hears("orphan");
+    signalled.process.kill("SIGTERM");
+    await left.process.leave();
+    await Promise.all([signalled.ended, left.ended]);
     assert.deepEqual(await scene.launcher.processes(container.id), [container.process.pid]);
   }));

@@ -13,7 +13,8 @@ test("a name means the running task with the lowest slot whose node answers", as
   assert.deepEqual([first.slot, second.slot], [1, 2]);
   for (const reference of [second.name, second.id, second.id.slice(0, 12)])
     assert.equal(find(reference).id, second.id);
-  assert.equal(find(Services.of(scene.manager).find("web").id).id, first.id);
+  for (const digits of [12, 64])
+    assert.equal(find(Services.of(scene.manager).find("web").id.slice(0, digits)).id, first.id);
 
   assert.throws(() => find("we"), { code: "SERVICE_NOT_FOUND", message: "no such service or task: we" });
   assert.throws(() => find("idle"), {

@@ -19,6 +19,9 @@ import { connectTls } from "./connect-tls.ts";
 const fullQueueRetries = 40;
 const fullQueueWaitMs = 25;
 
+/** Inside the class Connection, TypeScript 7 would take the first key for the class, and rename it. */
+const upgradeHeaders = { Connection: "Upgrade", Upgrade: upgradeProtocol, "Content-Length": 0 };
+
 /** A request to the daemon. */
 export interface ApiRequest {
   readonly Method: "GET" | PlanRequest["Method"];
@@ -147,7 +150,7 @@ export class Connection {
       headers: {
         ...(body && { "Content-Type": "application/json", "Content-Length": body.length }),
         ...(request.token !== undefined && { Authorization: `Bearer ${request.token}` }),
-        ...(request.isUpgrade && { Connection: "Upgrade", Upgrade: upgradeProtocol, "Content-Length": 0 }),
+        ...(request.isUpgrade && upgradeHeaders),
       },
       ...(signal === undefined ? {} : { signal }),
     });

@@ -82,7 +82,12 @@ async function execByChannel(
     return process;
   };
   try {
-    await followProcess(context, start, signals, { input, hasTerminal: request.Tty === true, isOwn: true });
+    await followProcess(context, start, signals, {
+      input,
+      hasTerminal: request.Tty === true,
+      isOwn: true,
+      endsOnLeave: true,
+    });
   } finally {
     signals.close();
     channel.close();

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { logLinesOf } from "../../api/client/index.ts";
+import { logLinesOf, type WeftClient } from "../../api/client/index.ts";
 import { parseTime } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { UsageError } from "../failures.ts";
@@ -72,7 +72,7 @@ async function printLogsOfTask(
     );
   const end = until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", until, environment.now());
   const terminals = environment.terminals();
-  for await (const line of client.serviceLogs(name, {
+  for await (const line of client.serviceLogs(await newestTaskIn(client, name), {
     follow,
     since,
     tail: tail === "all" ? undefined : tail,
@@ -80,4 +80,14 @@ async function printLogsOfTask(
     const style = { timestamps, isRaw: true, isTerminal: terminals[line.Stream] };
     if (!(Date.parse(line.Time) > end)) await write(environment[line.Stream], taskOutputLine(line, style));
   }
+}
+
+/** Returns the name of the newest task in a slot such as `web.1`. The service's logs would mix all tasks that the slot has had. */
+async function newestTaskIn(client: WeftClient, name: string): Promise<string> {
+  const [, service] = /^(.+)\.\d+$/.exec(name) ?? [];
+  const tasks = service === undefined ? [] : await client.tasks(service);
+  const [newest] = tasks
+    .filter(({ Name }) => Name.startsWith(`${name}.`))
+    .sort((a, b) => Date.parse(b.Created) - Date.parse(a.Created));
+  return newest?.Name ?? name;
 }

@@ -83,6 +83,7 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
   try {
     const stream = await target.connect(port);
     splice(socket, stream, () => {
+      if (!stream.destroyed) target.noteReset();
       stream.destroy(new Error("the connection broke"));
       resetSocket(socket);
     });

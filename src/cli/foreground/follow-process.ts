@@ -13,6 +13,8 @@ export interface FollowOptions {
   readonly detachKeys?: Uint8Array;
   /** True if this command starts the process. False if it only looks on. */
   readonly isOwn: boolean;
+  /** Set if the process ends when this command leaves it. */
+  readonly endsOnLeave?: true;
 }
 
 /**
@@ -24,7 +26,7 @@ export async function followProcess(
   context: CliContext,
   connect: (size: TerminalSize) => AttachedProcess,
   signals: SignalForwarder,
-  { input, hasTerminal, detachKeys, isOwn }: FollowOptions,
+  { input, hasTerminal, detachKeys, isOwn, endsOnLeave }: FollowOptions,
 ): Promise<void> {
   const { stdin, stdout, stderr, terminals } = context.environment;
   let isDetached = false;
@@ -55,6 +57,7 @@ export async function followProcess(
   } catch (error) {
     if (isDetached) return;
     if (!isOwn || !(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
+    if (endsOnLeave) throw new ExitError(signalStatus("SIGPIPE")); // many programs ignore the signal
     await process.kill("SIGPIPE");
     throw new ExitError((await process.exitStatus()) ?? signalStatus("SIGPIPE"));
   } finally {

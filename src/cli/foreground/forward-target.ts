@@ -4,13 +4,19 @@ import { isWeftError, WeftError } from "../../core/index.ts";
 import { noSuchTask } from "../commands/own-task.ts";
 import type { CliContext } from "../context.ts";
 
+/** Node's HTTP/2 takes a thousand resets in a burst for an attack (CVE-2023-44487), and closes the channel with all its connections. */
+const resetsPerChannel = 500;
+const leastIdDigits = 4;
+
 /** The service, task or sandbox to which `weft port-forward` connects. All connections share one channel, until that fails. */
 export class ForwardTarget {
   readonly #context: CliContext;
-  readonly #name: string;
+  #name: string;
   readonly #closing = new AbortController();
   readonly #client: WeftClient;
   #channel: Promise<Channel> | undefined;
+  #resets = 0;
+  #peer = "";
   /** Set by the first channel. A sandbox must not get the connections of a service that has gone. */
   #kind: "task" | "sandbox" | undefined;
 
@@ -22,7 +28,8 @@ export class ForwardTarget {
 
   /** Opens the channel, and returns what is at its other end. Throws the daemon's errors. */
   async open(): Promise<string> {
-    return (await this.#current()).peer;
+    this.#peer = (await this.#current()).peer;
+    return this.#peer;
   }
 
   /** Connects to a port. If the task has ended or its node is lost, it asks the daemon for another one. Throws the daemon's errors. */
@@ -37,6 +44,16 @@ export class ForwardTarget {
       channel.end();
       return (await this.#current()).connect(port);
     }
+  }
+
+  /** Notes that a connection was reset. After many, new connections get a new channel, and the others keep theirs. */
+  noteReset(): void {
+    if (++this.#resets % resetsPerChannel !== 0) return;
+    this.#channel?.then(
+      (channel) => channel.end(),
+      () => {}, // whoever waits for the channel gets the error
+    );
+    this.#channel = undefined;
   }
 
   /** Closes all connections. */
@@ -62,7 +79,7 @@ export class ForwardTarget {
     } catch (ofTask) {
       if (!isWeftError(ofTask) || !noSuchTask.includes(ofTask.code)) throw ofTask;
       this.#kind = "sandbox";
-      return this.#client.sandboxChannel(this.#name).catch((cause: unknown) => {
+      return this.#openSandbox().catch((cause: unknown) => {
         if (!isWeftError(cause, "SANDBOX_NOT_FOUND") || ofTask.code === "NOT_IN_CLUSTER") throw cause;
         const message =
           ofTask.code === "SERVICE_NOT_FOUND"
@@ -73,10 +90,22 @@ export class ForwardTarget {
     }
   }
 
+  /** A name such as `db` may be the beginning of any sandbox's id. */
+  async #openSandbox(): Promise<Channel> {
+    if (/^[0-9a-f]+$/.test(this.#name)) {
+      const { Name } = await this.#client.sandbox(this.#name);
+      if (Name !== this.#name && this.#name.length < leastIdDigits)
+        throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${this.#name}`);
+      this.#name = Name;
+    }
+    return this.#client.sandboxChannel(this.#name);
+  }
+
   async #openAgain(): Promise<Channel> {
     const open = this.#kind === "task" ? this.#client.taskChannel : this.#client.sandboxChannel;
     const channel = await open(this.#name);
-    await this.#context.print(`Forwarding to ${channel.peer} now\n`);
+    if (channel.peer !== this.#peer) await this.#context.print(`Forwarding to ${channel.peer} now\n`);
+    this.#peer = channel.peer;
     return channel;
   }
 }
