@@ -98,7 +98,7 @@ async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop
     printed,
     /^a: inspecting.*^a: copying.*^a: checking.*^a: installing weft.*^a: starting.*^a: creating/ms,
   );
-  assert.match(lastLine(printed), /^a is node \w+, a manager at 192\.0\.2\.1\.$/);
+  assert.match(lastLine(printed), /^a is node \w+ \(a\), a manager at 192\.0\.2\.1\.$/);
   assert.equal(a.run("systemctl is-enabled weft; systemctl is-active weft"), "enabled\nactive\n");
   assert.equal(a.run(listFiles), "/usr/bin/weft\n/usr/lib/weft\n");
 
@@ -114,7 +114,7 @@ async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
   b.run("echo 'echo Welcome; echo to b >&2' > /home/admin/.bashrc && usermod --shell /bin/bash admin");
   assert.match(
     lastLine(await run(`${packagedWeft} node add admin@b`)),
-    /^b is node \w+, a worker at 192\.0\.2\.2\.$/,
+    /^b is node \w+ \(b\), a worker at 192\.0\.2\.2\.$/,
   );
   assert.match(
     await run("weft -H ssh://admin@b ps", 1),
@@ -135,8 +135,12 @@ async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
     await run("weft -H ssh://root@c doctor", 1),
     /^weft: cannot reach .* `systemctl enable --now weft`\n$/,
   );
-  assert.match(await run("weft node add root@c --manager"), /^c is node \w+, a manager at 192\.0\.2\.3\.$/m);
-  assert.match(await run("weft node add admin@b --manager"), /^b is node \w+, a manager at /m);
+  assert.match(
+    await run("weft node add root@c --manager"),
+    /^c is node \w+ \(c\), a manager at 192\.0\.2\.3\.$/m,
+  );
+  assert.match(lastLine(await run("weft node add admin@b --manager", 1)), /run weft node promote b$/);
+  await run("weft node promote b");
   const nodes = () => run("weft node ls --format '{{.Hostname}} {{.Role}} {{.Status}}'");
   await until(
     "all are ready",
@@ -198,7 +202,7 @@ async function theManagerIsReinstalled({ run, hosts: { a } }: Laptop): Promise<v
   const before = daemon();
   assert.match(
     lastLine(await run("weft node add root@a --reinstall --package weft_*.deb")),
-    /^a is node \w+, a manager/,
+    /^a is node \w+ \(a\), a manager/,
   );
   assert.notEqual(daemon(), before);
 }

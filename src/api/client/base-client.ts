@@ -1,7 +1,7 @@
 import { WeftError } from "../../core/index.ts";
 import { Channel } from "./channel.ts";
 import { type ApiRequest, Connection, type DaemonAddress } from "./connection.ts";
-import { linesOf } from "./lines.ts";
+import { checkLength, linesOf } from "./lines.ts";
 import { type Call, requestOf } from "./request-of.ts";
 
 /** The options of a client. */
@@ -33,7 +33,12 @@ export class BaseClient {
 
   protected async text(...call: Call): Promise<string> {
     const chunks: Uint8Array[] = [];
-    for await (const chunk of this.bytes(...call)) chunks.push(chunk);
+    let length = 0;
+    for await (const chunk of this.bytes(...call)) {
+      length += chunk.length;
+      checkLength(length);
+      chunks.push(chunk);
+    }
     return Buffer.concat(chunks).toString("utf8");
   }
 

@@ -1,5 +1,13 @@
 import { WeftError } from "../../core/index.ts";
 
+/** The longest answer, and the longest line of a stream, in bytes. The daemon may be on a host that the user trusts less than this one. */
+const longestBytes = 256 * 1024 * 1024;
+
+/** Throws BAD_ANSWER if so many bytes are too many for an answer or a line. */
+export function checkLength(bytes: number): void {
+  if (bytes > longestBytes) throw new WeftError("BAD_ANSWER", "the daemon's answer has no end");
+}
+
 /** Yields the lines of a UTF-8 stream without line ends. Skips empty lines. The last line needs no line end. */
 export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
@@ -9,6 +17,7 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
     const [first = "", ...others] = decoder.decode(chunk, { stream: true }).split("\n");
     const lines = [rest + first, ...others];
     rest = lines.pop() ?? "";
+    checkLength(rest.length);
     for (const line of lines) if (line !== "") yield line;
   }
   rest += decoder.decode();
@@ -38,6 +47,7 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
       from = end + 1;
     }
     rest = text.subarray(from);
+    checkLength(rest.length);
   }
 }
 

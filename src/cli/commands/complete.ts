@@ -61,7 +61,8 @@ function namesFrom(context: CliContext): NameSource {
       const objects = await list(
         new WeftClient({ ...context.clientOptions, signal: AbortSignal.timeout(namesTimeoutMs) }),
       );
-      return objects.map(({ Name }) => Name);
+      // bash puts a name into the line as it is, and a node or another host may have chosen it.
+      return objects.map(({ Name }) => Name).filter((name) => /^\w[\w.:/@+-]*$/.test(name));
     } catch {
       return []; // An error message would appear in the middle of the user's command line.
     }

@@ -46,8 +46,6 @@ function createCommand(command: Command, context: CliContext): void {
       if (!host)
         throw new UsageError("--host is missing: a context needs an address, such as ssh://root@HOST");
       const address = parseHost(host);
-      if (typeof address === "string" && !address.includes("/"))
-        throw new UsageError(`invalid --host ${host}: for another host, write ssh://${host}`);
       const Host = typeof address === "string" ? `unix://${resolve(cwd(), address)}` : host;
       const { Current, Contexts } = readContexts(env);
       if (Name === defaultContext || Contexts.some((one) => one.Name === Name))

@@ -47,7 +47,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         options.package === undefined
           ? ownPackage(process.argv[1] ?? "")
           : packageFile(resolve(context.environment.cwd(), options.package));
-      const { Id, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
+      const { Id, Hostname, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
         role: init ? "first" : manager ? "manager" : "worker",
         advertiseAddr: options.advertiseAddr,
         wireguard,
@@ -57,7 +57,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         ignoreProblems,
       });
       await context.print(
-        `${address.host} is node ${idText(Id, false)}, a ${Role} at ${Wireguard?.Endpoint ?? Address}.\n`,
+        `${address.host} is node ${idText(Id, false)} (${Hostname}), a ${Role} at ${Wireguard?.Endpoint ?? Address}.\n`,
       );
       if (Status !== "ready") await context.printWarnings([`the node is ${Status}: ${Message}`]);
       if (manager) await warnOfQuorum(context);

@@ -210,7 +210,13 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       else {
         const { Spec, Version } = await context.client.service(name);
         const spec = changedSpec(Spec, args, changes);
-        const Registries = await registryAccess(context, [spec.Sandbox?.Command?.Image], given);
+        // Another host could name any registry in its answer, and would get the user's login there.
+        const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
+        const Registries = await registryAccess(
+          context,
+          isTrusted ? [spec.Sandbox?.Command?.Image] : [],
+          given,
+        );
         const { Warnings } = await context.client.updateService(
           name,
           { ...spec, Registries },

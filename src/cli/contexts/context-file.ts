@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { messageOf, WeftError } from "../../core/index.ts";
@@ -29,8 +29,8 @@ export function readContexts(variables: Variables): ContextFile {
     return checked(JSON.parse(readFileSync(file, "utf8")));
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
-    // After `su` or `sudo -u`, HOME may still be the folder of another user.
-    if (code === "ENOENT" || code === "ENOTDIR" || code === "EACCES")
+    // After `su` or `sudo -u`, HOME may still be the folder of another user. But `sudo -E` leaves root's file in the user's own folder.
+    if (code === "ENOENT" || code === "ENOTDIR" || (code === "EACCES" && !existsSync(file)))
       return { Current: defaultContext, Contexts: [] };
     const message = `cannot read the contexts in ${file} (${messageOf(cause)}): mend the file, or remove it`;
     throw new WeftError("INVALID_CONFIG", message, { cause });

@@ -13,6 +13,10 @@ export const localHost = `unix://${socketPath(defaultFolders.run)}`;
 /** Reads the value of `--host`. Returns the path of a socket on this host, or another host. Throws UsageError. */
 export function parseHost(host: string): string | SshAddress {
   if (host.startsWith("ssh://")) return parseSshAddress(host);
+  if (!host.includes("/") && !host.endsWith(".sock"))
+    throw new UsageError(
+      `invalid --host ${host || '""'}: for another host, write ssh://${host || "USER@HOST"}`,
+    );
   const path = host.replace(/^unix:\/\//, "");
   if (!/^\w+:\/\//.test(path)) return path;
   throw new UsageError(
@@ -67,7 +71,7 @@ export class SelectedDaemon {
 
   /** The path of the daemon's socket on this host, or the daemon's host. Throws UsageError and INVALID_CONFIG. */
   get address(): string | SshAddress {
-    if (this.host) return parseHost(this.host);
+    if (this.host !== undefined) return parseHost(this.host);
     this.#selected ??= this.find(this.contextName);
     return parseHost(this.#selected.Host);
   }

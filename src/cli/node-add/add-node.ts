@@ -19,7 +19,6 @@ import { RootShell } from "./root-shell.ts";
 export interface AddOptions extends InstallOptions {
   /** `first` makes a new cluster. The others join the cluster of the selected daemon. */
   readonly role: "first" | NodeRole;
-  readonly wireguard: boolean;
   readonly wireguardPort: number | undefined;
   readonly advertiseAddr: string | undefined;
 }
@@ -36,7 +35,8 @@ export async function addNode(context: CliContext, address: SshAddress, options:
     await shell.login();
     const host = await step(context, shell, "inspecting", () => inspectHost(shell));
     refuseOtherCluster(address, host.membership, nodes);
-    await installWeft(context, shell, host, options);
+    const wireguard = nodes?.some(({ Wireguard }) => Wireguard !== undefined) ?? options.wireguard;
+    await installWeft(context, shell, host, { ...options, wireguard });
     if (host.hasApt) await installPrograms(context, shell, role !== "worker");
     await step(context, shell, "starting the daemon", () => startDaemon(shell));
 
@@ -45,6 +45,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
     const { NodeId, NodeRole } = await daemon.info(); // a daemon that was down has not told them yet
     refuseOtherCluster(address, { NodeId, NodeRole }, nodes);
     await warnOfFindings(context, daemon, address);
+    if (NodeId !== undefined) await warnOfUnusedOptions(context, address, options);
     if (role === "first") {
       if (NodeId === undefined)
         await step(context, shell, "creating the cluster", () =>
@@ -60,8 +61,11 @@ export async function addNode(context: CliContext, address: SshAddress, options:
       ));
     const node = await readyNode(context.client, id);
     if (role !== "manager" || node.Role === role) return node;
-    await step(context, shell, "promoting", () => context.client.updateNode(id, { Role: role }));
-    return await readyNode(context.client, id);
+    // The id is only the host's word, so weft does not make that node a manager.
+    throw new WeftError(
+      "IN_CLUSTER",
+      `${address.host} says that it is the worker ${node.Hostname}: if that is true, run weft node promote ${node.Hostname}`,
+    );
   } finally {
     shell.close();
   }
@@ -95,6 +99,23 @@ function refuseOtherCluster(
       : "belongs to another cluster, or was removed from this one";
   const line = sshLine(address, ["weft", "cluster", "leave", "--force"]);
   throw new WeftError("IN_CLUSTER", `${address.host} ${what}: to take it out, run \`${line}\` as root`);
+}
+
+function warnOfUnusedOptions(
+  context: CliContext,
+  address: SshAddress,
+  { advertiseAddr, wireguardPort }: AddOptions,
+): Promise<void> {
+  const words = [
+    ...(advertiseAddr === undefined ? [] : ["--advertise-addr", advertiseAddr]),
+    ...(wireguardPort === undefined ? [] : ["--wireguard-port", String(wireguardPort)]),
+  ];
+  const line = sshLine(address, ["weft", "cluster", "join", ...words, "MANAGER"]);
+  return context.printWarnings(
+    words.length === 0
+      ? []
+      : [`${address.host} is a node already, and keeps its addresses: to change them, run \`${line}\``],
+  );
 }
 
 /** Leaves out what the daemon finds about its cluster, which is about to change. */

@@ -6,8 +6,9 @@ import { programFile } from "./weft-package.ts";
 /** Packages wait here, on the disk that gets them. /tmp may be small, or may forbid programs. */
 export const stagingPrefix = "/usr/lib/weft-staging.";
 
-/** Makes a script wait for an installation that has outlived its connection. */
-export const takeInstallLock = "exec 9> /run/weft-install.lock; flock 9";
+/** Makes a script wait for an installation that has outlived its connection. Whoever can open the file can hold the lock, so only root can. */
+export const takeInstallLock = `umask 077; exec 9> /run/weft-install.lock; umask 022
+  flock --wait 600 9 || { echo "another installation has held /run/weft-install.lock for ten minutes"; exit 1; }`;
 
 /** What a daemon's `weft info` says about its cluster. */
 export interface Membership {

@@ -16,6 +16,8 @@ export interface InstallOptions {
   readonly reinstall: boolean;
   /** Install although `weft doctor` finds problems. */
   readonly ignoreProblems: boolean;
+  /** Whether the host's cluster uses WireGuard. */
+  readonly wireguard: boolean;
 }
 
 /** The operations of a {@link RootShell} that an installation needs. */
@@ -47,7 +49,7 @@ export async function installWeft(
   context: CliContext,
   shell: Shell,
   host: InspectedHost,
-  { source, reinstall, ignoreProblems }: InstallOptions,
+  { source, reinstall, ignoreProblems, wireguard }: InstallOptions,
 ): Promise<void> {
   const keeps = (offered: string | undefined) =>
     !reinstall && host.version !== undefined && offered !== undefined && !isOlder(host.version, offered);
@@ -64,7 +66,7 @@ export async function installWeft(
   );
   if (keeps(staged.version)) await sayKept();
   else {
-    if (!ignoreProblems) refuseProblems(shell.host, staged.findings);
+    if (!ignoreProblems) refuseProblems(shell.host, staged.findings, wireguard);
     const what = `installing weft ${staged.version}${host.version ? ` in place of ${host.version}` : ""}`;
     const script = source.format === "deb" ? installDeb(archive, staging) : installFiles(staging);
     await step(context, shell, what, () => shell.run("install weft", `${takeInstallLock}\n${script}`));
@@ -123,8 +125,11 @@ async function tryPackage(
   return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
 }
 
-function refuseProblems(name: string, findings: readonly Finding[]): void {
-  const problems = findings.filter(({ Level }) => Level === "problem").map(findingText);
+function refuseProblems(name: string, findings: readonly Finding[], wireguard: boolean): void {
+  const isNeeded = ({ Check }: Finding) => wireguard && Check === "kernel: WireGuard";
+  const problems = findings
+    .filter((one) => one.Level === "problem" || (one.Level !== "ok" && isNeeded(one)))
+    .map(findingText);
   if (problems.length > 0)
     throw new WeftError(
       "HOST_SETUP",

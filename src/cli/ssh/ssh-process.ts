@@ -39,6 +39,7 @@ interface Attempt {
   readonly isDetached: boolean;
   /** Whether ssh fails where it would ask the user. */
   readonly isBatch: boolean;
+  readonly options?: readonly string[];
 }
 
 /**
@@ -53,9 +54,14 @@ function attemptsFor(
   const inForeground = { isDetached: false, isBatch };
   if (process.platform === "win32") return [inForeground];
   if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch }];
+  const { usesProxy, sharesUntilEnd } = sshConfigOf(address, env);
+  const options = sharesUntilEnd ? ["-o", "ControlMaster=no"] : [];
   // The ssh for a jump host gets no BatchMode. Without a terminal it would send empty passwords, and the host might lock the user out.
-  if (sshConfigOf(address, env).usesProxy) return [inForeground];
-  return [{ isDetached: true, isBatch: true }, inForeground];
+  if (usesProxy) return [{ ...inForeground, options }];
+  return [
+    { isDetached: true, isBatch: true, options },
+    { ...inForeground, options },
+  ];
 }
 
 /** The user's ssh program, which runs one command on a host. It ends with this process at the latest. */
@@ -143,14 +149,18 @@ export class SshProcess {
     for (const pipe of [this.#child.stdin, this.#child.stdout, this.#child.stderr]) pipe.destroy();
   };
 
-  #start({ isDetached, isBatch }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshEnd>] {
+  #start({
+    isDetached,
+    isBatch,
+    options: further = [],
+  }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshEnd>] {
     const { spawn } = process.getBuiltinModule("node:child_process"); // the engines' plugins start sooner without it
     const options = [
       ...sshOptions,
       ...(isBatch ? ["-o", "BatchMode=yes"] : []),
       ...portOptionOf(this.address),
     ];
-    const args = [...options, "--", destinationOf(this.address), this.#command];
+    const args = [...options, ...further, "--", destinationOf(this.address), this.#command];
     const child = spawn("ssh", args, { env: this.#environment.env, detached: isDetached });
     this.#errors = "";
     child.stdin.on("error", () => {}); // `ended` has the reason

@@ -44,7 +44,7 @@ export function prepareHost(
   if (missing !== undefined)
     throw new WeftError(
       "FEATURE_MISSING",
-      `the cluster uses WireGuard, and this kernel has none: load the module ${missing.module}, or use Linux 5.6 or later with it`,
+      `the new node's kernel has no WireGuard, which a cluster with --wireguard needs: load the module ${missing.module}, or use Linux 5.6 or later with it`,
     );
   refuseTakenWireguardPort(facts, port, "choose another one with --wireguard-port");
   return { privateKey: newPrivateKey(random), port };

@@ -78,9 +78,11 @@ const daemonOf = (NodeId: string) => ({
 const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
 test("a new host is checked, gets weft, and joins with a token that is in no script", async (t) => {
-  const { stdout, stderr, scripts, changes } = await add(t, `${deb} --advertise-addr eth1`);
+  const { stdout, stderr, scripts, changes, calls } = await add(t, `${deb} --advertise-addr eth1`);
+  assert.deepEqual(calls.find(([name]) => name === "joinToken")?.[1], "worker");
+  assert.match(scripts.get("install weft") ?? "", /^umask 077; exec 9>.*\n *flock/);
   assert.match(stderr, /^east: inspecting.*copying.*checking.*installing weft 2\.0\.0.*starting.*joining/s);
-  assert.match(stdout, /^east is node \w+, a manager at 192\.0\.2\.1\.\n$/);
+  assert.match(stdout, /^east is node \w+ \(\w+\), a manager at 192\.0\.2\.1\.\n$/);
   assert.deepEqual(changes, [
     ["join", { Token: sampleToken, Manager: "192.0.2.1:2377", AdvertiseAddr: "eth1" }],
   ]);
@@ -157,21 +159,46 @@ test("--ignore-problems installs in spite of them, and shows what the daemon fin
   assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
 });
 
-test("a node of this cluster does not join again, and only --manager changes its role", async (t) => {
+test("a node of this cluster does not join again, and its word for its id changes nothing", async (t) => {
   const { Id } = sampleNode;
   const scene = {
     found: member(Id),
     daemon: daemonOf(Id),
     manager: { node: async () => ({ ...sampleNode, Role: "worker" as const }) },
   };
-  for (const [options, updates] of [
-    ["", []],
-    ["--init", []],
-    ["--manager", [["updateNode", Id, { Role: "manager" }]]],
+  for (const [options, expected, message] of [
+    ["", 0, /daemon …\n$/],
+    ["--init", 0, /daemon …\n$/],
+    ["--advertise-addr eth1", 0, /keeps its addresses: .* --advertise-addr eth1/],
+    ["--manager", 1, /run weft node promote/],
   ] as const) {
-    const { status, changes, calls } = await add(t, options, scene);
-    assert.deepEqual([status, changes, calls.filter(([name]) => name === "updateNode")], [0, [], updates]);
+    const { status, stderr, changes, calls } = await add(t, options, scene);
+    assert.deepEqual([status, changes, calls.filter(([name]) => name === "updateNode")], [expected, [], []]);
+    assert.match(stderr, message);
   }
+});
+
+test("in a cluster with WireGuard, a host needs it, and only a manager names the address that ssh has reached", async (t) => {
+  const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Way: "" };
+  const inspect = async () => ({
+    ...(await fakeService().service.cluster.inspect()),
+    WireguardSubnet: "198.19.0.0/16",
+  });
+  const manager = { nodes: async () => [{ ...sampleNode, Wireguard }], inspect };
+  const finding = { ...ok, Check: "kernel: WireGuard", Level: "note" } as const;
+  for (const [options, scene, isInstalled] of [
+    [deb, { finding, manager }, false],
+    [`${deb} --init --wireguard`, { finding }, false],
+    [deb, { finding }, true],
+  ] as const)
+    assert.equal((await add(t, options, scene)).scripts.has("install weft"), isInstalled);
+  const advertised = async (options: string) =>
+    Object((await add(t, options, { manager })).changes[0]?.[1]).AdvertiseAddr;
+  assert.deepEqual([await advertised(deb), await advertised(`${deb} --manager`)], [undefined, "203.0.113.7"]);
+});
+
+test("the files of an archive belong to root, whoever has packed them", async (t) => {
+  assert.match((await add(t, "weft.tar.xz")).scripts.get("unpack weft.tar.xz") ?? "", /tar --no-same-owner/);
 });
 
 test("the command waits for a manager that has no quorum yet", async (t) => {

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
 import { SshProcess } from "../../../src/cli/ssh/ssh-process.ts";
-import { fakeService } from "../../api/fake-service.ts";
+import { fakeService, sampleNetwork } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { until } from "../../e2e/until.ts";
 import { weftAt } from "../cli-fixture.ts";
@@ -30,7 +30,8 @@ test("ssh gets the host after --, checks host keys as the user has configured, a
     assert.equal((await weftAt("ssh://east", ["__complete", "--", "logs", ""], { env })).stdout, ":none\n");
     const [command, completion, ...more] = logins().map(({ args }) => args);
     assert.match(command ?? "", / -p 23 -- me@east sudo -n weft __connect$/);
-    assert.doesNotMatch(command ?? "", /HostKey|KnownHosts|BatchMode/);
+    assert.doesNotMatch(command ?? "", /HostKey|KnownHosts|BatchMode|Agent/);
+    assert.match(command ?? "", /ClearAllForwardings=yes/);
     assert.match(completion ?? "", /BatchMode=yes/);
     assert.deepEqual(more, []);
   }));
@@ -97,3 +98,67 @@ for (const [what, configuration, errors, attempts] of [
       assert.deepEqual(readFileSync(`${folder}/attempts`, "utf8").trim().split("\n"), attempts);
     });
   });
+
+test("weft's ssh does not become a master that ends with the command", async () => {
+  for (const [persist, isKeptOut] of [
+    ["no", true],
+    ["600", false],
+  ] as const)
+    await withFakeSsh(
+      `[ "$1" = -G ] && printf 'controlmaster auto\\ncontrolpersist ${persist}\\n'; exit`,
+      async ({ env, logins }) => {
+        const environment = {
+          env,
+          stderr: new PassThrough(),
+          terminals: () => ({ stderr: false }),
+          hasTerminal: () => true,
+        };
+        const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment);
+        await assert.rejects(ssh.login("hello").finally(ssh.close));
+        assert.equal(logins()[1]?.args.includes("ControlMaster=no"), isKeptOut);
+      },
+    );
+});
+
+test("another host gets a login only for an image that the user names, and completes no words of a shell", (t) => {
+  const { service, calls } = fakeService({
+    networks: () => ["app", "a$(id)"].map((Name) => ({ ...sampleNetwork, Name })),
+  });
+  const found = service.services.service("web");
+  t.mock.method(service.services, "service", async () => {
+    const { Spec, ...rest } = await found;
+    return {
+      ...rest,
+      Spec: {
+        ...Spec,
+        Sandbox: { ...Spec.Sandbox, Command: { ...Spec.Sandbox.Command, Image: "ghcr.io/a/b" } },
+      },
+    };
+  });
+  return withServer(service, ({ socketPath }) =>
+    withFakeSsh("", async ({ env, folder }) => {
+      writeFileSync(
+        `${folder}/config.json`,
+        JSON.stringify({ auths: { "ghcr.io": { auth: btoa("me:secret") } } }),
+      );
+      const use = { env: { ...env, DOCKER_CONFIG: folder } };
+      const sends = async (...options: readonly string[]) => {
+        const { status, stderr } = await weftAt(
+          `ssh://east${socketPath}`,
+          ["service", "update", "-d", ...options, "web"],
+          use,
+        );
+        assert.equal(status, 0, stderr);
+        return JSON.stringify(calls.splice(0)).includes('"secret"');
+      };
+      assert.deepEqual(
+        [await sends("--replicas", "2"), await sends("--image", "ghcr.io/a/c")],
+        [false, true],
+      );
+      assert.equal(
+        (await weftAt(socketPath, ["__complete", "--", "network", "inspect", "a"])).stdout,
+        "app\n:none\n",
+      );
+    }),
+  );
+});
