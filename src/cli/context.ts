@@ -29,6 +29,8 @@ export interface CliEnvironment {
   readonly isRoot: () => boolean;
   /** Returns the current time in ms since 1970. */
   readonly now: () => number;
+  /** Returns a signal that aborts after some ms. */
+  readonly timeout: (ms: number) => AbortSignal;
   /** {@link CliContext.isRemote}, for the code that reads paths. CliContext adds it. */
   readonly isRemote?: boolean;
 }
@@ -57,6 +59,7 @@ export const processEnvironment: CliEnvironment = {
   },
   cwd: () => process.cwd(),
   isRoot: () => process.geteuid?.() === 0,
+  timeout: (ms) => AbortSignal.timeout(ms),
   now: () => Date.now(),
 };
 

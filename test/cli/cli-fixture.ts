@@ -26,6 +26,8 @@ export interface Use {
   readonly terminal?: { readonly stdin: boolean; readonly stdout: boolean; readonly stderr?: boolean };
   /** False for a user who may use the daemon's socket but is not root. Default: true. */
   readonly isRoot?: boolean;
+  /** Aborts when the time limit of a completion has passed. Default: never. */
+  readonly timeout?: AbortSignal;
   /** The size of the terminal. Default: 100 by 30. */
   readonly size?: () => Terminals["size"];
   /** Called with the standard output. Tests emit its event `resize`. */
@@ -68,6 +70,7 @@ export async function weftAt(
     cwd: () => "/home/me/here",
     isRoot: () => use.isRoot ?? true,
     now: () => now,
+    timeout: () => use.timeout ?? new AbortController().signal,
   };
   const status = await (use.run ?? runCli)(argv, environment);
   return { status, stdout: stdout.text, stderr: stderr.text };

@@ -90,3 +90,13 @@ test("names come from the daemon that -H names", async () => {
   assert.equal(stdout, ":none\n");
   assert.deepEqual(calls, []);
 });
+
+test("a daemon that does not answer in time gives no names", async () => {
+  const timeout = new AbortController();
+  const nodes = () => new Promise<never>(() => timeout.abort());
+  const { stdout } = await weft(["__complete", "--", "node", "inspect", ""], {
+    service: { nodes },
+    timeout: timeout.signal,
+  });
+  assert.equal(stdout, ":none\n");
+});

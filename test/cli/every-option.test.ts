@@ -20,6 +20,7 @@ const context = new CliContext({
   stderr: nowhere,
   terminals: () => ({ stdin: false, stdout: false, stderr: false, size: { columns: 80, rows: 24 } }),
   isRoot: () => true,
+  timeout: () => new AbortController().signal,
   cwd: () => "/",
   now: () => 0,
 });

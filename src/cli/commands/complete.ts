@@ -59,7 +59,7 @@ function namesFrom(context: CliContext): NameSource {
   ): Promise<readonly string[]> => {
     try {
       const objects = await list(
-        new WeftClient({ ...context.clientOptions, signal: AbortSignal.timeout(namesTimeoutMs) }),
+        new WeftClient({ ...context.clientOptions, signal: context.environment.timeout(namesTimeoutMs) }),
       );
       // bash puts a name into the line as it is, and a node or another host may have chosen it.
       return objects.map(({ Name }) => Name).filter((name) => /^\w[\w.:/@+-]*$/.test(name));

@@ -118,6 +118,8 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
     const others = links.filter((link) => link !== prisoner.link);
 
     assert.ok((await attack(burglar, vault, [])).length > 100, "without a policy, the attacks arrive");
+    // The host still has some of them for neighbours that do not exist. Its ICMP errors would quote them 3 s later, amid the next round.
+    near.host.netns.exec("ip", "neigh", "flush", "nud", "incomplete");
     for (const { host, network } of new Set([near, far]))
       await host.controller.policies.set({ scope: network.info().scope, policies });
     await scene.announce();
