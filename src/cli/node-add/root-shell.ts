@@ -44,8 +44,8 @@ export class RootShell {
   async run(what: string, script: string): Promise<string> {
     // The script does not write to the connection. So it runs to its end, also if the connection breaks.
     const answer = await this.#send(`output=$(exec </dev/null 2>&1; set -e\n${script}\n)
-      printf 'weft-status %s\\n%s' "$?" "$output"`);
-    const [, status, output = ""] = /weft-status (\d+)\n(.*)/s.exec(answer) ?? [];
+      printf '%s weft-status %s' "$output" "$?"`); // the status comes last, because only the end of a long answer is kept
+    const [, output = "", status] = /^(.*) weft-status (\d+)\s*$/s.exec(answer) ?? [];
     if (status === "0") return output;
     throw this.#failure(what, output);
   }

@@ -50,7 +50,7 @@ export function wayText({ relay, isUp, heardFrom }: PeerStatus): string {
 }
 
 /** Returns the relays. A relay can read and forge what it passes on, so only managers and the nodes that a user has marked are relays. */
-function relaysAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
+export function relaysAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
   return nodes
     .filter(({ role, isRelay }) => role === "manager" || isRelay)
     .sort((a, b) => a.number - b.number)

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
+import { processEnvironment } from "../../../src/cli/context.ts";
+import { SelectedDaemon } from "../../../src/cli/contexts/selected-daemon.ts";
 import { runPlugin } from "../../../src/cli/plugins.ts";
 import { type Use, weftAt } from "../cli-fixture.ts";
 import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
@@ -114,4 +116,17 @@ test("the daemon, the lab and the engines' plugins ignore the current context", 
     const { stdout } = await weft("cni", { run: runPlugin, input, env: { CNI_COMMAND: "STATUS" } });
     assert.doesNotMatch(stdout, /east/);
     assert.deepEqual(logins(), []);
+  }));
+
+test("only the user can read or change the contexts", () =>
+  withContexts(async (_weft, { folder }) => {
+    assert.equal(statSync(path.join(folder, ".config/weft/contexts.json")).mode & 0o777, 0o600);
+  }));
+
+test("a command stays with its host when another terminal changes the context", () =>
+  withContexts(async (weft, { env }) => {
+    const daemon = new SelectedDaemon(Object.create(processEnvironment, { env: { value: env } }));
+    const before = daemon.address;
+    await weft("context use west");
+    assert.deepEqual(daemon.address, before);
   }));

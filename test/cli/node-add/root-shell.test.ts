@@ -9,7 +9,7 @@ import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
 import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
 
 function withShell(work: (shell: RootShell, ssh: FakeSsh) => Promise<void>): Promise<void> {
-  return withFakeSsh("echo Welcome", async (ssh) => {
+  return withFakeSsh("echo Welcome; umask 0", async (ssh) => {
     const environment = { env: ssh.env, stderr: new PassThrough(), terminals: () => ({ stderr: false }) };
     const shell = new RootShell(parseSshAddress("ssh://me@east"), environment);
     try {
@@ -57,3 +57,12 @@ test("a connection that breaks says how to go on", () =>
       message: /^the ssh connection to me@east broke: run the command again/,
     }),
   ));
+
+test("only root can write to what a script creates, whatever umask the login has", () =>
+  withShell(async (shell) => assert.equal(await shell.run("ask", "umask"), "0022")));
+
+test("weft keeps only the end of an endless output", () =>
+  withShell(async (shell) => {
+    const output = await shell.run("flood", "head -c 2000000 /dev/zero | tr '\\0' x; echo end");
+    assert.ok(output.endsWith("xend") && output.length < 400_000, `${output.length} characters`);
+  }));

@@ -162,3 +162,18 @@ test("another host gets a login only for an image that the user names, and compl
     }),
   );
 });
+
+test("a slow login shows what ssh says, without the host's escape sequences", () =>
+  withFakeSsh("printf 'touch \\033]0;x\\007your key' >&2; read line", async ({ env }) => {
+    const stderr = new PassThrough();
+    const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", {
+      env,
+      stderr,
+      terminals: () => ({ stderr: true }),
+    });
+    const login = assert.rejects(ssh.login("hello"));
+    await until("ssh's words are shown", () => stderr.readableLength > 0);
+    ssh.close();
+    await login;
+    assert.match(String(stderr.read()), /^touch [ -~\ufffd]*your key$/);
+  }));

@@ -157,10 +157,15 @@ test("a node has two addresses until a user confirms one, whoever has the latest
 });
 
 test("after a restore any key counts, but a thief who renews first is still told from the node", async () => {
-  for (const source of ["home", ""]) {
+  const plain: unknown = { id, address: "home" };
+  const withWireguard: unknown = { id, address: "in the tunnel", wireguard: { addresses: ["home"] } };
+  for (const [source, node] of [
+    ["home", plain],
+    ["", plain],
+    ["", withWireguard],
+  ] as const) {
     const { store, renew, counts } = await joined();
     await renew(undefined, "in the backup", source);
-    const node: unknown = { id, address: "home" };
     await store.transact((transaction) => openKeys(transaction, node as NodeRecord)); // it reads no other field
     assert.deepEqual([counts("first"), counts("in the backup"), counts("newer")], [false, true, true]);
     await renew("made up", "thief's", "away");

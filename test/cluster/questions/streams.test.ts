@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { z } from "zod";
 import { acceptStreams, openStream, streamQuestion } from "../../../src/cluster/index.ts";
@@ -76,4 +77,14 @@ test("a stream ends when its node is removed or falls silent", async () => {
   await scene.host(3).powerOff();
   await scene.pass(15);
   assert.equal(silent.destroyed, true);
+});
+
+test("a connection ends at once if the manager has stopped waiting since it took the ticket", async () => {
+  const scene = await greeters();
+  const awaited = scene.manager.dialBacks.expect(scene.idOf(2));
+  const take = scene.manager.dialBacks.redeem(scene.idOf(2), awaited.ticket);
+  awaited.close();
+  const connection = new PassThrough();
+  take(connection);
+  assert.ok(connection.destroyed);
 });
