@@ -8,8 +8,9 @@ const open = async () => {
   const socket = connect({ path: process.env.WEFT_HOST ?? "", allowHalfOpen: true });
   return Duplex.from({ readable: socket, writable: socket });
 };
-Object.defineProperty(CliContext.prototype, "clientOptions", {
-  value: { name: "the far host", connect: open },
+Object.defineProperties(CliContext.prototype, {
+  clientOptions: { value: { name: "the far host", connect: open } },
+  isRemote: { value: true },
 });
 process.exitCode = await runCli(
   process.argv.slice(2),
