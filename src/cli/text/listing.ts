@@ -25,7 +25,7 @@ export interface Listing<Item> {
   readonly columns: readonly Column<Item>[];
   /** The names of the columns that a table has without `--format`, in their order. */
   readonly shown: readonly string[];
-  /** Those of `shown` that a table leaves out if all their cells are empty. */
+  /** The columns of `shown` that a table leaves out if all their cells are empty. */
   readonly shownIfFilled?: readonly string[];
   /** Returns what `--quiet` prints. */
   readonly id?: (item: Item, context: CellContext) => string;

@@ -22,8 +22,8 @@ interface Sign extends Probe {
 }
 
 /**
- * Finds the way between this node and one other node. Both have to use the same way, or no packet passes. So one of them leads, and the
- * other one follows what the probes say. All times are in ms of the monotonic clock.
+ * Finds the way between this node and one other node. Both have to use the same way, or no packet passes. So the node with the lower
+ * number chooses the way, and its probes tell the peer. All times are in ms of the monotonic clock.
  */
 export class Ways {
   /** Whether this node chooses. */

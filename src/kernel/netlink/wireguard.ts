@@ -100,7 +100,7 @@ const commonAttributes = {
   peers: nested(8, listOf(peerAttributes)),
 };
 const writtenAttributes = attributes({ ...commonAttributes, privateKey: attribute(3, bytes) });
-/** A dump has the private key too. It is never decoded, so that it cannot get into a log. */
+/** A dump has the private key too. weft never decodes that key, so no log can get it. */
 const readableAttributes = attributes({ ...commonAttributes, publicKey: attribute(4, key) });
 
 /** A change of a link. What it leaves out stays, and `allowedIps` are added to those that a peer has. */
