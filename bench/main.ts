@@ -32,6 +32,7 @@ import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/over
 import { beside, besideParts } from "./peers/beside.ts";
 import { besideTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
+import { portForward, portForwardPart } from "./port-forward.ts";
 import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
 import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./remote-endpoints.ts";
 import { servicesTable } from "./services/figure.ts";
@@ -65,6 +66,7 @@ const allParts = [
   taskRacePart,
   ...Object.values(largeClusterParts),
   tracePart,
+  portForwardPart,
 ];
 
 // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start: 80 ms of each weft command.
@@ -145,6 +147,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(manyNodesPart) && (await manyNodes())),
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
   ...(parts.has(tracePart) && (await traces())),
+  ...(parts.has(portForwardPart) && (await portForward())),
   ...(parts.has(managersPart) && (await severalManagers())),
   ...(parts.has(placementPart) && (await placement())),
   ...(parts.has(taskRacePart) && (await taskRace(rounds))),

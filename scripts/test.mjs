@@ -19,24 +19,25 @@ import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
 import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
+import { debianSystem } from "../dist/test/peers/debian-system.js";
 import { dockerReleases } from "../dist/test/peers/docker-releases.js";
 import {
   debianKernel,
   divide,
   findTestFiles,
   kernelTests,
-  needsDockerRelease,
   runInGuest,
+  usesPeer,
 } from "../dist/test/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
 const together = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
-const batchSize = 16;
-/** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
+const batchSize = 32;
+/** Finds hooks for a whole file, an await before its tests, and what changes or watches the whole process. */
 const usesProcess =
-  /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8/m;
+  /^(before|after)|^\S.*\bawait\b|^import .*\bmock\b|mock\.timers|\bprocess\.(chdir|emit|getActive|off|on|stdin|umask)|process\.env\.\w+ = |\/proc\/self\/(fd|task)|worker_threads|node:v8/m;
 /** The guest's processors are emulated: what takes a minute here takes many there. */
 const limitMinutes = { chosen: 45, all: 360 };
 
@@ -202,7 +203,9 @@ async function runInGuests(files) {
 
 async function runThere(files, { countsInstructions }) {
   const kernel = debianKernel(console.log);
-  if (needsDockerRelease(process.cwd(), files)) for (const release of dockerReleases) release.folders();
+  const uses = (peer) => usesPeer(process.cwd(), files, peer);
+  if (uses("docker-releases.ts")) for (const release of dockerReleases) release.folders();
+  if (uses("debian-system.ts")) debianSystem();
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
     options.limit === undefined ? limitMinutes[options.all ? "all" : "chosen"] : Number(options.limit);

@@ -13,7 +13,7 @@ export interface SandboxParts {
   readonly clock: Clock;
 }
 
-/** Returns a sandbox as the end of a channel. Throws SANDBOX_NOT_RUNNING if it has no network namespace now. */
+/** Returns what a channel can do in a sandbox. Throws SANDBOX_NOT_RUNNING if it has no network namespace now. */
 export function sandboxTarget(parts: SandboxParts, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(parts, id);
   return {

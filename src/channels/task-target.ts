@@ -11,7 +11,7 @@ export interface TaskParts {
   readonly executors: Executors;
 }
 
-/** Returns one of this host's tasks as the end of a channel. It and its methods throw TASK_NOT_RUNNING, and the executor's errors. */
+/** Returns what a channel can do in a task of this host. It and its methods throw TASK_NOT_RUNNING, and the executor's errors. */
 export async function taskTarget({ node, executors }: TaskParts, id: string): Promise<ChannelTarget> {
   const task = ownTask(node.records, id);
   const container = task && (await executorFor(executors, task).find(id));

@@ -107,6 +107,13 @@ async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }:
   await reachesAll(address, () => inClient("timeout 10 wget -qO- http://frontend/cgi-bin/who"));
   const { VirtualIPs } = await one.client.service("frontend");
   assert.ok((await inClient("nslookup -type=a frontend.")).includes(`Address: ${VirtualIPs.mynet?.[0]}`));
+  await two.ok("network", "expose", "mynet");
+  const onHost = (name: string) =>
+    shell(lab, two, `dig +short @127.0.0.77 -p 153 ${name}.mynet.weft.internal`);
+  assert.deepEqual([await onHost("client"), await onHost("frontend")], [address, VirtualIPs.mynet?.[0]]);
+  await shell(lab, two, `timeout 10 busybox wget -qO- http://${VirtualIPs.mynet?.[0]}/cgi-bin/who`);
+  await shell(lab, two, `busybox ping -c 1 -W 10 ${address}`);
+  await two.ok("network", "unexpose", "mynet");
   await shell(lab, two, `${program} kill client && ${program} rm --force client`);
 
   const { stdout, stderr } = await one.weft("service", "logs", "frontend");

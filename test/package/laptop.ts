@@ -11,7 +11,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
+import { hostname, tmpdir } from "node:os";
 import path from "node:path";
 import { installClient } from "../cli/client-installation.ts";
 import { repositoryFolder } from "../fixture-file.ts";
@@ -81,8 +81,9 @@ export async function withLaptop(work: (laptop: Laptop) => Promise<void>): Promi
 
 function makePackage(folder: string): void {
   const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
-  // Not every machine has micromamba, which the script gets Node by.
-  const node = spawnSync("micromamba", ["--version"]).status === 0 ? [] : ["--node", process.execPath];
+  // The script gets Node by micromamba. Not every machine has that, and a guest has no network.
+  const canFetch = hostname() !== "guest" && spawnSync("micromamba", ["--version"]).status === 0;
+  const node = canFetch ? [] : ["--node", process.execPath];
   const options = ["--fast", "--output", folder, ...node, architecture];
   execFileSync(process.execPath, ["scripts/package.mjs", ...options], {
     cwd: repositoryFolder(),

@@ -7,7 +7,7 @@ import { findProgram } from "./programs.ts";
 /** What a provider's image has besides Debian's base. */
 const installed = ["systemd", "dbus", "openssh-server", "sudo", "xz-utils", "busybox-static"];
 /** What the system's apt can install without a network. */
-const offered = ["runc", "conmon", "skopeo", "tini", "etcd-server"];
+const offered = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
 
 /**
  * Returns the root folder of a new Debian 12 with systemd and sshd, and with neither weft nor Node. debootstrap makes it once, in the

@@ -1,3 +1,3 @@
 export { debianKernel } from "./debian-kernel.ts";
 export { runInGuest } from "./guest.ts";
-export { divide, findTestFiles, kernelTests, needsDockerRelease } from "./test-files.ts";
+export { divide, findTestFiles, kernelTests, usesPeer } from "./test-files.ts";

@@ -4,14 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
-import {
-  divide,
-  findTestFiles,
-  kernelTests,
-  neededFeatures,
-  needsDockerRelease,
-  type TestFile,
-} from "./test-files.ts";
+import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile, usesPeer } from "./test-files.ts";
 
 test("what a file needs is read from its text, on one line or on several", () => {
   const rows: readonly (readonly [string, readonly string[]])[] = [
@@ -83,6 +76,6 @@ test("tests of the kernel are those that make a namespace, themselves or by what
 
 test("Docker is fetched before a guest starts, and only for the files that run it", () => {
   const root = repositoryFolder();
-  const needs = (word: string) => needsDockerRelease(root, findTestFiles(root, [word]));
+  const needs = (word: string) => usesPeer(root, findTestFiles(root, [word]), "docker-releases.ts");
   assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);
 });

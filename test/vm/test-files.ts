@@ -75,10 +75,9 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
   );
 }
 
-/** Whether one of the files runs a release of Docker that has to be fetched. A guest has no network to fetch it by. */
-export function needsDockerRelease(root: string, files: readonly TestFile[]): boolean {
-  const releases = path.join("test", "peers", "docker-releases.ts");
-  return files.some(({ source }) => importsOf(root, source).has(releases));
+/** Whether one of the files uses this file of test/peers. A guest has no network, so what a peer fetches has to be there before. */
+export function usesPeer(root: string, files: readonly TestFile[], peer: string): boolean {
+  return files.some(({ source }) => importsOf(root, source).has(path.join("test", "peers", peer)));
 }
 
 /** The files below `test` that a file imports, itself or by others. */

@@ -1,6 +1,7 @@
 // Clusters with WireGuard in memory. anywhere.full.test.ts has real kernels and real NATs.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import type { Role } from "../../../src/cluster/identity/index.ts";
@@ -199,6 +200,25 @@ scene(
     assert.deepEqual(ofWireguard(two), []);
   },
 );
+
+scene("a removed node's key goes also while an update of the host waits", async (s, cluster) => {
+  const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
+  const key = three.node.records.own?.wireguard?.key ?? "none";
+  const waiting = new AbortController();
+  const { records } = two.node;
+  const save = records.save.bind(records);
+  records.save = () => {
+    records.save = save;
+    return once(waiting.signal, "abort").then(save);
+  };
+  await cluster.during(manager.node.manager.updateNode(idOf(three), { isRelay: true }));
+  await cluster.time.run(20);
+  assert.equal(records.save, save, "an update has begun");
+  await cluster.during(manager.node.manager.removeNode(idOf(three)));
+  await cluster.time.run(20);
+  assert.ok(!ofWireguard(two).some((one) => one.includes(key)));
+  waiting.abort();
+});
 
 scene(
   "a node that reaches its manager only inside the tunnel is not taken for a thief",
