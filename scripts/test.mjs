@@ -19,7 +19,7 @@ import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
 import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
-import { debianSystem } from "../dist/test/peers/debian-system.js";
+import { debianSystemWithPrograms } from "../dist/test/peers/debian-system.js";
 import { dockerReleases } from "../dist/test/peers/docker-releases.js";
 import {
   debianKernel,
@@ -205,7 +205,7 @@ async function runThere(files, { countsInstructions }) {
   const kernel = debianKernel(console.log);
   const uses = (peer) => usesPeer(process.cwd(), files, peer);
   if (uses("docker-releases.ts")) for (const release of dockerReleases) release.folders();
-  if (uses("debian-system.ts")) debianSystem();
+  if (uses("debian-system.ts")) debianSystemWithPrograms();
   console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
     options.limit === undefined ? limitMinutes[options.all ? "all" : "chosen"] : Number(options.limit);

@@ -42,8 +42,11 @@ export interface Laptop {
 
 const names = ["a", "b", "c"] as const;
 
-/** Runs `work` with a laptop at 192.0.2.100, and with hosts from 192.0.2.1 on. The laptop knows their host keys. */
-export async function withLaptop(work: (laptop: Laptop) => Promise<void>): Promise<void> {
+/** Runs `work` with a laptop at 192.0.2.100, and with hosts from 192.0.2.1 on. The laptop knows their host keys. With `isInstalled`, the hosts have weft. */
+export async function withLaptop(
+  work: (laptop: Laptop) => Promise<void>,
+  { isInstalled = false } = {},
+): Promise<void> {
   const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-laptop-")));
   const booted: SystemdHost[] = [];
   try {
@@ -53,7 +56,8 @@ export async function withLaptop(work: (laptop: Laptop) => Promise<void>): Promi
       const boot = async (name: (typeof names)[number]) => {
         const address = `192.0.2.${names.indexOf(name) + 1}`;
         plugIn(netns.laptop, netns[name], address);
-        const host = await bootSystemdHost(netns[name], path.join(folder, name), publicKey);
+        const packageRoot = isInstalled ? path.join(folder, "root") : undefined;
+        const host = await bootSystemdHost(netns[name], path.join(folder, name), publicKey, packageRoot);
         booted.push(host);
         const append = (file: string, text: string) =>
           writeFileSync(path.join(folder, file), text, { flag: "a" });

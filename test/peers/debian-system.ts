@@ -24,6 +24,17 @@ export function debianSystem(): string {
   });
 }
 
+/** Returns a copy of {@link debianSystem} in which apt has installed the offered packages. Only weft starts an etcd there. */
+export function debianSystemWithPrograms(): string {
+  const plain = debianSystem();
+  return keptFolder(`${plain}+installed`, (root) => {
+    const install = `apt-get update && apt-get install --yes --no-install-recommends ${offered.join(" ")}
+      systemctl disable etcd`;
+    const script = `cp -a '${plain}/.' "$0" && chroot "$0" sh -ec '${install}'`;
+    execFileSync("sh", ["-c", script, root], { stdio: ["ignore", "ignore", "pipe"] });
+  });
+}
+
 /** Replaces apt's sources by a folder with the offered packages, and forgets the lists, as a provider's image does. */
 const localArchive = `
   apt-get clean

@@ -5,7 +5,7 @@ import path from "node:path";
 import { until } from "../e2e/until.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { removeCgroupsCalled } from "./cgroups.ts";
-import { debianSystem } from "./debian-system.ts";
+import { debianSystem, debianSystemWithPrograms } from "./debian-system.ts";
 
 /** A new Debian whose systemd has booted in namespaces, and whose sshd answers. */
 export interface SystemdHost {
@@ -28,18 +28,21 @@ const maskedUnits = [
 
 /**
  * Boots a host called as its namespace is. Its changes are in memory, on a mount of its own over the new `folder`. Root, `admin` (who may
- * use sudo) and `guest` (who may not) log in by `publicKey`.
+ * use sudo) and `guest` (who may not) log in by `publicKey`. With `packageRoot`, the host has weft's files from there, and the programs that
+ * weft needs.
  */
 export async function bootSystemdHost(
   netns: TestNetns,
   folder: string,
   publicKey: string,
+  packageRoot?: string,
 ): Promise<SystemdHost> {
   const cgroup = `weft-test-${process.pid}-${netns.name}`;
   const [, hierarchy = ""] = /^\S+ (\S+) cgroup2 /m.exec(readFileSync("/proc/self/mounts", "utf8")) ?? [];
   const env = {
     PATH: "/usr/sbin:/usr/bin:/sbin:/bin",
-    SYSTEM: debianSystem(),
+    SYSTEM: packageRoot === undefined ? debianSystem() : debianSystemWithPrograms(),
+    LAYER: packageRoot === undefined ? "" : `${packageRoot}:`,
     KEY: publicKey,
     NAME: netns.name,
   };
@@ -84,7 +87,7 @@ export async function bootSystemdHost(
 const boot = `
   mount -t tmpfs -o size=2g none "$PWD" && cd "$PWD"
   mkdir changes work root
-  mount -t overlay -o "lowerdir=$SYSTEM,upperdir=$PWD/changes,workdir=$PWD/work" none root
+  mount -t overlay -o "lowerdir=$LAYER$SYSTEM,upperdir=$PWD/changes,workdir=$PWD/work" none root
   cp -a "$SYSTEM/var/lib" lib && mount --bind lib root/var/lib
   cd root
   mount -t proc none proc
@@ -94,7 +97,7 @@ const boot = `
   for device in null zero full random urandom tty; do cp -a /dev/$device dev; done
   mkdir dev/pts && mount -t devpts -o newinstance,ptmxmode=666,gid=5 none dev/pts && ln -s pts/ptmx dev/ptmx
   pivot_root . mnt && umount --lazy /mnt
-  echo "$NAME" > /etc/hostname && echo "127.0.0.1 localhost $NAME" > /etc/hosts && : > /etc/resolv.conf
+  echo "$NAME" > /etc/hostname && echo "127.0.0.1 localhost $NAME" > /etc/hosts && { [ -L /etc/resolv.conf ] || : > /etc/resolv.conf; }
   : > /etc/machine-id && rm -f /var/lib/dbus/machine-id /etc/ssh/ssh_host_*
   ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_key
   for user in admin guest; do useradd --create-home --password "*" $user; done

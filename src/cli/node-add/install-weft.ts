@@ -177,13 +177,17 @@ export async function installPrograms(context: CliContext, shell: Shell, isManag
   await step(context, shell, `installing ${names}`, () => shell.run(`install ${names}`, script));
 }
 
-/** Lets systemd start the daemon, now and at each boot. Throws HOST_SETUP with the daemon's last words. */
+/** Lets systemd start the daemon, now and at each boot. Throws HOST_SETUP with systemd's reason and the daemon's last words. */
 export async function startDaemon(shell: Shell): Promise<void> {
   await shell.run(
     "start the daemon",
     `systemctl daemon-reload
     systemctl --quiet enable weft.service
     systemctl reset-failed weft.service || true
-    systemctl start weft.service || { journalctl --output cat --lines 3 _SYSTEMD_UNIT=weft.service; exit 1; }`,
+    said=$(systemctl start weft.service 2>&1) || {
+      echo "$said" | head -n 1
+      journalctl --output cat --lines 2 _SYSTEMD_UNIT=weft.service
+      exit 1
+    }`,
   );
 }

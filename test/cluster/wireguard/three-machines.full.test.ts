@@ -1,0 +1,89 @@
+// The guide docs/guides/three-machines.md, with real ssh, systemd and WireGuard. busybox stands in for the images of Docker Hub.
+// The hosts have weft already, because a guest takes ten minutes for each installation. test/package/laptop.full.test.ts installs.
+
+import assert from "node:assert/strict";
+import { appendFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { until } from "../../e2e/until.ts";
+import { needsKernel } from "../../needs-kernel.ts";
+import { type Laptop, withLaptop } from "../../package/laptop.ts";
+import { busyboxImage } from "../../peers/busybox-image.ts";
+
+needsKernel("WireGuard");
+
+const composeFile = `
+services:
+  web:
+    image: box
+    command: httpd -f -h /etc
+    ports: ["8080:80"]
+    deploy:
+      replicas: 3
+  db:
+    image: box
+    hostname: db
+    command: httpd -f -p 5432 -h /etc
+    deploy:
+      placement: { constraints: [node.hostname==c] }
+`;
+
+test("a laptop joins two public machines and one at home, and runs an application on them", () =>
+  withLaptop(
+    async (laptop) => {
+      const { run, start, folder, hosts } = laptop;
+      await hideAtHome(laptop);
+
+      await run("weft context create prod --host ssh://root@a && weft context use prod");
+      for (const words of ["root@a --init --wireguard", "root@b", "root@home"])
+        await run(`weft node add ${words}`);
+      let ways = "";
+      const talkDirectly = async () => {
+        ways = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Way}}'");
+        return /^b ready direct.*\nc ready direct/m.test(ways);
+      };
+      await until("all talk directly", talkDirectly, () => ways);
+      await run("weft node ping");
+
+      await busyboxImage(folder);
+      for (const host of ["a", "b", "home"])
+        await run(`weft -H ssh://root@${host} image import rootfs.tar box`);
+      writeFileSync(path.join(folder, "compose.yaml"), composeFile);
+      await run("weft stack deploy --resolve-image never -c compose.yaml shop");
+      assert.match(await run("busybox wget -qO- http://192.0.2.1:8080/hostname"), /^\S+\n$/);
+
+      assert.equal(await run("weft service exec shop_db hostname"), "db\n");
+      const forward = start("exec weft port-forward 5432:shop_db:5432");
+      await until("the port is forwarded", () => forward.printed().includes("Forwarding"), forward.printed);
+      assert.equal(await run("busybox wget -qO- http://127.0.0.1:5432/hostname"), "db\n");
+      forward.child.kill("SIGINT");
+      await forward.status;
+      assert.match(await run("weft trace shop_web db:5432"), / reaches /);
+      await run("weft status");
+
+      assert.equal(
+        await run("weft -H ssh://root@b network expose shop_default"),
+        "shop_default.weft.internal\n",
+      );
+      const page = "busybox wget -qO- http://db.shop_default.weft.internal:5432/hostname || true";
+      await until("a program of b reaches the task at home", () => hosts.b.run(page) === "db\n");
+    },
+    { isInstalled: true },
+  ));
+
+/** Moves the host c to a LAN, where ssh calls it `home`. The laptop is that LAN's router, and lets in only answers. */
+async function hideAtHome({ run, folder, hosts: { c } }: Laptop): Promise<void> {
+  await run(`set -e; PATH=$PATH:/usr/sbin
+    ip link set to-c nomaster && ip address add 192.168.1.1/24 dev to-c
+    echo 1 > /proc/sys/net/ipv4/ip_forward
+    nft 'table ip router {
+      chain out { type nat hook postrouting priority 100; iifname to-c masquerade; }
+      chain through { type filter hook forward priority 0; oifname to-c ct state != { established, related } drop; }
+    }'`);
+  c.run(`busybox ip address flush dev eth0 && busybox ip address add 192.168.1.2/24 dev eth0
+    busybox ip route add default via 192.168.1.1`);
+  appendFileSync(
+    path.join(folder, "ssh_config"),
+    "Host home\n  HostName 192.168.1.2\n  HostKeyAlias 192.0.2.3\n",
+  );
+}
