@@ -72,7 +72,8 @@ export function splice(one: Duplex, other: Duplex, onBreak: () => void): void {
   ] as const) {
     source.on("error", () => {}); // `close` follows
     source.once("close", () => {
-      if (!target.writableEnded || !source.writableFinished) onBreak();
+      // A stream of HTTP/2 that breaks ends its own output. So only the target can tell whether it has sent all.
+      if (!target.readableEnded || !target.writableEnded || !source.writableFinished) onBreak();
     });
     copyStream(source, target);
   }

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { connectPort } from "../../src/channels/connect-port.ts";
 import { listeningSocket } from "../../src/cluster/manager/listener.ts";
 import { parseAddress } from "../../src/core/index.ts";
@@ -19,9 +20,20 @@ test("it finds a server at whichever address it listens, and says why there is n
         fd: inNetnsAt(path, () => listeningSocket(parseAddress(address), port, 10_000)),
       }),
     );
+    // Of two servers on one port, the one at the loopback counts, although the kernel lists IPv4 first.
+    servers.push(
+      createServer((socket) => socket.end("another")).listen({
+        fd: inNetnsAt(path, () => listeningSocket(parseAddress("192.0.2.7"), 2, 10_000)),
+      }),
+    );
     try {
       for (const [address, port] of Object.entries(places))
         assert.equal(await text((await connectPort(path, port, "task web")).end()), address);
+      const halfOpen = await connectPort(path, 4, "task web");
+      await once(halfOpen.resume(), "end");
+      await nextTurn();
+      assert.deepEqual([halfOpen.remoteAddress, halfOpen.writable], ["127.0.0.1", true]);
+      halfOpen.destroy();
       await assert.rejects(connectPort(path, 9, "task web"), {
         code: "CONNECTION_FAILED",
         message: "task web listens on 1, 2, 3, 4, not on 9",

@@ -6,6 +6,7 @@ import { buffer, text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Channel } from "../../src/api/client/channel.ts";
+import { channelOptions } from "../../src/api/index.ts";
 import type { ChannelTarget } from "../../src/channels/serve-channel.ts";
 import { type AttachedProcess, systemClock, systemRandom, WeftError } from "../../src/core/index.ts";
 import { until } from "../e2e/until.ts";
@@ -120,6 +121,38 @@ test("the client gets the daemon's errors with their codes", async (t) => {
   await assert.rejects(huge.exitStatus(), /it has more than 4194304 bytes/);
 });
 
+test("a client need not wait for a program that takes no more input", async (t) => {
+  const fake = new FakeProcess();
+  const { input } = open(t, { exec: async () => fake }).channel.exec(shell);
+  input.write("x");
+  await once(fake.input, "data");
+  fake.input.destroy(new Error("EPIPE"));
+  await once(input.end(Buffer.alloc(2 * channelOptions.settings.initialWindowSize)), "finish");
+});
+
+test("a message that fails does not hold up the next, but an invalid one is an error", async (t) => {
+  const fake = new FakeProcess();
+  fake.resize = () => assert.fail("the terminal has closed");
+  const process = open(t, { exec: async () => fake }).channel.exec(shell);
+  process.resize(Size);
+  process.kill("SIGINT");
+  process.resize({ columns: -1, rows: 0 });
+  await assert.rejects(process.exitStatus(), { code: "INVALID_REQUEST" });
+  assert.equal(fake.events[0], "SIGINT");
+});
+
+test("the streams of one program do not serve the next", async (t) => {
+  const [line, ofDaemon] = streamPair();
+  channelTo({ exec: async () => new FakeProcess().exit(0) }).take(ofDaemon);
+  const session = connect("http://weft", { createConnection: () => line });
+  t.after(() => session.destroy());
+  const post = (path: string) => session.request({ ":method": "POST", ":path": path });
+  const exec = () => text(post("/exec").end(`${JSON.stringify(shell)}\n`));
+  for (const path of ["/stdio", "/stderr"]) post(path).end().resume();
+  assert.equal(await exec(), '{"StatusCode":0}');
+  assert.match(await exec(), /have to come first/);
+});
+
 test("connections carry bytes both ways, and each direction ends by itself", async (t) => {
   const connect = await serverFor(t, async (socket) => {
     const chunks: Buffer[] = [];
@@ -145,6 +178,16 @@ test("a reset at either end is no orderly end at the other", async (t) => {
   assert.equal((await once(accepted[1] ?? assert.fail(), "error"))[0].code, "ECONNRESET");
 });
 
+test("a connection that its client has half closed does not outlive the channel", async (t) => {
+  const connect = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
+  const socket = await connect();
+  t.after(() => socket.destroy());
+  const { channel, line } = open(t, { connect: async () => socket });
+  await once((await channel.connect(7)).end(), "data");
+  line.destroy();
+  await until("the daemon has closed its socket", () => socket.destroyed);
+});
+
 test("while the other end takes nothing, a client still reads, and can close its connection", async () => {
   const [line, ofDaemon] = streamPair();
   line.write(Buffer.alloc(100_000));
@@ -159,16 +202,22 @@ test("while the other end takes nothing, a client still reads, and can close its
   assert.equal(line.destroyed, true);
 });
 
-test("the daemon pings an idle channel", async () => {
+test("the daemon pings an idle channel every 15 seconds, until it closes", async () => {
   const [line, ofDaemon] = streamPair();
+  let pause: { readonly ms: number; readonly signal: AbortSignal | undefined } | undefined;
   const clock = {
     ...systemClock,
-    sleep: (_ms: number, signal?: AbortSignal) => systemClock.sleep(1, signal),
+    sleep: (ms: number, signal?: AbortSignal) => {
+      pause = { ms, signal };
+      return systemClock.sleep(1, signal);
+    },
   };
   channelTo({}, "", clock).take(ofDaemon);
   const session = connect("http://weft", { createConnection: () => line });
   await once(session, "ping");
   session.destroy();
+  await once(ofDaemon, "close");
+  assert.deepEqual([pause?.ms, pause?.signal?.aborted], [15_000, true]);
 });
 
 for (const [what, answer, expected] of [

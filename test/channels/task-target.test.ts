@@ -29,6 +29,7 @@ test("a channel serves only a task of this node, and only while it runs and shou
     command.kill();
     await once(command, "exit");
     await assert.rejects(ending.connect(80), stopped);
+    await assert.rejects(taskTarget(partsWith(command.pid), own), stopped);
     await scene.cluster.during(Services.of(scene.manager).remove("web"));
     await scene.pass(1);
     await assert.rejects(lasting.exec(program, undefined), stopped);
