@@ -18,6 +18,7 @@ const channelQuestion = streamQuestion("channel", z.object({ task: z.string() })
 export class HostChannels implements ChannelOperations {
   readonly #init: HostChannelsInit;
   readonly #served = new Set<Duplex>();
+  #isClosed = false;
 
   constructor(init: HostChannelsInit) {
     this.#init = init;
@@ -55,11 +56,13 @@ export class HostChannels implements ChannelOperations {
 
   /** Closes the channels to this host's containers. That ends the programs that their clients have started. */
   close(): void {
+    this.#isClosed = true;
     for (const connection of this.#served) connection.destroy();
   }
 
   #serverOf(target: ChannelTarget): (connection: Duplex) => void {
     return (connection) => {
+      if (this.#isClosed) connection.destroy(); // a manager can still ask while the daemon stops
       if (connection.destroyed) return;
       this.#served.add(connection.once("close", () => this.#served.delete(connection)));
       serveChannel(connection, target, this.#init.clock);

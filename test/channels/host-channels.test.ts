@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { pid } from "node:process";
+import { test } from "node:test";
+import { Channel } from "../../src/api/client/channel.ts";
+import type { Upgrade } from "../../src/api/index.ts";
+import { HostChannels, type HostChannelsInit } from "../../src/channels/host-channels.ts";
+import { mostDialBacks } from "../../src/cluster/questions/dial-backs.ts";
+import { systemClock } from "../../src/core/index.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { streamPair } from "../stream-pair.ts";
+import { FakeProcess } from "./fake-target.ts";
+
+const shell = { Program: { Args: ["sh"] }, Size: { columns: 80, rows: 24 } };
+
+/** Returns a client's end of a channel, and the daemon's end of its connection. */
+function connectTo({ peer, take }: Upgrade) {
+  const [line, ofDaemon] = streamPair();
+  take(ofDaemon);
+  return { channel: new Channel(line, peer), ofDaemon };
+}
+
+test("a manager opens channels to tasks on any node, until that node's daemon stops", async (t) => {
+  const scene = await ServiceScene.create(2);
+  await scene.serve("web", { Replicas: 2 });
+  const [[own = ""] = [], [foreign = ""] = []] = scene.tasks();
+  /** A program in a task ends at once, and its status is the number of its host. */
+  const channelsOf = (host: number) => {
+    const container = { pid, execAttached: async () => new FakeProcess().exit(host) };
+    const executors = { runtime: { find: async () => container }, engine: {} };
+    const init: object = { node: scene.host(host).node, executors, clock: systemClock };
+    const channels = new HostChannels(init as HostChannelsInit); // a channel to a task uses nothing else
+    t.after(() => channels.close());
+    return channels;
+  };
+  const [manager, worker] = [channelsOf(1), channelsOf(2)];
+  const open = (task: string) =>
+    scene.cluster.during(manager.taskChannel(task, new AbortController().signal));
+
+  const [near, far] = [connectTo(await open(own)), connectTo(await open(foreign))];
+  assert.match(far.channel.peer, /^task web\.\d\.\w+ on host2$/);
+  assert.equal(await near.channel.exec(shell).exitStatus(), 1);
+  assert.equal(await far.channel.exec(shell).exitStatus(), 2);
+
+  // A node has only 32 channels to a manager, so one whose client has gone must not keep its place.
+  const expect = () => scene.manager.dialBacks.expect(scene.idOf(2));
+  const places = Array.from({ length: mostDialBacks - 2 }, expect);
+  const left = connectTo(await open(foreign));
+  await assert.rejects(open(foreign), { code: "QUOTA_EXCEEDED", message: /^task web\.\d\.\w+: / });
+  await once(left.ofDaemon.destroy(), "close");
+  await scene.pass(0.1);
+  for (const place of [...places, expect()]) place.close();
+
+  const late = await open(own);
+  worker.close();
+  await once(far.ofDaemon, "close");
+  assert.equal(near.ofDaemon.destroyed, false);
+  manager.close();
+  assert.deepEqual([near.ofDaemon.destroyed, connectTo(late).ofDaemon.destroyed], [true, true]);
+});
