@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer, type ListenOptions, Server, type Socket } from "node:net";
 import type { Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { CliContext } from "../../src/cli/context.ts";
+import { ForwardTarget } from "../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../src/core/index.ts";
 import { sampleTask } from "../api/fake-service.ts";
 import { channelTo, FakeProcess, serverFor } from "../channels/fake-target.ts";
@@ -108,13 +109,18 @@ test("exec and logs go to a task of another node, but only for the name of a tas
 async function forwarding(
   service: NonNullable<Use["service"]>,
   work: (get: () => Promise<string>, port: number) => Promise<void>,
+  operands = ["0:web:80"],
 ) {
   let stdout = { text: "" };
   const onStdout = (stream: Writable) => {
     stdout = stream as Writable & typeof stdout; // the fixture collects the text
   };
-  const outcome = weft(["port-forward", "0:web:80"], { service, onStdout });
-  await until("it listens", () => stdout.text !== "");
+  const outcome = weft(["port-forward", ...operands], { service, onStdout });
+  let failure: string | undefined;
+  void outcome.then(({ stderr }) => {
+    failure = stderr;
+  });
+  await until("it listens", () => stdout.text !== "" || (failure !== undefined && assert.fail(failure)));
   const port = Number(/127\.0\.0\.1:(\d+)/.exec(stdout.text)?.[1]);
   await work(() => text(connect(port, "127.0.0.1")), port).finally(() => process.emit("SIGINT", "SIGINT"));
   return outcome;
@@ -165,6 +171,7 @@ for (const [code, message] of [
 for (const [operand, message] of [
   ["web:80", /it should be \[ADDRESS:\]LOCALPORT:TARGET:PORT/],
   ["1:web:0", /a port should be 1 to 65535/],
+  ["1:web:65536", /a port should be 1 to 65535/],
   ["65536:web:80", /a port should be 1 to 65535/],
   ["53:web:53/udp", /only TCP/],
   ["host:1:web:80", /host is not an IP address/],
@@ -212,4 +219,50 @@ test("after many resets, port-forward takes a new channel, and the open connecti
     (await echoed(bystander)).destroy();
   });
   assert.deepEqual([channels, stdout.includes("now")], [2, false]);
+});
+
+test("port-forward has one channel for a target, passes a half-close on, and leaves nothing at its end", async (t) => {
+  const server = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
+  const service = { taskChannel: async () => channelTo({ connect: server }) };
+  const handlers = process.listenerCount("SIGINT");
+  const close = t.mock.method(ForwardTarget.prototype, "close");
+  const work = async (_get: unknown, port: number) => {
+    const client = connect(port, "127.0.0.1")
+      .on("error", () => {})
+      .end(); // the end of weft resets it
+    assert.equal(String((await once(client, "data"))[0]), "late");
+  };
+  const { calls } = await forwarding(service, work, ["0:web:80/tcp", "0:web:81"]);
+  assert.equal(close.mock.callCount(), 1);
+  assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskChannel", "web"]], handlers]);
+});
+
+test("port-forward shares the port of 127.0.0.1 with no other program at ::1, and needs no IPv6", async (t) => {
+  const other = createServer();
+  await once(other.listen(0, "127.0.0.1"), "listening");
+  t.after(() => other.close());
+  const taken = { host: "127.0.0.1", port: (other.address() as AddressInfo).port }; // it listens on a port
+  /** What becomes of the next attempts to listen at an address of IPv6, which this machine may lack. */
+  const places: ListenOptions[] = [];
+  const asked: ListenOptions[] = [];
+  const { listen } = Server.prototype;
+  t.mock.method(Server.prototype, "listen", function (this: Server, options: ListenOptions, ...rest: []) {
+    if (!options.host?.includes(":")) return Reflect.apply(listen, this, [options, ...rest]);
+    asked.push(options);
+    t.mock.method(this, "address", () => ({ address: options.host, family: "IPv6", port: options.port }));
+    return Reflect.apply(listen, this, [places.shift() ?? { host: "127.0.0.1", port: 0 }]);
+  });
+  const service = { taskChannel: async () => channelTo({}) };
+  const printed = async (...operands: string[]) =>
+    (await forwarding(service, async () => {}, operands)).stdout;
+  places.push(taken);
+  assert.match(await printed("localhost:0:web:80"), /^Forwarding 127\.0\.0\.1:(\d+) and \[::1\]:\1 to/);
+  assert.equal(asked.length, 2);
+  places.push(taken);
+  const refused = await weft(["port-forward", `${asked[1]?.port}:web:80`], { service });
+  assert.match(refused.stderr, /of ::1: another program uses it/);
+  places.push({ host: "192.0.2.1", port: 0 });
+  assert.match(await printed(`${asked[1]?.port}:web:80`), /^Forwarding 127\.0\.0\.1:\d+ to/);
+  await printed("[::]:0:web:80");
+  assert.deepEqual(asked.at(-1), { host: "::", port: 0, ipv6Only: true });
 });

@@ -95,16 +95,17 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
 }
 
 /** Returns the servers of a forward. Throws ExitError, and leaves no server then. */
-async function listen(
-  { address, localPort }: Forward,
-  onConnection: (socket: Socket) => void,
-): Promise<Server[]> {
+async function listen(forward: Forward, onConnection: (socket: Socket) => void): Promise<Server[]> {
+  const { address, localPort } = forward;
   const listenAt = async (host: string, port: number) => {
     const server = createServer({ allowHalfOpen: true, noDelay: true }, onConnection);
-    await once(server.listen({ host, port }), "listening").catch((cause: NodeJS.ErrnoException) => {
-      const reason = listenFailures[cause.code ?? ""] ?? cause.message;
-      throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
-    });
+    // Without ipv6Only, `[::]` would also open the port at every address of IPv4.
+    await once(server.listen({ host, port, ipv6Only: isIP(host) === 6 }), "listening").catch(
+      (cause: NodeJS.ErrnoException) => {
+        const reason = listenFailures[cause.code ?? ""] ?? cause.message;
+        throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
+      },
+    );
     return server;
   };
   if (address !== undefined) return [await listenAt(address, localPort)];
@@ -115,6 +116,7 @@ async function listen(
     // A machine may lack IPv6. But another program at ::1 would get the connections to `localhost`.
     if (!messageOf(error).endsWith(portInUse)) return [first];
     first.close();
+    if (localPort === 0) return listen(forward, onConnection); // the kernel's choice was free only for IPv4
     throw error;
   }
 }

@@ -10,7 +10,7 @@ const leastIdDigits = 4;
 
 /** The service, task or sandbox to which `weft port-forward` connects. All connections share one channel, until that fails. */
 export class ForwardTarget {
-  readonly #context: CliContext;
+  readonly #context: Pick<CliContext, "print">;
   #name: string;
   readonly #closing = new AbortController();
   readonly #client: WeftClient;
@@ -20,7 +20,7 @@ export class ForwardTarget {
   /** Set by the first channel. A sandbox must not get the connections of a service that has gone. */
   #kind: "task" | "sandbox" | undefined;
 
-  constructor(context: CliContext, name: string) {
+  constructor(context: Pick<CliContext, "clientOptions" | "print">, name: string) {
     this.#context = context;
     this.#name = name;
     this.#client = new WeftClient({ ...context.clientOptions, signal: this.#closing.signal });

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import type { Upgrade } from "../../../src/api/index.ts";
+import { ForwardTarget } from "../../../src/cli/foreground/forward-target.ts";
+import { type ErrorCode, WeftError } from "../../../src/core/index.ts";
+import { type AllOperations, fakeService, sampleSandbox } from "../../api/fake-service.ts";
+import { withServer } from "../../api/http-fixture.ts";
+import { channelTo, serverFor } from "../../channels/fake-target.ts";
+
+const refuse = (code: ErrorCode) => (): never => {
+  throw new WeftError(code, code);
+};
+
+/** Runs `work` with the target `name` of a fake daemon. `printed` collects the target's lines. */
+function withTarget(
+  name: string,
+  operations: Partial<AllOperations>,
+  work: (target: ForwardTarget, printed: readonly string[]) => Promise<void>,
+): Promise<void> {
+  return withServer(fakeService(operations).service, async ({ socketPath }) => {
+    const printed: string[] = [];
+    const print = async (line: string | Uint8Array) => void printed.push(String(line));
+    const target = new ForwardTarget({ clientOptions: { socketPath }, print }, name);
+    await work(target, printed).finally(() => target.close());
+  });
+}
+
+/** Returns the same channel, and a promise that resolves when its connection has closed. */
+function watched({ peer, take }: Upgrade): Upgrade & { readonly closed: Promise<unknown> } {
+  const events = new EventTarget();
+  return {
+    peer,
+    take: (connection) => take(connection.once("close", () => events.dispatchEvent(new Event("close")))),
+    closed: once(events, "close"),
+  };
+}
+
+test("connections that fail together share one new channel, and the old one closes", async (t) => {
+  const connect = await serverFor(t, (socket) => socket.resume().end("two"));
+  const stopped = watched(channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"));
+  const channels = [stopped, channelTo({ connect }, "task 2")];
+  const taskChannel = async () => channels.shift() ?? assert.fail("a third channel");
+  await withTarget("web", { taskChannel }, async (target) => {
+    await target.open();
+    const answers = [80, 81].map(async (port) => text((await target.connect(port)).end()));
+    assert.deepEqual(await Promise.all(answers), ["two", "two"]);
+    await stopped.closed;
+  });
+});
+
+test("a service without a task is asked for again, and a sandbox of its name gets nothing", async (t) => {
+  const connect = await serverFor(t, (socket) => socket.resume().end());
+  const steps = [
+    () => channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"),
+    refuse("SERVICE_NOT_FOUND"),
+    () => channelTo({ connect }, "task 2"),
+  ];
+  const taskChannel = async () => (steps.shift() ?? assert.fail())();
+  await withTarget("web", { taskChannel }, async (target, printed) => {
+    await target.open();
+    await assert.rejects(target.connect(80), { code: "SERVICE_NOT_FOUND" });
+    await text((await target.connect(80)).end());
+    assert.deepEqual(printed, ["Forwarding to task 2 now\n"]);
+  });
+});
+
+test("a channel with many resets closes, and only a change of the task is printed", async () => {
+  const first = watched(channelTo({}, "task 1"));
+  const channels = [first];
+  const connect = async () => refuse("CONNECTION_FAILED")();
+  const taskChannel = async () => channels.shift() ?? channelTo({ connect }, "task 2");
+  await withTarget("web", { taskChannel }, async (target, printed) => {
+    await target.open();
+    for (let round = 0; round < 2; round++) {
+      for (let count = 0; count < 500; count++) target.noteReset();
+      await assert.rejects(target.connect(80), { code: "CONNECTION_FAILED" });
+    }
+    await first.closed;
+    assert.deepEqual(printed, ["Forwarding to task 2 now\n"]);
+  });
+});
+
+test("a sandbox is found by a short name or by four digits of its id, and is then asked for by its name", async () => {
+  const operations = {
+    taskChannel: refuse("NOT_IN_CLUSTER"),
+    sandbox: async () => ({ ...sampleSandbox, Name: "db" }),
+    sandboxChannel: (name: string) => channelTo({}, name),
+  };
+  for (const name of ["db", "0a1b"])
+    await withTarget(name, operations, async (target) => assert.equal(await target.open(), "db"));
+  await withTarget("0a1", operations, (target) => assert.rejects(target.open(), /no such sandbox: 0a1/));
+});
+
+test("close ends the channel", async () => {
+  const channel = watched(channelTo({}));
+  await withTarget("web", { taskChannel: async () => channel }, async (target) => {
+    await target.open();
+    target.close();
+    await channel.closed;
+  });
+});
