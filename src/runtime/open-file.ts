@@ -14,10 +14,18 @@ export interface OpenFile {
 
 /** Returns a file whose calls wait in a thread. Node has only four such threads, so a daemon must not use it. */
 export function blockingFile(fd: number): OpenFile {
+  let isClosed = false;
+  const openFd = () => {
+    if (isClosed) throw new Error("the file is closed"); // another file may have its number now
+    return fd;
+  };
   return {
-    read: async (buffer) => (await promisify(read)(fd, buffer, 0, buffer.length, null)).bytesRead,
-    write: async (bytes) => (await promisify(write)(fd, bytes)).bytesWritten,
-    close: () => closeSync(fd),
+    read: async (buffer) => (await promisify(read)(openFd(), buffer, 0, buffer.length, null)).bytesRead,
+    write: async (bytes) => (await promisify(write)(openFd(), bytes)).bytesWritten,
+    close() {
+      if (!isClosed) closeSync(fd);
+      isClosed = true;
+    },
   };
 }
 
