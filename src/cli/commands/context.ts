@@ -42,7 +42,9 @@ function createCommand(command: Command, context: CliContext): void {
     .action(async (Name: string, { host, description: Description = "" }: CreateOptions) => {
       const { env, cwd } = context.environment;
       if (!/^[a-z\d][\w.+-]*$/i.test(Name))
-        throw new UsageError(`invalid name ${JSON.stringify(Name)}: use letters, digits and _.+-`);
+        throw new UsageError(
+          `invalid name ${JSON.stringify(Name)}: use letters, digits and _.+-, and begin with a letter or a digit`,
+        );
       if (!host)
         throw new UsageError("--host is missing: a context needs an address, such as ssh://root@HOST");
       const address = parseHost(host);
@@ -69,7 +71,9 @@ function useCommand(command: Command, context: CliContext): void {
       writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
       await context.print(`${name}\n`);
       const variable = ["WEFT_HOST", "WEFT_SOCKET", "WEFT_CONTEXT"].find((one) => env[one]);
-      if (variable !== undefined)
+      // The default context is the daemon that WEFT_HOST names.
+      const selected = variable === "WEFT_CONTEXT" ? env.WEFT_CONTEXT : defaultContext;
+      if (variable !== undefined && selected !== name)
         await context.printWarnings([`the variable ${variable} overrides the context: unset it`]);
     });
 }
@@ -120,7 +124,7 @@ function removeCommand(command: Command, context: CliContext): void {
         const { Current, Contexts } = readContexts(env);
         if (context.daemon.find(name).Name === defaultContext)
           throw new ExitError(1, `the context ${defaultContext} cannot be removed`);
-        if (name === Current && !force)
+        if ((name === Current || name === context.daemon.contextName) && !force)
           throw new ExitError(1, `context "${name}" is in use: use another one first, or add --force`);
         writeContexts(env, {
           Current: name === Current ? defaultContext : Current,

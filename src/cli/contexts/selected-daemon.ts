@@ -18,6 +18,8 @@ export function parseHost(host: string): string | SshAddress {
       `invalid --host ${host || '""'}: for another host, write ssh://${host || "USER@HOST"}`,
     );
   const path = host.replace(/^unix:\/\//, "");
+  if (path === "")
+    throw new UsageError(`invalid --host ${host}: it needs the path of a socket, as in ${localHost}`);
   if (!/^\w+:\/\//.test(path)) return path;
   throw new UsageError(
     `cannot connect to ${host}: weft's daemon has only a Unix socket, such as ${localHost}; for another host, use ssh://USER@HOST`,
