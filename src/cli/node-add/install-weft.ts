@@ -122,7 +122,12 @@ async function tryPackage(
   const [json] = /^\[\{.*/m.exec(output) ?? [];
   if (version === undefined || json === undefined)
     throw new WeftError("HOST_SETUP", `cannot run weft doctor on ${shell.host}: ${lastWords(output, 3)}`);
-  return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
+  try {
+    return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
+  } catch (cause) {
+    const message = `cannot read the findings of weft doctor on ${shell.host}: if this weft is older than ${version}, upgrade it first`;
+    throw new WeftError("HOST_SETUP", message, { cause });
+  }
 }
 
 function refuseProblems(name: string, findings: readonly Finding[], wireguard: boolean): void {
