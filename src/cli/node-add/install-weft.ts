@@ -190,7 +190,7 @@ export async function startDaemon(shell: Shell): Promise<void> {
     systemctl --quiet enable weft.service
     systemctl reset-failed weft.service || true
     said=$(systemctl start weft.service 2>&1) || {
-      echo "$said" | head -n 1
+      echo "$said" | { read -r reason; echo "$reason"; }
       journalctl --output cat --lines 2 _SYSTEMD_UNIT=weft.service
       exit 1
     }`,

@@ -115,14 +115,11 @@ test("only the programs that lack are installed, and an etcd that was there stay
   assert.equal(await installed(enough, true), "systemctl disable --now etcd.service");
 });
 
-test("the daemon starts now and at each boot, and a failure shows its journal", async () => {
+test("the daemon starts now and at each boot, and a failure shows what systemctl has said, and the journal", async () => {
   const starting = fakeShell({ failing: "*reset-failed*" });
   await startDaemon(starting);
-  assert.match(
-    starting.commands.join("\n"),
-    /enable weft.service\n.*reset-failed.*\nsystemctl start weft.service$/,
-  );
+  assert.match(starting.commands.join("\n"), /enable weft.service\n.*reset-failed.*$/);
   const failing = fakeShell({ failing: "*start*" });
   await assert.rejects(startDaemon(failing), /cannot start the daemon/);
-  assert.match(failing.commands.at(-1) ?? "", /^journalctl /);
+  assert.match(failing.commands.join("\n"), /\nsystemctl start weft.service\njournalctl .*$/);
 });
