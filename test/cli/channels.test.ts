@@ -182,6 +182,12 @@ for (const [operand, message] of [
     assert.match(stderr, message);
   });
 
+test("port-forward refuses the same local port twice", async () => {
+  const { status, stderr, calls } = await weft(["port-forward", "80:web:80", "localhost:80:db:80"]);
+  assert.deepEqual([status, calls], [2, []]);
+  assert.match(stderr, /the local port 80 is given twice/);
+});
+
 test("port-forward says that a port is in use, and begins no other forward", async (t) => {
   const server = createServer();
   await once(server.listen(0, "127.0.0.1"), "listening");

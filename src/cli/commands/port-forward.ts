@@ -23,7 +23,7 @@ export function portForwardCommand(command: Command, context: CliContext): void 
     .usage("[ADDRESS:]LOCALPORT:TARGET:PORT…")
     .argument("<forward...>", "TARGET is a service, a task or a sandbox")
     .addHelpText("after", examples)
-    .action((words: readonly string[]) => forwardPorts(context, words.map(parseForward)));
+    .action((words: readonly string[]) => forwardPorts(context, parseForwards(words)));
 }
 
 const examples = `
@@ -34,6 +34,16 @@ Examples:
 weft listens on 127.0.0.1 and ::1, unless an address is given. The local port 0 picks a free one.
 The target can be on any node, and may listen only on its own loopback. For a service, weft uses
 one task, and another one when that has ended. Only TCP is forwarded. Ctrl-C ends the command.`;
+
+function parseForwards(words: readonly string[]): readonly Forward[] {
+  const forwards = words.map(parseForward);
+  for (const { address, localPort } of forwards) {
+    const same = forwards.filter((other) => other.address === address && other.localPort === localPort);
+    if (localPort !== 0 && same.length > 1)
+      throw new UsageError(`the local port ${localPort} is given twice: each forward needs its own`);
+  }
+  return forwards;
+}
 
 function parseForward(text: string): Forward {
   const [, ipv6, ipv4, local, target, remote] =
