@@ -34,10 +34,10 @@ const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
 const together = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
-const batchSize = 32;
-/** Finds hooks for a whole file, an await before its tests, and what changes or watches the whole process. */
+const batchSize = 16;
+/** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
 const usesProcess =
-  /^(before|after)|^\S.*\bawait\b|^import .*\bmock\b|mock\.timers|\bprocess\.(chdir|emit|getActive|off|on|stdin|umask)|process\.env\.\w+ = |\/proc\/self\/(fd|task)|worker_threads|node:v8/m;
+  /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8|openFdCount/m;
 /** The guest's processors are emulated: what takes a minute here takes many there. */
 const limitMinutes = { chosen: 45, all: 360 };
 
