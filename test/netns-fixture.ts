@@ -209,13 +209,16 @@ async function killed(child: ChildProcess): Promise<void> {
   await exited;
 }
 
-/** Asks `find` until it finds nothing; gives what it still finds when the grace is over. */
+/**
+ * Asks `find` until it finds nothing; gives what it still finds when the grace is over. Only the pauses count. One look can block for
+ * longer than the grace while the kernel enlarges the table of descriptors, and no callback can close anything meanwhile.
+ */
 async function gone(find: () => string[]): Promise<string[]> {
-  const deadline = Date.now() + graceMs;
-  for (;;) {
+  const pauseMs = 5;
+  for (let pausedMs = 0; ; pausedMs += pauseMs) {
     const found = find();
-    if (found.length === 0 || Date.now() > deadline) return found;
-    await delay(5);
+    if (found.length === 0 || pausedMs >= graceMs) return found;
+    await delay(pauseMs);
   }
 }
 
