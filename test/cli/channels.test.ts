@@ -182,11 +182,29 @@ for (const [operand, message] of [
     assert.match(stderr, message);
   });
 
-test("port-forward refuses the same local port twice", async () => {
-  const { status, stderr, calls } = await weft(["port-forward", "80:web:80", "localhost:80:db:80"]);
-  assert.deepEqual([status, calls], [2, []]);
-  assert.match(stderr, /the local port 80 is given twice/);
-});
+for (const [one, other, overlap] of [
+  ["80", "localhost:80", true],
+  ["80", "127.0.0.1:80", true],
+  ["80", "[0:0::1]:80", true],
+  ["80", "0.0.0.0:80", true],
+  ["80", "[::]:80", true],
+  ["0.0.0.0:80", "192.0.2.1:80", true],
+  ["[::0]:80", "[fe80::1%eth0]:80", true],
+  ["80", "81", false],
+  ["0", "0", false],
+  ["80", "127.0.0.2:80", false],
+  ["0.0.0.0:80", "[::]:80", false],
+  ["[fe80::1%eth0]:80", "[fe80::1%eth1]:80", false],
+] as const)
+  test(`port-forward ${overlap ? "refuses" : "takes"} the local ports ${one} and ${other} together`, async () => {
+    const service = { taskChannel: refuse("NODE_SILENT", "the operands have passed") };
+    const operands = [`${one}:web:80`, `${other}:db:80`];
+    for (const words of [operands, operands.toReversed()]) {
+      const { status, stderr } = await weft(["port-forward", ...words], { service });
+      assert.match(stderr, overlap ? /the local port 80 is given twice/ : /the operands have passed/);
+      assert.equal(status, overlap ? 2 : 1);
+    }
+  });
 
 test("port-forward says that a port is in use, and begins no other forward", async (t) => {
   const server = createServer();

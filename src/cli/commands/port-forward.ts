@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, isIP, type Server, type Socket } from "node:net";
 import type { Command } from "commander";
-import { isWeftError, messageOf, resetSocket, splice } from "../../core/index.ts";
+import { isWeftError, messageOf, parseAddress, resetSocket, splice } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
@@ -37,12 +37,24 @@ one task, and another one when that has ended. Only TCP is forwarded. Ctrl-C end
 
 function parseForwards(words: readonly string[]): readonly Forward[] {
   const forwards = words.map(parseForward);
-  for (const { address, localPort } of forwards) {
-    const same = forwards.filter((other) => other.address === address && other.localPort === localPort);
-    if (localPort !== 0 && same.length > 1)
-      throw new UsageError(`the local port ${localPort} is given twice: each forward needs its own`);
-  }
+  for (const forward of forwards)
+    if (forwards.some((other) => other !== forward && blocks(forward, other)))
+      throw new UsageError(`the local port ${forward.localPort} is given twice: each forward needs its own`);
   return forwards;
+}
+
+/** Whether `one` takes an address and port that `other` needs. The kernel's refusal would look like another program's fault. */
+function blocks(one: Forward, other: Forward): boolean {
+  if (one.localPort === 0 || one.localPort !== other.localPort) return false;
+  const taken = localAddressesOf(one);
+  return localAddressesOf(other).some(
+    (address) => taken.includes(address) || taken.includes(isIP(address) === 4 ? "0.0.0.0" : "::"),
+  );
+}
+
+/** An address of IPv6 has many spellings, so this returns the canonical one. A zone such as `%eth0` stays. */
+function localAddressesOf({ address }: Forward): readonly string[] {
+  return address === undefined ? ["127.0.0.1", "::1"] : [address.replace(/^[^%]+/, parseAddress)];
 }
 
 function parseForward(text: string): Forward {
