@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import {
   chmodSync,
   existsSync,
@@ -14,8 +14,8 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, before, test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
 import { withDebianHost } from "./debian-host.ts";
+import { makePackage } from "./make-package.ts";
 
 const packages = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-packages-")));
 after(() => rmSync(packages, { recursive: true }));
@@ -23,12 +23,7 @@ after(() => rmSync(packages, { recursive: true }));
 /** Makes new.deb, and old.deb, which differs in its version alone. */
 before(() => {
   chmodSync(packages, 0o2775); // as a folder that a group shares
-  const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
-  // Not every machine has micromamba, which the script gets Node by.
-  const canGetNode = spawnSync("micromamba", ["--version"]).status === 0;
-  const node = canGetNode ? [] : ["--node", process.execPath];
-  const options = ["--fast", "--output", packages, ...node, architecture];
-  execFileSync(process.execPath, ["scripts/package.mjs", ...options], { cwd: repositoryFolder() });
+  const architecture = makePackage(packages);
   execFileSync("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: packages });
   const root = path.join(packages, architecture);
   const control = path.join(root, "DEBIAN/control");

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawnSync } from "node:child_process";
+import { type ChildProcess, execFileSync } from "node:child_process";
 import { once } from "node:events";
 import {
   mkdirSync,
@@ -11,13 +11,13 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { hostname, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import path from "node:path";
 import { installClient } from "../cli/client-installation.ts";
-import { repositoryFolder } from "../fixture-file.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { findProgram } from "../peers/programs.ts";
 import { bootSystemdHost, type SystemdHost } from "../peers/systemd-host.ts";
+import { makePackage } from "./make-package.ts";
 
 /** A shell command that runs on the laptop. */
 export interface Running {
@@ -50,7 +50,8 @@ export async function withLaptop(
   const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-laptop-")));
   const booted: SystemdHost[] = [];
   try {
-    makePackage(folder);
+    const architecture = makePackage(folder);
+    renameSync(path.join(folder, architecture), path.join(folder, "root"));
     const publicKey = setUpLaptop(folder);
     await withNetns(["laptop", ...names], async (netns) => {
       const boot = async (name: (typeof names)[number]) => {
@@ -81,19 +82,6 @@ export async function withLaptop(
   } finally {
     rmSync(folder, { recursive: true });
   }
-}
-
-function makePackage(folder: string): void {
-  const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
-  // The script gets Node by micromamba. Not every machine has that, and a guest has no network.
-  const canFetch = hostname() !== "guest" && spawnSync("micromamba", ["--version"]).status === 0;
-  const node = canFetch ? [] : ["--node", process.execPath];
-  const options = ["--fast", "--output", folder, ...node, architecture];
-  execFileSync(process.execPath, ["scripts/package.mjs", ...options], {
-    cwd: repositoryFolder(),
-    stdio: "pipe",
-  });
-  renameSync(path.join(folder, architecture), path.join(folder, "root"));
 }
 
 /** Returns the user's public key. */
