@@ -94,7 +94,8 @@ async function main() {
 
 function chosenFiles() {
   const files = findTestFiles(process.cwd(), words);
-  if (files.length === 0) throw new Error(`no test file has ${words.join(" or ")} in its path`);
+  const unknown = words.filter((word) => !files.some(({ source }) => source.includes(word)));
+  if (unknown.length > 0) throw new Error(`no test file has ${unknown.join(" or ")} in its path`);
   if (options.group !== undefined) return groupFiles(files, options.group.split(","));
   if (!options.vm) {
     if (options.full || words.length > 0) return divide(files, missingFeatures(files));

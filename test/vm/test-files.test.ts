@@ -51,6 +51,7 @@ test("a file that was not compiled is refused, for nothing would run it", () => 
     writeFileSync(path.join(root, "test/deep/b.test.ts"), "");
     const found = findTestFiles(root, ["a.test"]);
     assert.deepEqual(found, [{ source: "test/a.test.ts", compiled: "dist/test/a.test.js", needs: [] }]);
+    assert.deepEqual(findTestFiles(root, ["test/a.test.ts"]), found);
     assert.throws(() => findTestFiles(root, []), /test\/deep\/b\.test\.ts is not compiled/);
     assert.deepEqual(findTestFiles(root, ["nothing"]), []);
   } finally {

@@ -19,10 +19,10 @@ export interface TestFile {
 export function findTestFiles(root: string, words: readonly string[]): readonly TestFile[] {
   return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".test.ts"))
-    .filter((name) => words.length === 0 || words.some((word) => name.includes(word)))
+    .map((name) => path.join("test", name))
+    .filter((source) => words.length === 0 || words.some((word) => source.includes(word)))
     .sort()
-    .map((name) => {
-      const source = path.join("test", name);
+    .map((source) => {
       const compiled = path.join("dist", source.replace(/\.ts$/, ".js"));
       if (!existsSync(path.join(root, compiled)))
         throw new Error(`${source} is not compiled: run npm run build first`);
