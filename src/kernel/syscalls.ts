@@ -47,8 +47,7 @@ const raw = {
   umount2: libc.func("int umount2(const char *target, int flags)"),
   syncfs: libc.func("int syncfs(int fd)"),
   fcntl: libc.func("int fcntl(int fd, int command, ...)"),
-  /** Like `fcntl`, with exactly one number: koffi cannot run variadic functions on another thread. */
-  fcntlNumber: libc.func("int fcntl(int fd, int command, int value)"),
+  dup2: libc.func("int dup2(int fd, int copy)"),
   ioctl: libc.func("int ioctl(int fd, unsigned long request, ...)"),
   setxattr: libc.func(
     "int setxattr(const char *path, const char *name, const char *value, size_t length, int flags)",
@@ -168,7 +167,6 @@ const SIG_SETMASK = 2;
 const WALL = 0x40000000;
 /** Constants of fcntl(2). */
 const F_SETFD = 2;
-const F_DUPFD_CLOEXEC = 1030;
 const FD_CLOEXEC = 1;
 /** ioctl(2) request for the protocol name of a wireless link (include/uapi/linux/wireless.h). */
 const SIOCGIWNAME = 0x8b01;
@@ -438,22 +436,17 @@ export function eventfd(): number {
 
 /**
  * Grows the process's descriptor table in one step, so that it can hold `highest`. Otherwise the table doubles whenever
- * it is full, and a process with threads waits for an RCU grace period (5 to 20 ms) each time. `fd` is any open
- * descriptor. Does nothing if the limit of open files is lower.
+ * it is full, and a process with threads waits for an RCU grace period (5 to 20 ms) each time. Does nothing if the limit
+ * of open files is lower.
  */
-export function growDescriptorTable(fd: number, highest: number): void {
-  const copy = raw.fcntl(fd, F_DUPFD_CLOEXEC, "int", highest);
-  if (copy >= 0) raw.close(copy);
+export function growDescriptorTable(highest: number): void {
+  // The call fails on purpose, so it opens and closes nothing. Linux grows the table before it checks the source (ksys_dup3 in fs/file.c).
+  raw.dup2(-1, highest);
 }
 
 /** Like {@link growDescriptorTable}, but on another thread, so that no other work has to wait. */
-export function growDescriptorTableSlowly(fd: number, highest: number): Promise<void> {
-  return new Promise((resolve) => {
-    raw.fcntlNumber.async(fd, F_DUPFD_CLOEXEC, highest, (_error: unknown, copy: number) => {
-      if (copy >= 0) raw.close(copy);
-      resolve();
-    });
-  });
+export function growDescriptorTableSlowly(highest: number): Promise<void> {
+  return new Promise((resolve) => raw.dup2.async(-1, highest, () => resolve()));
 }
 
 /** Size of a pointer and of a size_t, in bytes. */

@@ -39,7 +39,7 @@ export class LinuxPortSockets implements PortSockets {
     this.#usuallyOnlyIpv6 = undefined;
     try {
       // `netns` is the lowest free descriptor, and the sockets get the numbers after it.
-      if (count >= manyPorts) sys.growDescriptorTable(netns, netns + count);
+      if (count >= manyPorts) sys.growDescriptorTable(netns + count);
       return inNetns(netns, () => {
         this.#isThere = true;
         return work();

@@ -90,7 +90,7 @@ export class LinuxKernel implements Kernel {
   /** Opens the host's namespace at `path`. Throws KernelError. */
   constructor(path: string) {
     this.#hostFd = openNetns(path);
-    void sys.growDescriptorTableSlowly(this.#hostFd, roomForDescriptors);
+    void sys.growDescriptorTableSlowly(roomForDescriptors);
   }
 
   async read(query: KernelQuery): Promise<readonly Found[]> {

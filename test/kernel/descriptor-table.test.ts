@@ -1,0 +1,25 @@
+// The table of descriptors never shrinks, so these tests need a process of their own. `process.pid` gets them one.
+import assert from "node:assert/strict";
+import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+import { growDescriptorTable, growDescriptorTableSlowly } from "../../src/kernel/syscalls.ts";
+
+const own = `/proc/${process.pid}`;
+const tableSize = () => Number(/^FDSize:\s*(\d+)/m.exec(readFileSync(`${own}/status`, "utf8"))?.[1]);
+
+for (const grow of [growDescriptorTable, growDescriptorTableSlowly]) {
+  test(`${grow.name} makes room, and opens no descriptor`, async () => {
+    const highest = tableSize();
+    await grow(highest);
+    assert.ok(tableSize() > highest);
+    assert.equal(existsSync(`${own}/fd/${highest}`), false);
+  });
+
+  test(`${grow.name} leaves an open descriptor alone, and takes a number above the limit`, async (t) => {
+    const fd = openSync(`${own}/status`, "r");
+    t.after(() => closeSync(fd));
+    await grow(fd);
+    await grow(2 ** 31 - 1);
+    assert.match(readFileSync(fd, "utf8"), /^Name:/);
+  });
+}
