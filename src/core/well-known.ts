@@ -15,7 +15,7 @@ export const hostResolver = { address: "127.0.0.77", port: 153, name: `resolver.
  * The link for which systemd-resolved asks {@link hostResolver}. It carries no packet. No machine chooses the address for itself
  * (RFC 3927 §2.1).
  */
-export const resolverLink = { name: "weft-dns", address: "169.254.255.77" } as const;
+export const resolverLink = { name: "weft-dns", peer: "weft-dns-peer", address: "169.254.255.77" } as const;
 
 /** The numbers of transport protocols in IP headers, as in /etc/protocols. */
 export const protocolNumbers = { tcp: 6, udp: 17, sctp: 132 } as const;

@@ -73,7 +73,8 @@ interface ScopedNetwork {
  * `net` before it is `web` in the network `my.net`. In each of these steps, the first network with an address of the
  * wanted family wins. If networks know the name but have no such address, the search ends without an address.
  *
- * A full name, `<name>.<network>.weft.internal`, takes only the second step. So no container of another network can have it.
+ * A full name, `<name>.<network>.weft.internal`, belongs to the one network with the longest name that fits, as a name belongs to
+ * its closest zone. So no container of another network can have it.
  *
  * Each step looks at `links` before the names of the networks. An alias therefore hides the same name in a network, as
  * long as the link's target exists. The target of a link is never another link. An alias for an address comes first, as
@@ -96,8 +97,10 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
   const search = (lookUp: LookUp, name: NameKey, family: Family) => {
     const scoped = belowWeftDomain(name);
-    if (scoped !== undefined) return scopedAddresses(lookUp, scopes, scoped, family);
-    return lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
+    if (scoped === undefined)
+      return lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
+    const closest = scopes.findLast(({ suffix }) => scoped.endsWith(suffix));
+    return closest && scopedAddresses(lookUp, [closest], scoped, family);
   };
   const searchServices = (name: NameKey, family: Family) => {
     const ofAll = search(services, name, family);

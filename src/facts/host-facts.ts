@@ -129,12 +129,13 @@ export interface HostFacts {
    * that arrives there. Throws KernelError.
    */
   linksWithoutForwarding(): readonly string[];
-  /** Returns the text of the host's resolv.conf, or an empty text if there is none. */
-  resolvConf(): string;
   /**
-   * Calls `listener` with the new text whenever the host's resolv.conf changes, until the returned function is called.
+   * Returns the text of the host's resolv.conf, or an empty text if there is none. If that file names systemd-resolved's stub, this returns
+   * the file with the servers behind the stub. A sandbox with `hostNetns` keeps the stub, which also knows the names of exposed networks.
    */
-  followResolvConf(listener: (text: string) => void): () => void;
+  resolvConf(sandbox?: { readonly hostNetns: boolean }): string;
+  /** Calls `listener` whenever a result of {@link resolvConf} changes, until the returned function is called. */
+  followResolvConf(listener: () => void): () => void;
   /**
    * Calls `listener` whenever another program changes the host, until the returned function is called. Throws
    * KernelError.

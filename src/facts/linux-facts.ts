@@ -310,15 +310,16 @@ export class LinuxFacts implements HostFacts {
       .filter((name) => this.sysctl(`net/ipv4/conf/${name}/forwarding`) === "0");
   }
 
-  resolvConf(): string {
+  resolvConf({ hostNetns = false } = {}): string {
     const text = readIfPossible(this.#resolvConfPath) ?? "";
     const stub = /^nameserver[ \t]+127\.0\.0\.53[ \t]*$/m.test(text);
-    return stub ? (readIfPossible(systemdResolvConf) ?? text) : text;
+    return stub && !hostNetns ? (readIfPossible(systemdResolvConf) ?? text) : text;
   }
 
-  followResolvConf(listener: (text: string) => void): () => void {
+  followResolvConf(listener: () => void): () => void {
     const paths = [this.#resolvConfPath, systemdResolvConf];
-    const follower = new ResolvConfFollower({ paths, read: () => this.resolvConf(), listener });
+    const read = () => this.resolvConf() + this.resolvConf({ hostNetns: true });
+    const follower = new ResolvConfFollower({ paths, read, listener });
     this.#followers.add(follower);
     return () => {
       this.#followers.delete(follower);

@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { hostResolver, messageOf, resolverLink, WeftError, weftDomain } from "../core/index.ts";
 
@@ -16,10 +16,8 @@ const answerWithinMs = 5000;
 
 /** The real systemd-resolved, from version 247 on. */
 export const systemResolved: Resolved = {
-  // resolvectl names a link by its index. A resolved in another namespace would give the server to a wrong link. The file lists
-  // only the sockets of this namespace.
-  isHere: () =>
-    readFileSync("/proc/self/net/unix", "latin1").includes(" /run/systemd/resolve/io.systemd.Resolve\n"),
+  // resolvectl names a link by its index. A resolved in another namespace would give the server to a wrong link.
+  isHere: () => hasOwnSocket("/run/systemd/resolve/io.systemd.Resolve"),
   async resolvectl(...args) {
     try {
       return (await promisify(execFile)("resolvectl", args, { timeout: answerWithinMs })).stdout;
@@ -29,6 +27,12 @@ export const systemResolved: Resolved = {
     }
   },
 };
+
+/** Whether a program of this network namespace has a unix socket at `path`. */
+export function hasOwnSocket(path: string): boolean {
+  // The list has only the sockets of this namespace. Any user can forge a line of it by the name of an abstract socket, but not the file.
+  return existsSync(path) && readFileSync("/proc/self/net/unix", "latin1").includes(` ${path}\n`);
+}
 
 /**
  * Makes systemd-resolved ask weft for the names of weft's domain, unless it does so already. Nothing has to undo this, because
@@ -41,6 +45,7 @@ export async function registerDomain({ resolvectl }: Resolved): Promise<void> {
   if (status.includes(server) && status.includes(domain)) return;
   await resolvectl("default-route", link, "no");
   await resolvectl("domain", link, domain);
+  for (const end of [link, resolverLink.peer]) await resolvectl("llmnr", end, "no"); // only the host itself could answer
   // The host may demand these of all its servers.
   await resolvectl("dnssec", link, "no");
   await resolvectl("dnsovertls", link, "no");

@@ -67,6 +67,8 @@ clusterTest(
     assert.equal(await namesFinding(worker), "ok");
     assert.deepEqual(await worker.client.drift(), []);
     assert.doesNotMatch(await shellOn(worker, "cat /run/systemd/resolve/resolv.conf"), /127\.0\.0\.77/);
+    const onHost = ["weft", "run", "--rm", "--network", "host", "--rootfs", "/var/lib/rootfs"];
+    assert.match(await lab.ok("exec", worker.name, ...onHost, "wget", "-qO-", url), /^shop_web\./);
 
     // A neighbour gets neither the names nor the VIP, also if it sends everything to the node.
     const vip = await ask("shop_web.app.weft.internal");
@@ -83,7 +85,9 @@ clusterTest(
     await shellOn(worker, "resolvectl flush-caches");
     await until("resolved has the new link", async () => (await namesFinding(worker)) === "ok");
 
-    for (const step of ["kill", "start"]) await lab.ok(step, worker.name);
+    await lab.ok("kill", worker.name);
+    await shellOn(worker, "resolvectl revert weft-dns; resolvectl flush-caches");
+    await lab.ok("start", worker.name);
     await untilFetched(worker, url, await settled(manager, "shop_web"));
     assert.deepEqual(await worker.client.drift(), []);
 

@@ -16,7 +16,7 @@ function filled(): NameTable {
   table.publish(front.id, idOf(11), { names: ["web", "front-only"], addresses: addresses("10.1.0.1") });
   table.publish(back.id, idOf(12), { names: ["web"], addresses: addresses("10.2.0.1", "fd02::1") });
   table.publish(back.id, idOf(13), { names: ["whole.front"], addresses: addresses("10.2.0.2") });
-  table.publish(end.id, idOf(14), { names: ["Db.back"], addresses: addresses("10.3.0.1") });
+  table.publish(end.id, idOf(14), { names: ["Db.back", "gone.back"], addresses: addresses("10.3.0.1") });
   table.publish(back.id, idOf(15), { names: ["db"], addresses: addresses("10.2.0.3") });
   table.publish(front.id, idOf(16), { names: ["whole"], addresses: addresses("10.1.0.2") });
   table.publish(hidden.id, idOf(17), { names: ["secret"], addresses: addresses("10.4.0.1") });
@@ -44,6 +44,8 @@ test("a name is looked up as a whole first, then as <name>.<network>", () => {
     ["secret.hidden", undefined, "scoped to it"],
     ["web.back.end.weft.internal", ["10.2.0.1"], "a full name"],
     ["whole.front.weft.internal", ["10.1.0.2"], "a full name is always scoped"],
+    ["db.back.end.weft.internal", ["10.2.0.3"], "db.back in end cannot take a full name of back.end"],
+    ["gone.back.end.weft.internal", undefined, "nor one that back.end lacks"],
     ["web.weft.internal", undefined, "a full name needs its network"],
     ["secret.hidden.weft.internal", undefined, "the full name in a network that is not in the view"],
     ["front", undefined, "a network is no name"],

@@ -75,6 +75,8 @@ export class FixedFacts implements HostFacts {
   readonly udpPorts = new Map<number, readonly string[]>();
   legacyIptables = false;
   resolvConfText = "";
+  /** Set on a host with systemd-resolved. */
+  stubResolvConfText: string | undefined;
   /** Features that the kernel lacks. It has all others. */
   readonly missing = new Map<FeatureName, Feature>();
   readonly #hostListeners = new Set<(change: HostChange) => void>();
@@ -239,8 +241,8 @@ export class FixedFacts implements HostFacts {
     return [...this.sysctls].flatMap(([key, value]) => (value === "0" ? (pattern.exec(key)?.[1] ?? []) : []));
   }
 
-  resolvConf(): string {
-    return this.resolvConfText;
+  resolvConf({ hostNetns = false } = {}): string {
+    return (hostNetns ? this.stubResolvConfText : undefined) ?? this.resolvConfText;
   }
 
   followResolvConf(listener: (text: string) => void): () => void {

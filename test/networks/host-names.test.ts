@@ -57,6 +57,8 @@ test("systemd-resolved gets the domain at once, and again when it has lost it, w
     const settings = [
       "default-route weft-dns no",
       "domain weft-dns ~weft.internal",
+      "llmnr weft-dns no",
+      "llmnr weft-dns-peer no",
       "dnssec weft-dns no",
       "dnsovertls weft-dns no",
       "dns weft-dns 127.0.0.77:153",
@@ -70,6 +72,11 @@ test("systemd-resolved gets the domain at once, and again when it has lost it, w
     const pauses = clock.sleeps.length;
     await nextRun();
     assert.deepEqual([resolved.settings, clock.sleeps.length], [[], pauses]);
+
+    await network.expose();
+    names.keepRegistered();
+    await nextRun();
+    assert.deepEqual(resolved.settings, settings, "the job begins again");
   }));
 
 test("without systemd-resolved, the advice has the line for dnsmasq, and a later start of resolved is noticed", () =>
@@ -140,3 +147,13 @@ test("an overlay with rules for ingress gets a note with the host's address", ()
     },
     { overlay: overlayFacts() },
   ));
+
+test("the job tries to get the resolver's port, and fails while another program has it", (t) =>
+  withTwin(async (world) => {
+    const { names, jobs, nextRun } = namesOn(world, new FakeResolved());
+    const network = await exposeBridge(world);
+    t.mock.method(Object.getPrototypeOf(network), "keepExposed", () => Promise.reject(new Error("taken")));
+    names.keepRegistered();
+    await nextRun();
+    assert.match(String(jobs.failing()[0]?.error), /taken/);
+  }));

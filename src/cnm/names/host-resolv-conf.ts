@@ -5,8 +5,7 @@ import type { SandboxRecord } from "../records/records.ts";
 
 /** Records the host's current resolv.conf for all sandboxes. A start calls this before it computes any plan. */
 export function recordHostResolvConf(context: CnmContext): void {
-  const text = context.facts.resolvConf();
-  for (const sandbox of outdated(context, text)) {
+  for (const { sandbox, text } of outdated(context)) {
     const { id } = sandbox;
     context.tables.sandboxes.set(withText(sandbox, text));
     context.store.transactLater((transaction) =>
@@ -21,8 +20,8 @@ export function recordHostResolvConf(context: CnmContext): void {
  */
 export function applyHostResolvConf(context: CnmContext): Promise<void> {
   return context.locks.run("host resolv.conf", async () => {
-    const text = context.facts.resolvConf();
-    for (const { id } of outdated(context, text)) {
+    for (const { sandbox, text } of outdated(context)) {
+      const { id } = sandbox;
       await context.locks
         .run(sandboxOwner(id), () => follow(context, id, text))
         .catch((error: unknown) =>
@@ -45,8 +44,10 @@ function withText(sandbox: SandboxRecord, hostResolvConf: string): SandboxRecord
   return { ...sandbox, hostResolvConf };
 }
 
-function outdated({ tables }: CnmContext, text: string): readonly SandboxRecord[] {
-  return [...tables.sandboxes.all()].filter(
-    ({ state, hostResolvConf }) => state !== "deleting" && hostResolvConf !== text,
-  );
+/** Returns each sandbox whose record has an old text, with the new one. */
+function outdated({ tables, facts }: CnmContext) {
+  const [onHost, elsewhere] = [facts.resolvConf({ hostNetns: true }), facts.resolvConf()];
+  return [...tables.sandboxes.all()]
+    .map((sandbox) => ({ sandbox, text: sandbox.hostNetns ? onHost : elsewhere }))
+    .filter(({ sandbox, text }) => sandbox.state !== "deleting" && sandbox.hostResolvConf !== text);
 }

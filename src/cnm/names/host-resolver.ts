@@ -36,8 +36,8 @@ export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
  * carrier. A bridge without ports loses it when udev gives it a MAC address, and some kernels have no dummy links.
  */
 function linkForResolved(): readonly KernelObject[] {
-  const { name, address } = resolverLink;
-  const [netns, peer] = [hostNetns, `${name}-peer`];
+  const { name, peer, address } = resolverLink;
+  const netns = hostNetns;
   return [
     { kind: "link", netns, name, spec: { type: "veth", peer: { netns, name: peer } } },
     { kind: "address", netns, link: name, address: interfaceAddress(parseIpv4(address), 32) },

@@ -1,6 +1,6 @@
 // An exposed network gives its names and VIPs to the host's own programs.
 
-import { addressPart, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
+import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
 import { nameKey } from "../../dns/index.ts";
 import { isPortTaken } from "../../kernel/index.ts";
 import { type Change, hostPlansOn } from "../balancing/service-plans.ts";
@@ -86,8 +86,11 @@ function obstacleOf(context: CnmContext, network: NetworkRecord): string | undef
     return `its driver is ${network.driver}, and weft cannot lead the host into it: connect the containers to a bridge or overlay network too, and expose that`;
   if (cluster !== undefined) return undefined;
   const bridge = bridging.bridgeOf(driverNetwork(network)).name;
-  if (context.facts.addressesOn(bridge).some((own) => isIn(network, addressPart(own)))) return undefined;
-  return `the host has no address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
+  const own = context.facts.addressesOn(bridge).map(addressPart);
+  const families = own.filter((address) => isIn(network, address)).map(familyOf);
+  const lacking = network.pools.map(({ pool }) => familyOf(pool)).find((one) => !families.includes(one));
+  if (lacking === undefined) return undefined;
+  return `the host has no IPv${lacking} address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
 }
 
 function refuseUnfitName({ name }: NetworkRecord): void {

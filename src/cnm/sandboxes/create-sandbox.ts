@@ -185,7 +185,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
     dns: (options.dns ?? []).map(parseAddress),
     dnsSearch: [...(options.dnsSearch ?? [])],
     dnsOptions: [...(options.dnsOptions ?? [])],
-    hostResolvConf: context.facts.resolvConf(),
+    hostResolvConf: context.facts.resolvConf({ hostNetns }),
     ports: wantedPorts(options),
     bindings: [],
     ...(labels !== "unknown" && { labels }),

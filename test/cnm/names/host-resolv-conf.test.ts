@@ -56,3 +56,18 @@ test("a sandbox with its own name servers keeps them", () =>
     await processChanges(world);
     assert.equal(upstreams(world), before);
   }));
+
+test("only a sandbox in the host's namespace keeps the stub of systemd-resolved", () =>
+  withTwin(async (world) => {
+    const facts = factsOf(world);
+    facts.stubResolvConfText = "nameserver 127.0.0.53\n";
+    await world.controller.createSandbox("on-host", { hostNetns: true });
+    await world.controller.createSandbox("own", {});
+    const texts = () =>
+      ["on-host", "own"].map((name) => world.controller.sandbox(name).info().hostResolvConf);
+    assert.deepEqual(texts(), [facts.stubResolvConfText, facts.resolvConfText]);
+    facts.stubResolvConfText += "search new.example\n";
+    facts.setResolvConf("nameserver 198.51.100.1\n");
+    await processChanges(world);
+    assert.deepEqual(texts(), [facts.stubResolvConfText, facts.resolvConfText]);
+  }));

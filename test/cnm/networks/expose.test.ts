@@ -117,10 +117,29 @@ test("a network is refused if the host cannot reach it, or if DNS cannot carry i
   withTwin(async (world) => {
     const { controller } = world;
     const options = { "com.docker.network.bridge.gateway_mode_ipv4": "isolated" };
+    const withoutSix = {
+      internal: true,
+      ipv6: true,
+      options: { "com.docker.network.bridge.gateway_mode_ipv6": "isolated" },
+    };
     for (const [driver, name, settings, code, message] of [
       ["null", "nothing", {}, "NETWORK_UNREACHABLE", /its driver is null/],
       ["bridge", "settings", { configOnly: true }, "NETWORK_UNREACHABLE", /only settings/],
-      ["bridge", "isolated", { internal: true, options }, "NETWORK_UNREACHABLE", /no address on its bridge/],
+      [
+        "bridge",
+        "isolated",
+        { internal: true, options },
+        "NETWORK_UNREACHABLE",
+        /no IPv4 address on its bridge/,
+      ],
+      [
+        "bridge",
+        "six",
+        { internal: true, ipv6: true, ipam, options },
+        "NETWORK_UNREACHABLE",
+        /no IPv4 address/,
+      ],
+      ["bridge", "four", withoutSix, "NETWORK_UNREACHABLE", /no IPv6 address/],
       ["bridge", "a".repeat(64), {}, "INVALID_NAME", /1 to 63 characters/],
     ] as const) {
       const network = await controller.createNetwork(driver, name, settings);
@@ -166,4 +185,11 @@ test("the resolver gets its port when a program that had it at the start has end
     for (const fd of fds) sys.close(fd);
     await network.keepExposed();
     assert.deepEqual(await linesWith(world, /listener of host/), ["held listener of host"]);
+  }));
+
+test("both ends of the link for systemd-resolved are up, so that it has a carrier", () =>
+  withTwin(async (world) => {
+    await (await world.controller.createNetwork("bridge", "app")).expose();
+    const up = world.twin.all().flatMap(({ object }) => (object.kind === "up" ? object.link : []));
+    assert.deepEqual(up.filter((link) => link.startsWith("weft-dns")).sort(), ["weft-dns", "weft-dns-peer"]);
   }));

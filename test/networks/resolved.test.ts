@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { test } from "node:test";
+import { hasOwnSocket, registerDomain } from "../../src/networks/resolved.ts";
+
+test("neither a file alone nor a forged line counts as a socket of this namespace", async (t) => {
+  const folder = mkdtempSync(`${tmpdir()}/weft-resolved-`);
+  t.after(() => rmSync(folder, { recursive: true }));
+  for (const name of [`${folder}/real`, `\0x ${folder}/forged\n`]) {
+    const server = createServer().listen(name);
+    t.after(() => server.close());
+    await once(server, "listening");
+  }
+  writeFileSync(`${folder}/foreign`, "");
+  assert.deepEqual(
+    ["real", "forged", "foreign"].filter((name) => hasOwnSocket(`${folder}/${name}`)),
+    ["real"],
+  );
+});
+
+test("the domain is registered again if systemd-resolved lacks the server or the domain", async () => {
+  for (const [status, lastCall] of [
+    ["127.0.0.77:153 ~weft.internal", "status"],
+    ["127.0.0.77:153", "dns"],
+    ["~weft.internal", "dns"],
+  ] as const) {
+    const calls: string[] = [];
+    const resolvectl = async (verb = "") => {
+      calls.push(verb);
+      return status;
+    };
+    await registerDomain({ isHere: () => true, resolvectl });
+    assert.equal(calls.at(-1), lastCall, status);
+  }
+});
