@@ -20,6 +20,7 @@ export {
   tunnelPorts,
 } from "./firewall/overlay-guard.ts";
 export { reservedPort } from "./firewall/published-ports.ts";
+export { probePort } from "./firewall/wireguard-guard.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
 export { type DriverKit, driverKit } from "./kit.ts";
@@ -42,13 +43,14 @@ export { OverlayDriver } from "./overlay/overlay-driver.ts";
 export { tunnelName } from "./overlay/plan.ts";
 export {
   directWay,
-  mostRelays,
   mostWireguardNodes,
   nodeBlock,
+  probeBlocks,
+  type Relay,
+  relayBlocks,
   tunnelAddress,
   type Way,
   type Wireguard,
-  wayBlock,
 } from "./overlay/wireguard.ts";
 export type { ParentAnswer, ParentFacts, ParentUse, ParentUser } from "./parent/index.ts";
 export { RemoteDriver } from "./remote/remote-driver.ts";

@@ -189,7 +189,8 @@ function restoreCommand(command: Command, context: CliContext): void {
     .argument("<file>", "File from `weft cluster backup`")
     .action(async (file: string, addresses: FieldsOf<typeof options>) => {
       const Backup = readUserFile(resolve(context.environment.cwd(), file)).toString("base64");
-      const { NodeId } = await context.client.restoreCluster({ Backup, ...addresses });
+      const { NodeId, Warnings = [] } = await context.client.restoreCluster({ Backup, ...addresses });
+      await context.printWarnings(Warnings);
       await context.print(
         `This host is now node ${idText(NodeId, false)}, the only manager of the restored cluster.\n`,
       );
@@ -213,7 +214,7 @@ function leaveCommand(command: Command, context: CliContext): void {
     .description("Leave the cluster")
     .option(
       "-f, --force",
-      "Leave also if sandboxes use its networks, as its last manager, or if no manager answers",
+      "Leave also if sandboxes use its networks, as its last manager, as a needed relay, or if no manager answers",
     )
     .action(({ force = false }: { readonly force?: boolean }) => context.client.leaveCluster({ force }));
 }

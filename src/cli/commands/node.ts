@@ -172,7 +172,7 @@ function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove nodes from the cluster")
     .argument("<node...>", "Hostnames or IDs")
-    .option("-f, --force", "Remove also nodes that are not down")
+    .option("-f, --force", "Remove also nodes that are not down, and needed relays")
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
         await context.client.removeNode(name, { force });

@@ -8,17 +8,19 @@ import {
   type Store,
   type StoreEntry,
   type StoreReader,
+  type Transaction,
   writeInPieces,
 } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
+import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../wireguard/relays.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
 import { restarted } from "./keyring.ts";
 import type { Manager } from "./manager.ts";
 import { openKeys } from "./node-keys.ts";
 import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status.ts";
-import { removeNode } from "./nodes.ts";
-import { networkTable, nodeTable, removedManagerTable } from "./records.ts";
+import { nodeOf, removeNode } from "./nodes.ts";
+import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "./records.ts";
 
 /** A backup has lines of JSON: this head, and then pieces of the entries. Each line is a member of the gzip file (RFC 1952 §2.2). */
 const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
@@ -122,14 +124,9 @@ export function removeNodesAt({ store, tables }: Manager, addresses: readonly st
 export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
   const now = clock.now();
   return store.transact((transaction) => {
-    for (const { membership: _, ...node } of nodeTable.list(transaction)) {
-      nodeTable.put(
-        transaction,
-        node.id,
-        node.id === manager
-          ? { ...node, role: "manager", membership: { state: "sole" } }
-          : { ...node, role: "worker" },
-      );
+    const nodes = nodeTable.list(transaction);
+    makeSoleManager(transaction, manager);
+    for (const node of nodes) {
       if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
       // The node may have a newer certificate than the backup knows, and says again how it is.
       openKeys(transaction, node);
@@ -152,4 +149,21 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       restored: now,
     });
   });
+}
+
+/** A former manager stays a relay if some nodes may reach no other one. They would never find the new manager otherwise. */
+function makeSoleManager(transaction: Transaction, manager: Id): void {
+  const former = topologyIn(transaction);
+  const withNewRole = ({ membership: _, ...node }: NodeRecord): NodeRecord =>
+    node.id === manager
+      ? { ...node, role: "manager", membership: { state: "sole" } }
+      : { ...node, role: "worker" };
+  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: () => true }; // a backup cannot know who answers
+  const put = (node: NodeRecord) =>
+    nodeTable.put(transaction, node.id, withRelayBlock(node, nodeTable.list(transaction)));
+  for (const node of former.nodes.filter(({ id }) => id !== manager)) {
+    const isNeeded = whyRelayIsNeeded(node, restored) !== undefined;
+    put({ ...withNewRole(node), ...(isNeeded && { isRelay: true }) });
+  }
+  put(withNewRole(nodeOf(transaction, manager))); // last, because it may need the block of a former manager
 }

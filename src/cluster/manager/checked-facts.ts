@@ -10,8 +10,9 @@ import {
   unprintable,
   WeftError,
 } from "../../core/index.ts";
-import { mostWireguardNodes, nodeBlock, tunnelAddress } from "../../drivers/index.ts";
+import { mostWireguardNodes, nodeBlock, probePort, tunnelAddress, tunnelPorts } from "../../drivers/index.ts";
 import type { NodeFacts } from "../protocol.ts";
+import type { FabricRecord } from "./cluster-records.ts";
 import type { NodeRecord } from "./records.ts";
 
 /** Addresses by which no other machine reaches a node: RFC 6890, RFC 4291 §2.4. */
@@ -30,7 +31,7 @@ export interface FactsContext {
   /** The node's number, and what its record has said so far. */
   readonly node: Pick<NodeRecord, "number" | "wireguard">;
   readonly others: readonly NodeRecord[];
-  readonly wireguardSubnet: Prefix | undefined;
+  readonly fabric: Pick<FabricRecord, "wireguardSubnet" | "dataPort" | "gossipPort"> | undefined;
 }
 
 type Place = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
@@ -41,13 +42,14 @@ export function checkedFacts(
   context: FactsContext,
 ): Place & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
   const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = facts;
-  const { wireguardSubnet, others } = context;
+  const { fabric, others } = context;
   if (unprintable.test(Version)) throw invalidFacts("its version has unprintable characters");
+  if (fabric?.wireguardSubnet !== undefined) refuseSharedPorts(facts.Wireguard?.Port, fabric);
   return {
     version: Version,
-    ...(wireguardSubnet === undefined
+    ...(fabric?.wireguardSubnet === undefined
       ? plainPlace(facts, others)
-      : wireguardPlace(facts, wireguardSubnet, context)),
+      : wireguardPlace(facts, fabric.wireguardSubnet, context)),
     subnets: Subnets.map(parsePrefix),
     ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
     mtu: Mtu,
@@ -75,6 +77,22 @@ export function parseWireguardSubnet(text: string): Prefix {
     "INVALID_OPTION",
     `invalid --wireguard-subnet ${text}: it should be an IPv4 subnet of /16 that no host uses, such as 10.250.0.0/16`,
   );
+}
+
+/** Throws INVALID_REQUEST unless WireGuard and its probes have UDP ports of their own. */
+function refuseSharedPorts(
+  wireguardPort: number | undefined,
+  { dataPort, gossipPort }: Pick<FabricRecord, "dataPort" | "gossipPort">,
+): void {
+  const ofCluster = [gossipPort, ...Object.values(tunnelPorts(dataPort))];
+  if (ofCluster.includes(probePort))
+    throw invalidFacts(
+      `the probes of WireGuard need the UDP port ${probePort}: choose another --gossip-port or --data-path-port`,
+    );
+  if ([probePort, ...ofCluster].some((port) => port === wireguardPort))
+    throw invalidFacts(
+      `weft needs the UDP port ${wireguardPort} for itself: choose another --wireguard-port`,
+    );
 }
 
 function routable(text: string): IpAddress {

@@ -3,18 +3,17 @@ import {
   deepEqual,
   type Id,
   type IpAddress,
-  type Prefix,
   shortId,
   unprintable,
   WeftError,
 } from "../../core/index.ts";
-import { mostRelays } from "../../drivers/index.ts";
+import { relayBlocks } from "../../drivers/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
 import type { NodeFacts } from "../protocol.ts";
-import { seenTable } from "../wireguard/seen-table.ts";
+import { mayRelay, topologyIn, whyRelayIsNeeded, withRelayBlock } from "../wireguard/relays.ts";
 import { freeAll } from "./addresses.ts";
 import { checkedFacts, invalidFacts } from "./checked-facts.ts";
 import { fabricTable, settingsKey } from "./cluster-records.ts";
@@ -80,14 +79,14 @@ export function addNode(
     availability: "active",
     labels: {},
     joined: clock.now(),
-    ...checkedFacts(facts, { node: { number }, others, wireguardSubnet: wireguardSubnetIn(transaction) }),
+    ...checkedFacts(facts, { node: { number }, others, fabric: fabricTable.get(transaction, settingsKey) }),
   };
   refuseTaken(
     [node.address, node.vtep],
     others,
     (other) => other.address === source || statusOf(transaction, other.id).state === "down",
   );
-  nodeTable.put(transaction, id, node);
+  nodeTable.put(transaction, id, withRelayBlock(node, others));
   if (role !== node.role) updateNode(transaction, id, { role });
 }
 
@@ -99,15 +98,11 @@ export function addNode(
 export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
   const node = nodeOf(transaction, id);
   const others = nodeTable.list(transaction).filter((other) => other.id !== id);
-  const wireguardSubnet = wireguardSubnetIn(transaction);
-  const changed = { ...node, ...checkedFacts(facts, { node, others, wireguardSubnet }) };
+  const fabric = fabricTable.get(transaction, settingsKey);
+  const changed = { ...node, ...checkedFacts(facts, { node, others, fabric }) };
   const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
   refuseTaken(added, others, (other) => other.address === source);
   if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
-}
-
-function wireguardSubnetIn(reader: StoreReader): Prefix | undefined {
-  return fabricTable.get(reader, settingsKey)?.wireguardSubnet;
 }
 
 /** Throws INVALID_REQUEST if another node has one of `addresses`. `isGone` says whether that node has given the address up. */
@@ -133,7 +128,7 @@ function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord
 
 /**
  * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label or an address that it does not have, or for a relay.
- * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager.
+ * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager. Throws NODE_IN_USE for a needed relay too.
  */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
   const node = nodeOf(transaction, id);
@@ -144,7 +139,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
   if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
-    ...withRelay(transaction, withRole(transaction, node, change.role), change.isRelay),
+    ...withRelayMark(withRole(transaction, node, change.role), change.isRelay),
     ...(change.hostname !== undefined &&
       named(
         change.hostname,
@@ -159,10 +154,12 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "INVALID_REQUEST",
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
-  nodeTable.put(transaction, id, changed);
+  if (mayRelay(changed) && !mayRelay(node)) refuseFurtherRelay(transaction);
+  if (!mayRelay(changed) && mayRelay(node)) refuseEndOfRelay(transaction, node);
+  nodeTable.put(transaction, id, withRelayBlock(changed, nodeTable.list(transaction)));
 }
 
-function withRelay(reader: StoreReader, node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
+function withRelayMark(node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
   if (isRelay === undefined) return node;
   const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
   if (node.wireguard === undefined)
@@ -170,13 +167,6 @@ function withRelay(reader: StoreReader, node: NodeRecord, isRelay: boolean | und
   if (!isRelay && node.role === "manager")
     throw refusal(
       `node ${node.hostname} is a manager, and so a relay: run weft node demote ${node.hostname} first`,
-    );
-  const others = nodeTable
-    .list(reader)
-    .filter((one) => one.id !== node.id && (one.isRelay || one.role === "manager"));
-  if (isRelay && others.length >= mostRelays)
-    throw refusal(
-      `the cluster has ${mostRelays} relays, which is the limit: run weft node update --no-relay for one of them`,
     );
   const { isRelay: _, ...unmarked } = node;
   return isRelay ? { ...node, isRelay } : unmarked;
@@ -191,7 +181,6 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
         "NODE_IN_USE",
         `node ${node.hostname} is the last manager: promote another node first`,
       );
-    refuseLastOpenRelay(transaction, node);
     removedManagerTable.put(transaction, node.id, true);
   } else {
     const lacking = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
@@ -201,17 +190,23 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
   return { ...node, role };
 }
 
-/** Throws NODE_IN_USE if all other relays are behind NATs. The nodes that reach none of them would not even hear of a new relay. */
-function refuseLastOpenRelay(reader: StoreReader, { id, hostname, wireguard, isRelay }: NodeRecord): void {
-  if (wireguard === undefined || isRelay || seenTable.has(reader, id)) return;
-  const relays = nodeTable
-    .list(reader)
-    .filter((other) => other.id !== id && (other.isRelay || other.role === "manager"));
-  if (relays.every((relay) => seenTable.has(reader, relay.id)))
-    throw new WeftError(
-      "NODE_IN_USE",
-      `all other relays are behind NATs, so some nodes may reach only ${hostname}: keep it as a relay by weft node update --relay ${hostname} first`,
-    );
+function refuseFurtherRelay(reader: StoreReader): void {
+  if (nodeTable.list(reader).filter(mayRelay).length < relayBlocks.length) return;
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `the cluster has ${relayBlocks.length} relays with its managers, which is the limit: run weft node update --no-relay for one of them`,
+  );
+}
+
+function refuseEndOfRelay(reader: StoreReader, node: NodeRecord): void {
+  const isManager = node.role === "manager";
+  if (isManager && votersAmong([node]).length === 0) return; // a promotion that has failed has to be undone
+  const reason = whyRelayIsNeeded(node, topologyIn(reader));
+  if (reason === undefined) return;
+  const advice = isManager
+    ? `keep it as a relay by weft node update --relay ${node.hostname} first`
+    : "first mark a node with a public address by weft node update --relay NODE, and start or remove the silent nodes";
+  throw new WeftError("NODE_IN_USE", `${reason}: ${advice}`);
 }
 
 /** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */

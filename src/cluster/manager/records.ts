@@ -69,6 +69,8 @@ export const NodeRecord = recordOf({
   wireguard: NodeWireguard.optional(),
   /** Set if a user trusts the node to pass on the packets of others. */
   isRelay: z.literal(true).optional(),
+  /** Set on each relay: the block of the probes that it carries. It stays, because a stopped daemon could not follow a change. */
+  relayBlock: z.number().optional(),
   /** The subnets that the node reaches without a router. A subnet that a user chooses must not overlap them. */
   subnets: arrayOf(PrefixText),
   /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `subnets`. */

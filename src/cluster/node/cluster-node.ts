@@ -240,15 +240,14 @@ export class ClusterNode {
 
   /**
    * Lets this host leave its cluster, and removes the cluster's networks from it. Throws NOT_IN_CLUSTER, and unless `force`
-   * is set, CLUSTER_IN_USE if containers are on these networks or if this is the cluster's last manager, and
-   * MANAGER_UNREACHABLE.
+   * is set, the errors of {@link refuseToLeave} and MANAGER_UNREACHABLE.
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records);
+    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records, (id) => this.isAlive(id));
     if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
     try {
-      if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker");
+      if (this.isOneOfManagers) await this.#stepDown();
       await session.managers.call(managerRoutes.leave);
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
@@ -402,6 +401,12 @@ export class ClusterNode {
     // With a vote, this host has to leave in order, or the other managers may lose their quorum.
     await this.leave({ force: this.#records.own?.membership?.state !== "voter" });
     throw problem;
+  }
+
+  /** Makes this manager a worker before it leaves. It relays until then, because the other managers may need that to record its leave. */
+  async #stepDown(): Promise<void> {
+    const { node, wireguard } = this.#records.joined;
+    await changeRole(this.#quorumParts, this.manager, node, "worker", wireguard && { isRelay: true });
   }
 
   /** Removes everything of the cluster from this host. After an error, {@link leave} can try again. */

@@ -1,4 +1,4 @@
-import type { Id } from "../../core/index.ts";
+import { type Id, overlaps, type Prefix } from "../../core/index.ts";
 import type { UsedPrefixes } from "../../facts/index.ts";
 import { usedBy } from "../manager/beside-nodes.ts";
 import type { NodeStatus } from "../manager/node-status.ts";
@@ -29,6 +29,8 @@ export interface NodeHealth {
   readonly isManager: boolean;
   /** How this node reaches the others by WireGuard. Empty without it. */
   readonly wireguard: readonly PeerStatus[];
+  /** The host's subnets that overlap that of WireGuard. A join refuses them, so they have appeared later. */
+  readonly hiddenSubnets: readonly Prefix[];
   /** What the other nodes have said that they use. */
   readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];
 }
@@ -56,6 +58,7 @@ export async function healthOf(
     awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
     isManager: records.own?.role === "manager",
     wireguard: host.wireguard.statuses(),
+    hiddenSubnets: hiddenSubnetsOf(records),
     droppedEntries: host.droppedEntries,
     paths: session.paths.all().filter(({ node }) => host.isAlive(node.id)),
   };
@@ -66,4 +69,10 @@ export function usedByOthers({ nodes, member }: NodeRecords): NodeHealth["usedBy
   return nodes
     .filter(({ id }) => id !== member?.node)
     .map((node) => ({ hostname: node.hostname, ...usedBy(node) }));
+}
+
+function hiddenSubnetsOf({ own, fabric }: NodeRecords): readonly Prefix[] {
+  const tunnel = fabric?.wireguardSubnet;
+  if (own === undefined || tunnel === undefined) return [];
+  return own.subnets.filter((subnet) => subnet !== tunnel && overlaps(subnet, tunnel));
 }

@@ -1,5 +1,5 @@
 import { type Random, WeftError } from "../../core/index.ts";
-import { tunnelPorts } from "../../drivers/index.ts";
+import { probePort } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { parseJoinToken } from "../identity/index.ts";
 import { newPrivateKey } from "../wireguard/keys.ts";
@@ -38,8 +38,6 @@ export function prepareHost(
     throw refusal("WireGuard carries all packets between the nodes: leave --data-path-addr out");
   if (listen !== undefined && !["0.0.0.0", "::"].includes(listen.host))
     throw refusal(`a manager has to listen inside WireGuard too: use --listen-addr 0.0.0.0:${listen.port}`);
-  if (Object.values(tunnelPorts(dataPort)).includes(port))
-    throw refusal(`overlay networks need the UDP port ${port}: choose another --wireguard-port`);
   const missing = facts.missingFeature("WireGuard");
   if (missing !== undefined)
     throw new WeftError(
@@ -47,5 +45,6 @@ export function prepareHost(
       `the new node's kernel has no WireGuard, which a cluster with --wireguard needs: load the module ${missing.module}, or use Linux 5.6 or later with it`,
     );
   refuseTakenWireguardPort(facts, port, "choose another one with --wireguard-port");
+  refuseTakenWireguardPort(facts, probePort, "use a cluster without --wireguard");
   return { privateKey: newPrivateKey(random), port };
 }

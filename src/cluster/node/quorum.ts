@@ -55,9 +55,15 @@ export async function quorumOf({ session, records }: QuorumParts): Promise<Quoru
 
 /**
  * Promotes or demotes a node, and waits until the node has its role. Throws NODE_IN_USE if the cluster would lose its quorum, and the
- * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone.
+ * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone. With `mark`, a demoted node stays a relay.
  */
-export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, role: Role): Promise<void> {
+export async function changeRole(
+  parts: QuorumParts,
+  manager: Manager,
+  id: Id,
+  role: Role,
+  mark?: { readonly isRelay: true },
+): Promise<void> {
   const { session } = parts;
   const node = manager.nodes().find((one) => one.id === id);
   if (node === undefined || node.role === role) return;
@@ -72,7 +78,7 @@ export async function changeRole(parts: QuorumParts, manager: Manager, id: Id, r
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
   const withinMs = await roleTimeoutWith(manager.store);
-  await manager.updateNode(id, { role });
+  await manager.updateNode(id, { role, ...mark });
   try {
     await untilRoleTaken(parts, id, role, withinMs);
   } catch (error) {

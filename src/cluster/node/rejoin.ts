@@ -1,6 +1,9 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
 import { checkedFacts } from "../manager/checked-facts.ts";
 import { votersAmong } from "../manager/records.ts";
+import { managerRoutes } from "../manager/routes.ts";
+import type { NodeFacts } from "../protocol.ts";
+import { isManagerAway } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import { inCluster } from "./node-records.ts";
@@ -19,6 +22,8 @@ export interface JoinOptions {
 
 /** How long the command waits for the manager's records, in ms. */
 const recordsWithinMs = 5000;
+/** How long a new record may take from a manager to the other nodes, in ms. */
+const newsWithinMs = 2000;
 
 /**
  * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and new ones of its own. A token means that
@@ -28,9 +33,10 @@ const recordsWithinMs = 5000;
  */
 export async function rejoin(
   host: FactSources,
-  { session, records }: QuorumParts,
+  parts: QuorumParts,
   { token, manager, advertise, dataPath, wireguardPort }: JoinOptions,
 ): Promise<MemberRecord> {
+  const { session, records } = parts;
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
   const answering = (await session.managers.survey()).length;
@@ -46,8 +52,8 @@ export async function rejoin(
       `this cluster uses ${wireguard ? "WireGuard: leave --data-path-addr" : "no WireGuard: leave --wireguard-port"} out`,
     );
   const moved = wireguard && wireguardPort !== undefined ? { ...wireguard, port: wireguardPort } : undefined;
-  if (moved !== undefined && moved.port !== wireguard?.port)
-    refuseTakenWireguardPort(host.facts, moved.port, "choose another one");
+  const hasNewPort = moved !== undefined && moved.port !== wireguard?.port;
+  if (hasNewPort) refuseTakenWireguardPort(host.facts, moved.port, "choose another one");
   const wanted = compact({ advertise, dataPath, wireguard: moved });
   const isChosen = Object.keys(wanted).length > 0;
   if (!lacksManager && !lacksAddress) {
@@ -61,17 +67,30 @@ export async function rejoin(
   checkedFacts(facts, {
     node: records.own ?? { number: 0 },
     others,
-    wireguardSubnet: records.fabric?.wireguardSubnet,
+    fabric: records.fabric,
   });
   try {
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {
     throw isWeftError(error, "CERTIFICATE_REFUSED") ? inCluster() : error;
   }
-  await records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });
+  const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });
+  // An update between the two steps would tell the managers the former port again.
+  if (hasNewPort) await session.betweenUpdates(() => announcePort(parts, facts).then(save));
+  else await save();
   await session.follower.followNow(recordsWithinMs);
   await session.update();
   return records.joined;
+}
+
+/** Tells all nodes of a new port of WireGuard while the former one works. A NAT lets in nothing from a port that its node does not know. */
+async function announcePort({ session, records, clock }: QuorumParts, facts: NodeFacts): Promise<void> {
+  try {
+    await session.managers.call(managerRoutes.update, { ...facts, Mtu: records.own?.mtu ?? facts.Mtu });
+  } catch (error) {
+    if (!isManagerAway(error)) throw error; // the former port may be why no manager answers
+  }
+  await clock.sleep(newsWithinMs);
 }
 
 /** A manager cannot take another's address from a user: etcd changes the addresses of its members only with a quorum. */

@@ -191,6 +191,11 @@ export class Session {
     return this.#next;
   }
 
+  /** Runs `work` while no {@link update} runs. */
+  betweenUpdates(work: () => Promise<void>): Promise<void> {
+    return this.#lock.run("update", work);
+  }
+
   /**
    * Finds how large the packets to the other nodes may be, and tells the managers. Asks only those that answer, and again only
    * after some minutes, or at once with `again`. Never rejects.

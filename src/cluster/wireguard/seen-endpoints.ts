@@ -1,9 +1,10 @@
 import { deepEqual } from "../../core/index.ts";
+import type { WireguardEndpoint } from "../../kernel/netlink/index.ts";
 import type { Store, StoreReader } from "../../store/index.ts";
 import type { LeaderJob } from "../feature.ts";
 import { isRoutable } from "../manager/checked-facts.ts";
 import { fabricTable, settingsKey } from "../manager/cluster-records.ts";
-import { nodeTable } from "../manager/records.ts";
+import { type NodeRecord, nodeTable } from "../manager/records.ts";
 import { seenTable } from "./seen-table.ts";
 import type { WireguardPeers } from "./wireguard-peers.ts";
 
@@ -17,19 +18,32 @@ export function endpointJobs(
 ): readonly LeaderJob[] {
   if (fabricTable.get(store, settingsKey)?.wireguardSubnet === undefined) return [];
   const news = (reader: StoreReader) =>
-    nodeTable.list(reader).flatMap(({ id, wireguard }) => {
-      const seen = peers.statusOf(id)?.heardFrom;
-      // A leader on the node's own LAN sees nothing new, and a former leader may have seen the NAT.
-      const isNamed =
-        seen?.port === wireguard?.port && wireguard?.addresses.some((one) => one === seen?.address);
-      if (seen === undefined || isNamed || !isRoutable(seen.address)) return [];
-      return deepEqual(seen, seenTable.get(reader, id)) ? [] : [{ id, seen }];
+    nodeTable.list(reader).flatMap((node) => {
+      const recorded = seenTable.get(reader, node.id);
+      const seen = endpointToRecord(node, peers.statusOf(node.id)?.heardFrom, recorded);
+      return deepEqual(seen, recorded) ? [] : [{ id: node.id, seen }];
     });
   const run = async () => {
     if (news(store).length === 0) return;
     await store.transact((transaction) => {
-      for (const { id, seen } of news(transaction)) seenTable.put(transaction, id, seen);
+      for (const { id, seen } of news(transaction)) {
+        if (seen === undefined) seenTable.delete(transaction, id);
+        else seenTable.put(transaction, id, seen);
+      }
     });
   };
   return [{ name: "endpoints of WireGuard", pauseMs: lookEveryMs, run }];
+}
+
+/** Returns what {@link seenTable} should have about a node. `heard` is from where its packets come now. */
+export function endpointToRecord(
+  { wireguard }: Pick<NodeRecord, "wireguard">,
+  heard: WireguardEndpoint | undefined,
+  recorded: WireguardEndpoint | undefined,
+): WireguardEndpoint | undefined {
+  if (heard === undefined || !isRoutable(heard.address)) return recorded;
+  const isNamed = heard.port === wireguard?.port && wireguard.addresses.includes(heard.address);
+  if (!isNamed) return heard;
+  // A leader on the node's own LAN sees nothing new, and a former leader may have seen the NAT.
+  return recorded?.address === heard.address ? undefined : recorded;
 }

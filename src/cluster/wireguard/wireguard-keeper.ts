@@ -1,6 +1,6 @@
 import type { Controller } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type IpAddress, type Job, type Jobs, KeyedLock } from "../../core/index.ts";
-import { directWay, tunnelAddress, type Way, type Wireguard, wayBlock } from "../../drivers/index.ts";
+import { probeBlocks, tunnelAddress, type Way, type Wireguard } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { isPortTaken } from "../../kernel/index.ts";
 import type { NodeRecords } from "../node/node-records.ts";
@@ -92,20 +92,17 @@ export class WireguardKeeper {
   }
 
   /** Opens a socket for each way. */
-  async #listen({ subnet, number, relays }: Wireguard): Promise<void> {
+  async #listen(link: Wireguard): Promise<void> {
     const { wireguard, network, jobs } = this.#init;
-    const addressOn = (way: Way, node: number) => tunnelAddress(subnet, wayBlock(relays, way), node);
+    const blocks = [...probeBlocks(link)];
     this.#senders = new Map(
       [...wireguard.all.values()].flatMap((peer) =>
-        [directWay, ...wireguard.relaysTo(peer.node)].map((way) => [
-          addressOn(way, peer.node.number),
-          { peer, way },
-        ]),
+        blocks
+          .filter(([way]) => way !== peer.node.number)
+          .map(([way, block]) => [tunnelAddress(link.subnet, block, peer.node.number), { peer, way }]),
       ),
     );
-    const own = [directWay, ...relays.filter((relay) => relay !== number)].map((way) =>
-      addressOn(way, number),
-    );
+    const own = blocks.map(([, block]) => tunnelAddress(link.subnet, block, link.number));
     const hear = (from: string, datagram: Uint8Array) => this.#hear(from, datagram);
     for (const address of own.filter((one) => !this.#sockets.has(one))) {
       this.#sockets.set(address, await network.openProbeSocket(address, hear));
@@ -121,9 +118,9 @@ export class WireguardKeeper {
 
   #probe({ node, ways }: Peer, way: Way): void {
     if (this.#planned === undefined) return;
-    const { subnet, number, relays } = this.#planned;
-    if (way !== directWay && !relays.includes(way)) return; // the link does not have it yet
-    const block = wayBlock(relays, way);
+    const { subnet, number } = this.#planned;
+    const block = probeBlocks(this.#planned).get(way);
+    if (block === undefined) return; // the link does not have the way yet
     const probe = writeProbe(ways.probeFor(way, this.#init.clock.monotonic()));
     this.#sockets
       .get(tunnelAddress(subnet, block, number))

@@ -1,6 +1,7 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import type { IpAddress } from "../../core/index.ts";
+import { probePort } from "../../drivers/index.ts";
 import { wireguardLink } from "../../kernel/index.ts";
 import {
   getWireguard,
@@ -8,12 +9,6 @@ import {
   NetlinkSocket,
   type WireguardPeer,
 } from "../../kernel/netlink/index.ts";
-
-/**
- * The UDP port of the probes. Only root can bind a port below 1024, so a host's users can neither forge probes nor take the port. IANA has
- * not assigned it, and RPC programs choose theirs above 511.
- */
-export const probePort = 300;
 
 /** A socket that exchanges datagrams with the same port of other nodes. */
 export interface ProbeSocket {

@@ -1,6 +1,6 @@
 import { createSecretKey, type KeyObject } from "node:crypto";
 import { type Clock, type Id, prefixOf, waitUntil } from "../../core/index.ts";
-import { directWay, mostRelays, type Way, type Wireguard } from "../../drivers/index.ts";
+import { directWay, type Relay, type Way, type Wireguard } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
 import { hostAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
@@ -42,6 +42,8 @@ export interface PeerStatus {
 /** How long a new node waits for its first way, and then for the others, in ms. A handshake that comes too early is repeated after 5 s. */
 const firstWayMs = 14_000;
 const otherWaysMs = 10_000;
+/** How long the list of the host's bridges to its LANs counts, in ms. Reading it takes a request for each bridge. */
+const uplinksLastMs = 10_000;
 
 /** Returns `direct`, or `relay NAME`. With `(silent)` after it, neither the probes nor the kernel show that the way works. */
 export function wayText({ relay, isUp, heardFrom }: PeerStatus): string {
@@ -49,12 +51,10 @@ export function wayText({ relay, isUp, heardFrom }: PeerStatus): string {
   return `${relay === undefined ? "direct" : `relay ${relay.hostname}`}${isSilent ? " (silent)" : ""}`;
 }
 
-/** Returns the relays. A relay can read and forge what it passes on, so only managers and the nodes that a user has marked are relays. */
-export function relaysAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
+function relaysAmong(nodes: readonly NodeRecord[]): readonly Relay[] {
   return nodes
-    .filter(({ role, isRelay }) => role === "manager" || isRelay)
-    .sort((a, b) => a.number - b.number)
-    .slice(0, mostRelays);
+    .flatMap(({ number, relayBlock: block }) => (block === undefined ? [] : { number, block }))
+    .sort((a, b) => a.number - b.number);
 }
 
 /**
@@ -69,10 +69,11 @@ export class WireguardPeers {
         readonly basis: object;
         readonly own: Id;
         readonly peers: ReadonlyMap<Id, Peer>;
-        readonly relays: readonly Way[];
+        readonly relays: readonly Relay[];
       }
     | undefined;
   #key: { readonly text: string; readonly object: KeyObject } | undefined;
+  #uplinks: { readonly time: number; readonly bridges: readonly string[] } | undefined;
 
   constructor(init: WireguardPeersInit) {
     this.#init = init;
@@ -85,7 +86,7 @@ export class WireguardPeers {
 
   /** The numbers of all relays. */
   get relays(): readonly Way[] {
-    return this.#current().relays;
+    return this.#current().relays.map(({ number }) => number);
   }
 
   /** Returns the relays that can be between this node and another one. */
@@ -112,7 +113,8 @@ export class WireguardPeers {
       publicKey: own.wireguard.key,
       privateKey: this.#key.object,
       mtu: wireguardMtuOf(facts, hostAddressOf(own)),
-      relays: this.relays,
+      uplinkBridges: this.#uplinkBridges(),
+      relays: this.#current().relays,
       peers: Array.from(this.all.values(), ({ node, ways, search }) => ({
         number: node.number,
         publicKey: node.wireguard?.key ?? "",
@@ -173,7 +175,7 @@ export class WireguardPeers {
     const { own, nodes } = records;
     if (own?.wireguard === undefined) return { peers: new Map<Id, Peer>(), relays: [] };
     const known = this.#inKernel();
-    const relays = relaysAmong(nodes);
+    const relays = nodes.filter(({ relayBlock }) => relayBlock !== undefined);
     const peerFor = (node: NodeRecord): Peer => {
       const former = this.#state?.own === own.id ? this.#state.peers.get(node.id) : undefined;
       if (former !== undefined) return { ...former, node };
@@ -188,9 +190,16 @@ export class WireguardPeers {
       return { node, ways: new Ways(own.number < node.number, way, (now) => search.isHeard(now)), search };
     };
     const peers = new Map(nodes.filter((node) => node !== own).map((node) => [node.id, peerFor(node)]));
-    this.#state = { basis, own: own.id, peers, relays: relays.map(({ number }) => number) };
+    this.#state = { basis, own: own.id, peers, relays: relaysAmong(nodes) };
     for (const { node, ways } of peers.values()) ways.choose(this.relaysTo(node), clock.monotonic()); // a relay may have gone
     return this.#state;
+  }
+
+  #uplinkBridges(): readonly string[] {
+    const time = this.#init.clock.monotonic();
+    if (this.#uplinks === undefined || time - this.#uplinks.time >= uplinksLastMs)
+      this.#uplinks = { time, bridges: this.#init.facts.uplinkBridges() };
+    return this.#uplinks.bridges;
   }
 
   #inKernel(): ReadonlyMap<string | undefined, WireguardPeer> {

@@ -89,5 +89,5 @@ function forwards({ tables, drivers, cluster }: CnmContext): boolean {
   for (const { state, driver } of tables.networks.all())
     if (state !== "deleting" && drivers.get(driver)?.capabilities.forwards === true) return true;
   const wireguard = cluster?.wireguard();
-  return wireguard?.relays.includes(wireguard.number) ?? false;
+  return wireguard?.relays.some(({ number }) => number === wireguard.number) ?? false;
 }

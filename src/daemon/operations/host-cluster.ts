@@ -27,7 +27,9 @@ import {
   narrowOverlays,
   parseWireguardSubnet,
   tablesWith,
+  topologyIn,
   wayText,
+  whyRelayIsNeeded,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import {
@@ -89,7 +91,7 @@ export class HostCluster implements ClusterOperations {
     const isOwn = ({ from, to }: Loss) => from === membership.NodeId || to === membership.NodeId;
     const losses = lossFindings(this.#node.records, this.#prober?.losses().filter(isOwn) ?? []);
     const problems = [
-      ...wireguardFindings(this.#node.wireguard.statuses()).filter(({ Level }) => Level !== "ok"),
+      ...wireguardFindings(this.#node.wireguard.statuses()).filter(({ Level }) => Level === "warning"),
       ...losses,
     ];
     return {
@@ -112,9 +114,17 @@ export class HostCluster implements ClusterOperations {
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
-    return this.#become(() =>
+    const membership = await this.#become(() =>
       this.#node.restore(Buffer.from(request.Backup, "base64"), addressesOf(request)),
     );
+    const { records } = this.#node;
+    const aboutRelays = records.nodes
+      .filter(({ id, isRelay }) => isRelay && records.isRemoved(id))
+      .map(
+        ({ hostname }) =>
+          `the former manager ${hostname} stays a relay, and can read what it passes on: if it is lost or stolen, run weft node rm --force ${hostname}`,
+      );
+    return { ...membership, Warnings: [...(membership.Warnings ?? []), ...aboutRelays] };
   }
 
   async inspect(): Promise<Cluster> {
@@ -240,7 +250,8 @@ export class HostCluster implements ClusterOperations {
   }
 
   async removeNode(reference: string, { force }: { readonly force: boolean }): Promise<void> {
-    const { id, hostname } = this.#find(reference);
+    const node = this.#find(reference);
+    const { id, hostname } = node;
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
     const { state } = this.#node.manager.statusOf(id);
@@ -249,6 +260,10 @@ export class HostCluster implements ClusterOperations {
         "NODE_IN_USE",
         `node ${hostname} is ${state}: run weft cluster leave there first, or remove it with --force`,
       );
+    // The kernel of a node that is down may still relay.
+    const reason = force ? undefined : whyRelayIsNeeded(node, topologyIn(this.#node.manager.store));
+    if (reason !== undefined)
+      throw new WeftError("NODE_IN_USE", `${reason}: if ${hostname} is lost, remove it with --force`);
     await this.#node.manager.removeNode(id);
   }
 

@@ -1,6 +1,7 @@
 import type { IpAddress, Prefix } from "../../core/index.ts";
 import {
   acceptMark,
+  elementOf,
   hostNetns,
   type KernelObject,
   type NftTableObject,
@@ -13,9 +14,18 @@ import { notrack } from "./filter.ts";
 import { beforeReassembly, filterChain } from "./overlay-guard.ts";
 import { element, hostTable } from "./table.ts";
 
-const { accept, drop, fib, goTo, masked, match, meta, payload, priorities, rules, setMeta, withBits } =
+const { accept, drop, fib, goTo, masked, match, meta, payload, priorities, rules, set, setMeta, withBits } =
   nftables;
 
+/**
+ * The UDP port of the probes. Only root can bind a port below 1024, so a host's users can neither forge probes nor take the port. IANA has
+ * not assigned it, and RPC programs choose theirs above 511.
+ */
+export const probePort = 300;
+
+const sets = { uplinks: { key: ["ifname"] } } as const;
+
+const isLocal = match(fib("daddr", "type"), "==", "local");
 const fromLink = match(meta("iifname"), "==", wireguardLink);
 const toLink = match(meta("oifname"), "==", wireguardLink);
 const [source, destination] = [payload("ip saddr"), payload("ip daddr")];
@@ -34,7 +44,9 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
     "from-link": {
       rules: rules("inet", [
         [match(destination, "==", own), accept],
-        [toSubnet, match(fib("daddr", "type"), "==", "local"), accept],
+        // The other addresses take only probes, because the guard of etcd knows only the nodes' own.
+        [toSubnet, isLocal, match(payload("udp dport"), "==", probePort), accept],
+        [isLocal, drop],
         // A relay passes this on. Without a conntrack entry, the overlay's guard does not take it for a container's packet.
         [toSubnet, notrack, accept],
         [drop],
@@ -44,6 +56,7 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
     "from-elsewhere": {
       rules: rules("inet", [
         [fromSubnet, drop],
+        [match(meta("iifname"), "in", set("uplinks")), drop],
         [match(destination, "==", nodes), match(meta("iifkind"), "==", "bridge"), accept],
         [drop],
       ]),
@@ -67,8 +80,13 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
   return {
     kind: "nft-table",
     netns: hostNetns,
-    definition: { family: "inet", table: wireguardTableName, sets: {}, chains },
+    definition: { family: "inet", table: wireguardTableName, sets, chains },
   };
+}
+
+/** Returns the element which tells {@link wireguardGuard} that a bridge leads to other machines, and not to containers. */
+export function closedUplink(bridge: string): KernelObject {
+  return elementOf(wireguardTableName, sets)("uplinks", [bridge]);
 }
 
 /** The objects by which a host passes packets from one node to another. */

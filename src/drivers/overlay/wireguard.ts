@@ -13,26 +13,36 @@ import {
   prefixOf,
 } from "../../core/index.ts";
 import { hostNetns, type KernelObject, type WireguardPeerObject, wireguardLink } from "../../kernel/index.ts";
-import { relayObjects, wireguardGuard } from "../firewall/wireguard-guard.ts";
+import { closedUplink, relayObjects, wireguardGuard } from "../firewall/wireguard-guard.ts";
 
 const blockLength = 20;
 const blockSize = 2 ** (32 - blockLength);
 /** The highest number of a node. The last block ends with the subnet's broadcast address. */
 export const mostWireguardNodes = blockSize - 2;
-/** Each relay needs a block. */
-export const mostRelays = 14;
 
 /** The block of the addresses that gossip, tunnels and etcd use. */
 export const nodeBlock = 0;
+/** The block for the probes of the direct way. */
+const directBlock = 1;
+/** The other blocks. Each relay needs one. */
+export const relayBlocks: readonly number[] = Array.from({ length: 14 }, (_, index) => 2 + index);
 
 /** A way between two nodes: {@link directWay}, or the number of the relay. */
 export type Way = number;
 /** No node has this number. */
 export const directWay: Way = 0;
 
-/** Returns the block for the probes of a way. */
-export function wayBlock(relays: readonly number[], way: Way): number {
-  return way === directWay ? 1 : 2 + relays.indexOf(way);
+/** A node that passes on the packets of others. */
+export interface Relay {
+  readonly number: number;
+  /** One of {@link relayBlocks}. */
+  readonly block: number;
+}
+
+/** Returns the ways that a node probes, each with its block. */
+export function probeBlocks({ number: own, relays }: Wireguard): ReadonlyMap<Way, number> {
+  const others = relays.filter(({ number }) => number !== own);
+  return new Map([[directWay, directBlock], ...others.map(({ number, block }) => [number, block] as const)]);
 }
 
 /** Returns the address in a block of the node with this number. */
@@ -57,8 +67,10 @@ export interface Wireguard {
   readonly privateKey: KeyObject;
   /** Of the link, in bytes. */
   readonly mtu: number;
-  /** The numbers of the relays, in the same order on all nodes. This node may be among them. */
-  readonly relays: readonly number[];
+  /** The host's bridges to its LANs. */
+  readonly uplinkBridges: readonly string[];
+  /** This node may be among them. */
+  readonly relays: readonly Relay[];
   readonly peers: readonly WireguardNode[];
 }
 
@@ -66,10 +78,10 @@ const onLink = { netns: hostNetns, link: wireguardLink } as const;
 
 /** Returns the objects by which this host reaches the other nodes. */
 export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
-  const { subnet, number, port, publicKey, privateKey, mtu, relays, peers } = wireguard;
+  const { subnet, number, port, publicKey, privateKey, mtu, uplinkBridges, relays, peers } = wireguard;
   const own = tunnelAddress(subnet, nodeBlock, number);
-  const forProbes = [directWay, ...relays.filter((relay) => relay !== number)].map((way) =>
-    interfaceAddress(tunnelAddress(subnet, wayBlock(relays, way), number), 32),
+  const forProbes = Array.from(probeBlocks(wireguard).values(), (block) =>
+    interfaceAddress(tunnelAddress(subnet, block, number), 32),
   );
   return [
     { kind: "link", netns: hostNetns, name: wireguardLink, spec: { type: "wireguard" }, mtu },
@@ -81,7 +93,8 @@ export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
     ),
     { kind: "up", ...onLink },
     wireguardGuard(subnet, prefixOf(own, blockLength), own),
-    ...(relays.includes(number) ? relayObjects : []),
+    ...uplinkBridges.map(closedUplink),
+    ...(relays.some((relay) => relay.number === number) ? relayObjects : []),
     ...peers.flatMap((peer) => planPeer(wireguard, peer)),
   ];
 }
@@ -99,9 +112,9 @@ function planPeer(
   return [
     { kind: "wireguard-peer", ...onLink, publicKey, search },
     route(nodeBlock, 32, relay?.publicKey ?? publicKey),
-    route(wayBlock(relays, directWay), 32, publicKey),
+    route(directBlock, 32, publicKey),
     // A relay gets all probes of its block, and hands each to its node.
-    ...(relays.includes(number) ? [route(wayBlock(relays, number), blockLength, publicKey)] : []),
-    ...(relays.includes(own) ? [route(wayBlock(relays, own), 32, publicKey)] : []),
+    ...relays.filter((one) => one.number === number).map(({ block }) => route(block, blockLength, publicKey)),
+    ...relays.filter((one) => one.number === own).map(({ block }) => route(block, 32, publicKey)),
   ];
 }

@@ -3,7 +3,7 @@ import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
 import { pathFindings } from "./path-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
-import { wireguardFindings } from "./wireguard-findings.ts";
+import { hiddenSubnetFinding, wireguardFindings } from "./wireguard-findings.ts";
 
 /** Checks this host's part in its cluster: the nodes, the quorum, the CA and the paths between the hosts. */
 export function clusterFindings({
@@ -16,6 +16,7 @@ export function clusterFindings({
   awaitedByCa,
   droppedEntries,
   wireguard,
+  hiddenSubnets,
   isManager,
 }: NodeHealth): readonly Finding[] {
   const Check = "cluster";
@@ -40,6 +41,7 @@ export function clusterFindings({
     ...caFindings(awaitedByCa),
     ...(droppedEntries === 0 ? [] : [droppedFinding(droppedEntries)]),
     ...wireguardFindings(wireguard, isManager),
+    ...hiddenSubnets.map(hiddenSubnetFinding),
     ...pathFindings(paths),
   ];
   if (silent.length === 0)

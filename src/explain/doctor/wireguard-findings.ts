@@ -1,5 +1,6 @@
 import type { Finding } from "../../api/index.ts";
 import type { PeerStatus } from "../../cluster/index.ts";
+import type { Prefix } from "../../core/index.ts";
 import { wireguardLink } from "../../kernel/index.ts";
 import { formatSocketAddress } from "../../ports/index.ts";
 
@@ -14,12 +15,32 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
   const relayed = reached.flatMap(({ node, relay }) =>
     relay ? `${node.hostname} by the relay ${relay.hostname}` : [],
   );
+  const isAlone = peers.length > 0 && peers.every(({ isUp, heardFrom }) => !isUp && heardFrom === undefined);
   const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
   return [
     ...(reached.length === 0 ? [] : [{ Check, Level: "ok", Found, Advice: "" } as const]),
     ...(isManager ? reached.flatMap(relayedManager) : []),
     ...peers.filter(({ isUp }) => !isUp).map(unreached),
+    ...(isAlone && !isManager ? [maybeRemoved] : []),
   ];
+}
+
+/** The others refuse a removed node's key. So no manager behind a NAT can tell it of its removal. */
+const maybeRemoved: Finding = {
+  Check,
+  Level: "note",
+  Found: "no other node answers, so this one may have been removed",
+  Advice: "if weft node ls on a manager lacks it, run weft cluster leave --force here",
+};
+
+/** Returns the finding for a subnet of the host that overlaps the cluster's subnet for WireGuard. */
+export function hiddenSubnetFinding(subnet: Prefix): Finding {
+  return {
+    Check,
+    Level: "problem",
+    Found: `this host's subnet ${subnet} overlaps that of WireGuard, and weft drops packets with such addresses outside the tunnel`,
+    Advice: "give that LAN or VPN another subnet",
+  };
 }
 
 function relayedManager({ node, relay }: PeerStatus): readonly Finding[] {

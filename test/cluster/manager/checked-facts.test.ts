@@ -10,12 +10,20 @@ import { MemoryStore } from "../../../src/store/index.ts";
 import { facts } from "./manager-fixture.ts";
 
 const wireguardSubnet = parsePrefix("198.19.0.0/16");
+const fabric = { wireguardSubnet, dataPort: 4789, gossipPort: 7946 };
 const keyOf = (number: number) => Buffer.alloc(32, number).toString("base64");
 
 /** All these nodes are behind NATs, and have the same address there. */
 function hidden(number: number, fields: Partial<NodeFacts> = {}, Addresses = ["192.168.1.2"]): NodeFacts {
   const Wireguard = { Key: keyOf(number), Port: 51820, Addresses };
-  return { ...facts(number), Address: "192.168.1.2", DataAddress: "192.168.1.2", Wireguard, ...fields };
+  return {
+    ...facts(number),
+    Address: "192.168.1.2",
+    DataAddress: "192.168.1.2",
+    Wireguard,
+    HasEtcd: true,
+    ...fields,
+  };
 }
 
 /** Returns a manager with `count` nodes. The first one is the manager. */
@@ -79,8 +87,7 @@ test("a node cannot take a key, hide the tunnel's subnet, or lead others to an a
   for (const [said, message] of rows) await assert.rejects(add(said), { code: "INVALID_REQUEST", message });
   await assert.rejects(manager.updateFacts(idOf(2), hidden(9)), /key of WireGuard is not its own/);
   await manager.updateFacts(idOf(2), hidden(2, { Subnets: [wireguardSubnet] }));
-  const asNumber = (number: number) =>
-    checkedFacts(hidden(3), { node: { number }, others: [], wireguardSubnet });
+  const asNumber = (number: number) => checkedFacts(hidden(3), { node: { number }, others: [], fabric });
   assert.equal(asNumber(4094).address, "198.19.15.254");
   assert.throws(() => asNumber(4095), { code: "CLUSTER_FULL" });
 });
@@ -106,10 +113,16 @@ test("a user marks up to 13 relays beside the manager, and only with WireGuard",
   for (let number = 2; number <= 14; number++) await mark(number);
   await mark(14);
   await assert.rejects(mark(15), /has 14 relays/);
+  await assert.rejects(manager.updateNode(idOf(15), { role: "manager" }), /has 14 relays/);
   await assert.rejects(mark(1, false), /is a manager, and so a relay/);
   await mark(2, false);
   await manager.updateNode(idOf(3), { availability: "pause" });
   assert.deepEqual([node(2)?.isRelay, node(3)?.isRelay], [undefined, true]);
+  await mark(15);
+  assert.deepEqual(
+    [1, 2, 3, 14, 15].map((number) => node(number)?.relayBlock),
+    [2, undefined, 4, 15, 3],
+  );
   const plain = await withNodes(2, false);
   await assert.rejects(
     plain.manager.updateNode(plain.idOf(2), { isRelay: true }),
@@ -124,4 +137,24 @@ test("a restore on a new host replaces the manager with its address, and no work
     manager.nodes().map(({ hostname }) => hostname),
     ["host2"],
   );
+});
+
+test("the promotion of the only public node can be undone while it has no vote", async () => {
+  const { manager, add, idOf, node } = await withNodes(2);
+  await add(hidden(3, {}, ["192.0.2.3"]));
+  for (const role of ["manager", "worker"] as const) await manager.updateNode(idOf(3), { role });
+  assert.equal(node(3)?.relayBlock, undefined);
+});
+
+test("WireGuard and its probes share no port with another part of weft", () => {
+  const check = (Port: number, ports = {}) =>
+    checkedFacts(hidden(1, { Wireguard: { Key: keyOf(1), Port, Addresses: [] } }), {
+      node: { number: 1 },
+      others: [],
+      fabric: { ...fabric, ...ports },
+    });
+  check(4791);
+  for (const port of [300, 4789, 4790, 7946]) assert.throws(() => check(port), /another --wireguard-port/);
+  for (const ports of [{ gossipPort: 300 }, { dataPort: 300 }, { dataPort: 299 }])
+    assert.throws(() => check(51820, ports), /another --gossip-port or --data-path-port/);
 });

@@ -67,7 +67,9 @@ export class MemoryHost {
     this.address = parseAddress(`192.0.2.${number}`);
     this.containers = new MemoryContainers(cluster.time);
     this.etcd = new MemoryEtcd(cluster.time, () =>
-      cluster.hosts.filter(({ address }) => !cluster.isCut(this.address, address)).map(({ etcd }) => etcd),
+      cluster.hosts
+        .filter((other) => !cluster.isCut(this.#addressOfEtcd, other.#addressOfEtcd))
+        .map(({ etcd }) => etcd),
     );
     const facts = new TwinFacts(this.kernel, "nameserver 192.0.2.53\n");
     facts.ownAddresses = [{ address: this.address }];
@@ -180,6 +182,12 @@ export class MemoryHost {
     for (const { task } of this.containers.running()) this.containers.exit(task, null);
     this.kernel.begin([]);
     this.facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
+  }
+
+  /** With WireGuard, etcd talks inside the tunnel. */
+  get #addressOfEtcd(): IpAddress {
+    const own = this.#daemon?.node.records.own;
+    return own?.wireguard === undefined ? this.address : own.address;
   }
 
   get #running(): Daemon {

@@ -29,12 +29,13 @@ test("what cannot work with WireGuard is refused, with a way out", () => {
     [plain, { wireguardPort: 1 }, /only for a cluster that is created with --wireguard/],
     [token, { dataPath: "eth1" }, /leave --data-path-addr out/],
     [token, { listen: { host: "192.0.2.1", port: 3000 } }, /use --listen-addr 0.0.0.0:3000/],
-    [token, { wireguardPort: 4790 }, /choose another --wireguard-port/],
     [token, { wireguardPort: 5000 }, /in use by the program vpn: free the port, or choose another one/],
     [`${token}x`, {}, /invalid join token/],
   ] as const;
   for (const [text, choices, message] of rows)
     assert.throws(() => prepareHost(facts, systemRandom, text, choices), message);
+  const udpPortUsers = (port: number) => (port === 300 ? ["the program rpc"] : []);
+  assert.throws(() => prepareHost({ ...facts, udpPortUsers }, systemRandom, token, {}), /UDP port 300/);
   const missingFeature = () =>
     ({ name: "WireGuard", available: false, module: "wireguard", neededFor: "" }) as const;
   assert.throws(

@@ -98,3 +98,18 @@ clusterTest(
     assert.equal(await two.ok("service", "exec", "web", "cat", "/tmp/index.html"), task?.Name);
   },
 );
+
+clusterTest(
+  "the only open manager moves to another port, and the quorum returns",
+  async ({ nodes: [one, two] }) => {
+    await close(one, "tcp dport 2377 accept; udp dport { 4000, 5000 } accept;");
+    await one.ok("cluster", "join", "--wireguard-port", "5000", one.ipv4);
+    assert.equal(await one.exec("wg", "show", "weft-wg", "listen-port"), "5000");
+    await until("the other manager records a change", () =>
+      two.client.updateNode("node3", { Labels: { moved: "yes" } }).then(
+        () => true,
+        () => false,
+      ),
+    );
+  },
+);

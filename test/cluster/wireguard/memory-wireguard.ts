@@ -117,6 +117,8 @@ export class MemoryWireguard {
     if (!this.#objects(receiver, "wireguard-peer").some(({ publicKey }) => publicKey === own))
       return undefined;
     const there = this.#learnt(receiver, own);
+    // A NAT lets in only what comes from where its host sends.
+    if (!this.reaches(host, receiver) && !this.#isAt(host, receiver, there.endpoint)) return undefined;
     there.endpoint = this.#sourceOf(host, receiver);
     there.receivedBytes++;
     this.#learnt(host, key).receivedBytes++;

@@ -1,89 +1,15 @@
-// Clusters with WireGuard in memory. anywhere.full.test.ts has real kernels and real NATs.
-
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { test } from "node:test";
 import { inspect } from "node:util";
-import type { Role } from "../../../src/cluster/identity/index.ts";
-import { wayText } from "../../../src/cluster/index.ts";
 import { twoAddressesOf } from "../../../src/cluster/manager/node-keys.ts";
-import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
 import { seenTable } from "../../../src/cluster/wireguard/seen-table.ts";
-import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
+import { parseAddress, parsePrefix, WeftError } from "../../../src/core/index.ts";
+import { closedUplink, wireguardGuard } from "../../../src/drivers/firewall/wireguard-guard.ts";
+import { clusterFindings } from "../../../src/explain/doctor/cluster-findings.ts";
 import { hostNetns, identityOf } from "../../../src/kernel/index.ts";
-import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
-import { type MemoryNat, natAt } from "./memory-wireguard.ts";
-
-/** A cluster with WireGuard, whose first manager is public. */
-class Scene {
-  readonly cluster = new MemoryCluster("wireguard", []);
-
-  /** `nat` returns the router before the new host. */
-  async add(
-    nat?: (host: MemoryHost) => MemoryNat,
-    { role = "worker", ...options }: HostAddresses & { role?: Role } = {},
-  ) {
-    const { cluster } = this;
-    const host = new MemoryHost(cluster, cluster.hosts.length + 1);
-    if (nat !== undefined) cluster.wireguard.nats.set(host, nat(host));
-    const [first] = cluster.hosts;
-    cluster.hosts.push(host);
-    await cluster.during(host.start());
-    const wireguardSubnet = parsePrefix("198.19.0.0/16");
-    const token = first?.node.manager.authority.joinToken(role);
-    await cluster.during(
-      first === undefined
-        ? host.node.create({ pools: [], dataPort: 4789, gossipPort: 7946, wireguardSubnet, ...options })
-        : host.node.join({
-            token,
-            manager: { host: first.address, port: 2377 },
-            advertise: host.address,
-            ...options,
-          }),
-    );
-    await cluster.during(host.node.wireguard.untilConnected());
-    return host;
-  }
-
-  /** Whether packets pass between the own addresses of two nodes, in both directions. */
-  connects(one: MemoryHost, other: MemoryHost): boolean {
-    return !this.cluster.isCut(this.#addressOf(one), this.#addressOf(other));
-  }
-
-  /** Lets time pass until two nodes are connected. Returns how long that has taken, in s. */
-  async secondsUntilConnected(one: MemoryHost, other: MemoryHost): Promise<number> {
-    let seconds = 0;
-    for (; seconds < 60 && !this.connects(one, other); seconds++) await this.cluster.time.run(1000);
-    return seconds;
-  }
-
-  async mark(relay: MemoryHost, isRelay = true): Promise<void> {
-    const { manager } = this.cluster.hosts[0]?.node ?? assert.fail();
-    await this.cluster.during(manager.updateNode(idOf(relay), { isRelay }));
-    await this.cluster.time.run(100);
-  }
-
-  #addressOf(host: MemoryHost) {
-    return parseAddress(`198.19.0.${this.cluster.hosts.indexOf(host) + 1}`);
-  }
-}
-
-function scene(name: string, work: (scene: Scene, cluster: MemoryCluster) => Promise<void>): void {
-  test(name, async () => {
-    const one = new Scene();
-    await work(one, one.cluster);
-    for (const host of one.cluster.hosts) if (host.isUp) await host.kill();
-  });
-}
-
-const idOf = (host: MemoryHost) => host.node.records.joined.node;
-const waysOf = (host: MemoryHost) =>
-  Object.fromEntries(host.node.wireguard.statuses().map((status) => [status.node.hostname, wayText(status)]));
-const ofWireguard = (host: MemoryHost) =>
-  host.kernel
-    .all()
-    .map(({ object }) => identityOf(object))
-    .filter((one) => /weft-wg|wireguard/.test(one));
+import type { MemoryHost } from "../node/memory-cluster.ts";
+import { natAt } from "./memory-wireguard.ts";
+import { idOf, ofWireguard, scene, waysOf } from "./wireguard-scene.ts";
 
 scene(
   "nodes talk directly if one reaches the other, and else by a relay that a user trusts",
@@ -263,15 +189,6 @@ scene("a node asks its manager outside the tunnel, and can move to another port"
   );
 });
 
-scene("the last manager that is not behind a NAT stays a relay", async (s, cluster) => {
-  const [first] = [await s.add(), await s.add(() => natAt(1), { role: "manager" })];
-  await cluster.time.run(3000);
-  const demote = () => cluster.during(first.node.manager.updateNode(idOf(first), { role: "worker" }));
-  await assert.rejects(demote(), /weft node update --relay host1 first/);
-  await s.mark(first);
-  await demote();
-});
-
 scene("another firewall lets a relay's packets pass, also on a host without networks", async (s, cluster) => {
   const [, worker] = [await s.add(), await s.add()];
   const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
@@ -283,4 +200,90 @@ scene("another firewall lets a relay's packets pass, also on a host without netw
     await s.mark(worker, isRelay);
     assert.equal(hasRule(), isRelay);
   }
+});
+
+scene("the only public manager moves to another port, and those behind NATs follow", async (s, cluster) => {
+  const first = await s.add();
+  for (const number of [1, 2]) await s.add(() => natAt(number), { role: "manager" });
+  const moveTo = (wireguardPort: number) =>
+    cluster.during(first.node.join({ manager: { host: first.address, port: 2377 }, wireguardPort }));
+  first.facts.udpPorts.set(4000, ["the program vpn"]);
+  await assert.rejects(moveTo(4000), { code: "PORT_IN_USE" });
+  await assert.rejects(moveTo(7946), /choose another --wireguard-port/);
+  await moveTo(5000);
+  await s.pass(30);
+  for (const { node } of cluster.hosts.slice(1))
+    assert.deepEqual([node.hasQuorum, node.wireguard.statusOf(idOf(first))?.heardFrom?.port], [true, 5000]);
+});
+
+scene("a node moves to another port also while no manager answers", async (s, cluster) => {
+  const [manager, worker] = [await s.add(), await s.add()];
+  const call = worker.node.managers.call.bind(worker.node.managers);
+  worker.node.managers.call = () => Promise.reject(new WeftError("NO_QUORUM", "none"));
+  await cluster.during(
+    worker.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 }),
+  );
+  assert.equal(worker.node.wireguard.desired()?.port, 4000);
+  worker.node.managers.call = call;
+});
+
+scene("each node has the guard and the smaller MTU, and only a relay forwards", async (s) => {
+  const hosts = [await s.add(), await s.add()];
+  for (const [index, host] of hosts.entries()) {
+    const objects = host.kernel.all().map(({ object }) => object);
+    const own = parseAddress(`198.19.0.${index + 1}`);
+    const guard = wireguardGuard(parsePrefix("198.19.0.0/16"), parsePrefix("198.19.0.0/20"), own);
+    assert.deepEqual(
+      objects.find((one) => identityOf(one) === identityOf(guard)),
+      guard,
+    );
+    assert.equal(host.node.wireguard.desired()?.mtu, 1420);
+    assert.equal(
+      ofWireguard(host).some((one) => one.includes("forwarding")),
+      index === 0,
+    );
+  }
+});
+
+scene("the guard follows the host's bridges to its LANs", async (s) => {
+  const host = await s.add();
+  for (const uplinks of [["vmbr0"], []]) {
+    host.facts.uplinks = uplinks;
+    await s.pass(15);
+    assert.equal(ofWireguard(host).includes(identityOf(closedUplink("vmbr0"))), uplinks.length > 0);
+  }
+});
+
+scene(
+  "a relay's forged probes do not end a direct way while the peer's kernel answers",
+  async (s, cluster) => {
+    const [, two, three] = [await s.add(), await s.add(), await s.add()];
+    const { ways } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
+    await two.kill();
+    await s.pass(15);
+    ways.hear(1, { hears: true, uses: true }, cluster.time.monotonic());
+    assert.equal(waysOf(three).host2, "direct");
+  },
+);
+
+scene("a node that speaks from another address outside the tunnel is noticed", async (s, cluster) => {
+  const nat = natAt(1);
+  const [manager, worker] = [await s.add(), await s.add(() => nat)];
+  nat.address = natAt(2).address;
+  await worker.kill();
+  await cluster.during(worker.start());
+  await s.pass(10);
+  assert.notEqual(twoAddressesOf(manager.node.manager.store, idOf(worker)), undefined);
+});
+
+scene("the doctor names a LAN that comes to overlap the tunnel's subnet", async (s, cluster) => {
+  const host = await s.add();
+  for (const subnet of ["198.19.0.0/16", "198.19.5.0/24"].map(parsePrefix))
+    host.facts.subnets = [...host.facts.subnets, { subnet, link: "eth1", joined: true }];
+  await s.pass(10);
+  const health = (await cluster.during(host.node.health())) ?? assert.fail();
+  const found = clusterFindings(health).flatMap(
+    ({ Found }) => /subnet (\S+) overlaps/.exec(Found)?.[1] ?? [],
+  );
+  assert.deepEqual(found, ["198.19.5.0/24"]);
 });

@@ -1,30 +1,26 @@
 import assert from "node:assert/strict";
-import { createSocket } from "node:dgram";
-import { once } from "node:events";
 import { test } from "node:test";
-import { probePort, wireguardNetwork } from "../../../src/cluster/wireguard/wireguard-network.ts";
-import { parseAddress } from "../../../src/core/index.ts";
+import { probePort } from "../../../src/drivers/index.ts";
+import { withNetns } from "../../netns-fixture.ts";
 
-test("only a sender with a port of root's is heard", async () => {
-  // Addresses of their own let two runs of the tests share a machine.
-  const [one, two] = [1, 2].map((last) =>
-    parseAddress(`127.${(process.pid >> 8) & 255}.${process.pid & 255}.${last + 100}`),
-  );
-  assert.ok(one !== undefined && two !== undefined && probePort < 1024);
-  let hear = (_heard: unknown) => {};
-  const first = new Promise((resolve) => {
-    hear = resolve;
+/** Node binds a socket in a later turn. So only a process of its own keeps it in the test's namespace. */
+const program = `
+  import { createSocket } from "node:dgram";
+  import { wireguardNetwork } from "${import.meta.resolve("../../../src/cluster/wireguard/wireguard-network.js")}";
+  const open = wireguardNetwork.openProbeSocket;
+  await open("127.0.0.1", (from, datagram) => {
+    console.log(from + " " + datagram[0]);
+    process.exit();
   });
-  const receiver = await wireguardNetwork.openProbeSocket(one, (from, datagram) => hear([from, ...datagram]));
-  const sender = await wireguardNetwork.openProbeSocket(two, () => {});
-  await assert.rejects(
-    wireguardNetwork.openProbeSocket(two, () => {}),
-    { code: "EADDRINUSE" },
-  );
-  const user = createSocket("udp4");
-  await once(user.bind(0, two), "listening");
-  await new Promise((sent) => user.send(Uint8Array.of(1), probePort, one, sent));
-  sender.send(one, Uint8Array.of(2));
-  assert.deepEqual(await first, [two, 2]);
-  for (const socket of [receiver, sender, user]) socket.close();
-});
+  const sender = await open("127.0.0.2", () => {});
+  await open("127.0.0.2", () => {}).catch(({ code }) => console.log(code));
+  createSocket("udp4").send(Uint8Array.of(1), ${probePort}, "127.0.0.1", () => sender.send("127.0.0.1", Uint8Array.of(2)));
+`;
+
+test("only a sender with a port of root's is heard", () =>
+  withNetns(["host"], ({ host }) => {
+    assert.ok(probePort < 1024);
+    host.exec("ip", "link", "set", "lo", "up");
+    const printed = host.exec("timeout", "300", process.execPath, "--input-type=module", "--eval", program);
+    assert.deepEqual(printed.trim().split("\n"), ["EADDRINUSE", "127.0.0.2 2"]);
+  }));

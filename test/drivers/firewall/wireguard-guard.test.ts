@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
-import { wireguardGuard } from "../../../src/drivers/firewall/wireguard-guard.ts";
+import { closedUplink, probePort, wireguardGuard } from "../../../src/drivers/firewall/wireguard-guard.ts";
 import {
   acceptMark,
   LinuxKernel,
@@ -17,14 +17,19 @@ const ip = (place: TestNetns, ...commands: readonly string[]) =>
   place.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join("; "));
 
 /** Sends a datagram with any source address. The kernel has handled it when the call returns. */
-function send(from: TestNetns, source: string, destination: string, mark = 0): void {
+function send(
+  from: TestNetns,
+  source: string,
+  destination: string,
+  { mark = 0, port = probePort } = {},
+): void {
   const [IP_TRANSPARENT, SO_MARK] = [19, 36];
   const fd = from.run(() => sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0));
   try {
     sys.setsockopt(fd, sys.IPPROTO_IP, IP_TRANSPARENT, 1);
     sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
     sys.bind(fd, socketAddress(parseAddress(source), 0), source);
-    sys.connect(fd, socketAddress(parseAddress(destination), 9), destination);
+    sys.connect(fd, socketAddress(parseAddress(destination), port), destination);
     sendDatagram(fd, Uint8Array.of(0));
   } catch (error) {
     assert.match(String(error), /EPERM/); // a rule on the way out has dropped it
@@ -34,7 +39,8 @@ function send(from: TestNetns, source: string, destination: string, mark = 0): v
 }
 
 test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subnet", () =>
-  withNetns(["host", "node", "stranger", "container"], async ({ host, node, stranger, container }) => {
+  withNetns(["host", "node", "stranger", "neighbour", "container"], async (netns) => {
+    const { host, node, stranger, neighbour, container } = netns;
     const mac = "02:00:00:00:00:01";
     const pair = (name: string, other: TestNetns) =>
       `link add ${name} address ${mac} up type veth peer name eth0 netns ${other.path}`;
@@ -46,6 +52,9 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
       pair("port", container),
       `link add name br0 address ${mac} up type bridge`,
       "link set port master br0",
+      pair("wire", neighbour),
+      `link add name vmbr0 address ${mac} up type bridge`,
+      "link set wire master vmbr0",
     );
     ip(
       host,
@@ -54,10 +63,11 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
         "198.19.16.1 dev weft-wg",
         "192.0.2.1/24 dev lan",
         "10.0.0.1/24 dev br0",
+        "10.1.0.1/24 dev vmbr0",
       ].map((one) => `address add ${one}`),
     );
     ip(host, "route add 198.19.0.9 dev lan");
-    for (const other of [node, stranger, container])
+    for (const other of [node, stranger, neighbour, container])
       ip(
         other,
         "link set lo up",
@@ -76,9 +86,10 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
       parsePrefix("198.19.0.0/20"),
       parseAddress("198.19.0.1"),
     );
-    assert.deepEqual(await kernel.apply([{ op: "create", object: guard }]), [undefined]);
+    for (const object of [guard, closedUplink("vmbr0")])
+      assert.deepEqual(await kernel.apply([{ op: "create", object }]), [undefined]);
     kernel.close();
-    const note = "udp dport 9 add @passed { ip saddr . ip daddr }";
+    const note = "meta l4proto udp add @passed { ip saddr . ip daddr }";
     host.exec(
       "nft",
       `table ip seen {
@@ -94,10 +105,12 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
       source: string,
       destination: string,
       passes: boolean,
-      mark?: number,
+      more?: { readonly mark?: number; readonly port?: number },
     ])[] = [
       ["a node to this one", node, "198.19.0.2", "198.19.0.1", true],
       ["its probe", node, "198.19.16.2", "198.19.16.1", true],
+      ["a node to another port", node, "198.19.0.7", "198.19.0.1", true, { port: 9 }],
+      ["a node to another port of a probe's address", node, "198.19.0.7", "198.19.16.1", false, { port: 9 }],
       ["a node to a third one", node, "198.19.0.2", "198.19.0.3", true],
       ["a node to this one's LAN", node, "198.19.0.2", "192.0.2.7", false],
       ["a node to this one's address there", node, "198.19.0.2", "192.0.2.1", false],
@@ -106,15 +119,18 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
       ["a stranger to the node", stranger, "192.0.2.7", "198.19.0.1", false],
       ["a stranger to another node", stranger, "192.0.2.7", "198.19.0.2", false],
       ["a stranger in a node's name", stranger, "198.19.0.4", "192.0.2.1", false],
+      ["a machine behind a bridge to the host", neighbour, "10.1.0.2", "10.1.0.1", true],
+      ["that machine to the node", neighbour, "10.1.0.2", "198.19.0.1", false],
+      ["that machine to another node", neighbour, "10.1.0.2", "198.19.0.2", false],
       ["a container to a node", container, "10.0.0.2", "198.19.0.2", true],
       ["a container to a probe's address", container, "10.0.0.2", "198.19.16.2", false],
       ["a container in a node's name", container, "198.19.0.5", "198.19.0.2", false],
       ["the host to itself", host, "198.19.0.1", "198.19.0.1", true],
       ["the host to a node", host, "198.19.0.1", "198.19.0.2", true],
       ["the host to a node, by another route", host, "198.19.0.1", "198.19.0.9", false],
-      ["WireGuard into itself", host, "198.19.0.1", "198.19.0.6", false, wireguardMark],
+      ["WireGuard into itself", host, "198.19.0.1", "198.19.0.6", false, { mark: wireguardMark }],
     ];
-    for (const [, from, source, destination, , mark] of rows) send(from, source, destination, mark);
+    for (const [, from, source, destination, , more] of rows) send(from, source, destination, more);
     const listed = (set: string): readonly string[] =>
       host.exec("nft", `list set ip seen ${set}`).match(/[\d.]{7,} \. [\d.]+/g) ?? [];
     const passed = listed("passed");

@@ -50,3 +50,12 @@ test("a manager warns if its way to a second one needs a third one", () => {
   assert.ok(!warns(manager("b"), named("a"), true));
   assert.ok(!warns(named("b"), manager("a"), true));
 });
+
+test("a worker that hears nobody learns that it may have been removed", () => {
+  const doubts = (some: readonly PeerStatus[], isManager = false) =>
+    wireguardFindings(some, isManager).some(({ Found }) => Found.includes("removed"));
+  assert.deepEqual(
+    [doubts(peers.slice(3)), doubts(peers.slice(3), true), doubts(peers.slice(2))],
+    [true, false, false],
+  );
+});

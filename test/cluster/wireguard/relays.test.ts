@@ -1,0 +1,121 @@
+import assert from "node:assert/strict";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { whyRelayIsNeeded } from "../../../src/cluster/index.ts";
+import { type Id, newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
+import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
+import { nodeRecord } from "../manager/node-fixture.ts";
+import { natAt } from "./memory-wireguard.ts";
+import { idOf, type Scene, scene, waysOf } from "./wireguard-scene.ts";
+
+/** Asks about the first of some nodes. Each is `ROLE ADDRESS`, with the further words `silent`, or `seen` at 203.0.113.1. */
+function whyNeeded(...texts: readonly string[]): string | undefined {
+  const nodes = texts.map((text, index) => {
+    const [role, named = ""] = text.split(" ");
+    const address = parseAddress(named);
+    return nodeRecord(newId(systemRandom), {
+      hostname: `host${index + 1}`,
+      role: role === "manager" ? "manager" : "worker",
+      ...(role === "relay" && { isRelay: true }),
+      wireguard: { key: "", port: 51820, address, addresses: [address] },
+    });
+  });
+  const is = (id: Id, word: string) => texts[nodes.findIndex((node) => node.id === id)]?.includes(word);
+  return whyRelayIsNeeded(nodes[0] ?? assert.fail(), {
+    nodes,
+    seenAt: (id) => (is(id, "seen") ? { address: natAt(1).address, port: 1 } : undefined),
+    answers: (id) => !is(id, "silent"),
+  });
+}
+
+test("a relay is needed unless one that answers is as easy to reach", () => {
+  const rows: readonly (readonly [leaving: string, staying: string, isNeeded: boolean])[] = [
+    ["manager 192.0.2.1", "manager 192.0.2.2", false],
+    ["manager 192.0.2.1", "relay 2001:db8::2", false],
+    ["manager 192.0.2.1", "worker 192.0.2.2", true],
+    ["manager 192.0.2.1", "manager 192.0.2.2 silent", true],
+    ["relay 192.0.2.1", "manager 192.0.2.2 seen", true],
+    ["relay 192.0.2.1", "manager 203.0.113.1 seen", false],
+    ...["10.0.0.2", "172.31.0.2", "192.168.0.2", "100.127.0.2", "fd00::2"].map(
+      (address) => ["relay 192.0.2.1", `manager ${address}`, true] as const,
+    ),
+    ["relay 10.0.0.1", "manager 10.0.0.2", false],
+    ["relay 10.0.0.1", "manager 10.0.0.2 seen", true],
+    ["relay 10.0.0.1 seen", "manager 10.0.0.2 silent", false],
+    ["worker 192.0.2.1", "manager 10.0.0.2 seen", false],
+  ];
+  for (const [leaving, staying, isNeeded] of rows) {
+    assert.equal(
+      whyNeeded(leaving, staying, "worker 10.0.0.3") !== undefined,
+      isNeeded,
+      `${leaving}, ${staying}`,
+    );
+    assert.equal(whyNeeded(leaving, staying), undefined, "a single node needs no relay");
+  }
+});
+
+test("a silent node needs its relay, unless it can ask a manager for another one", () => {
+  const nodes = ["relay 192.0.2.1", "relay 192.0.2.2", "worker 10.0.0.3 silent"];
+  assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 does not answer/);
+  assert.equal(whyNeeded(...nodes, "manager 192.0.2.4"), undefined);
+});
+
+/** Returns a public manager, a manager behind a NAT, and a worker behind another one. */
+async function withOnePublicHost(s: Scene) {
+  const hosts = [
+    await s.add(),
+    await s.add(() => natAt(1), { role: "manager" }),
+    await s.add(() => natAt(2)),
+  ] as const;
+  await s.pass(5);
+  return hosts;
+}
+
+scene("no command ends the only public relay, except by force", async (s, cluster) => {
+  const [open, manager, worker] = await withOnePublicHost(s);
+  const operations = new HostCluster(manager.node);
+  const refuses = (command: Promise<void>, advice: string) =>
+    assert.rejects(cluster.during(command), new RegExp(`some nodes may reach only host1: .*${advice}`));
+  await refuses(operations.updateNode("host1", { Role: "worker" }), "--relay host1 first");
+  await cluster.during(operations.updateNode("host1", { Relay: true, Role: "worker" }));
+  await s.pass(10);
+  await refuses(operations.updateNode("host1", { Relay: false }), "--relay NODE");
+  await refuses(open.node.leave({ force: false }), "--force");
+  assert.ok(s.connects(manager, worker));
+  await open.stop("shutdown");
+  await s.pass(5);
+  await refuses(operations.removeNode("host1", { force: false }), "--force");
+  await cluster.during(operations.removeNode("host1", { force: true }));
+});
+
+scene("a needed manager that leaves by force takes no vote with it", async (s, cluster) => {
+  const [open, manager] = await withOnePublicHost(s);
+  await cluster.during(open.node.leave({ force: true }));
+  await s.pass(15);
+  assert.deepEqual([manager.node.hasQuorum, manager.node.records.nodes.length], [true, 2]);
+});
+
+scene("a restore keeps a former manager as a relay only if it is needed, and says so", async (s, cluster) => {
+  const [open, manager, worker] = await withOnePublicHost(s);
+  const spare = await s.add(() => natAt(3), { role: "manager" });
+  await s.pass(5);
+  const operations = new HostCluster(manager.node);
+  const Backup = (await cluster.during(operations.backupCluster().then(buffer))).toString("base64");
+  for (const host of [open, spare]) await host.kill();
+  const { Warnings } = await cluster.during(operations.restoreCluster({ Backup }));
+  assert.match(String(Warnings), /^the former manager host1 stays a relay.* --force host1$/);
+  await s.pass(30);
+  assert.deepEqual(worker.node.wireguard.relays, [1, 2]);
+  assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
+});
+
+scene("a relay without its daemon takes over, also after another node has become a relay", async (s) => {
+  const [manager, late, stopped] = [await s.add(), await s.add(() => natAt(3)), await s.add()];
+  const [one, other] = [await s.add(() => natAt(1)), await s.add(() => natAt(2))];
+  await s.mark(stopped);
+  await stopped.stop();
+  await s.mark(late);
+  await manager.powerOff();
+  assert.ok((await s.secondsUntilConnected(one, other)) <= 8);
+  assert.equal(waysOf(one).host5, "relay host3");
+});

@@ -1,0 +1,93 @@
+// Clusters with WireGuard in memory. anywhere.full.test.ts has real kernels and real NATs.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Role } from "../../../src/cluster/identity/index.ts";
+import { wayText } from "../../../src/cluster/index.ts";
+import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
+import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
+import { identityOf } from "../../../src/kernel/index.ts";
+import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
+import type { MemoryNat } from "./memory-wireguard.ts";
+
+/** A cluster with WireGuard, whose first manager is public. */
+export class Scene {
+  readonly cluster = new MemoryCluster("wireguard", []);
+
+  /** `nat` returns the router before the new host. */
+  async add(
+    nat?: (host: MemoryHost) => MemoryNat,
+    { role = "worker", ...options }: HostAddresses & { role?: Role } = {},
+  ) {
+    const { cluster } = this;
+    const host = new MemoryHost(cluster, cluster.hosts.length + 1);
+    if (nat !== undefined) cluster.wireguard.nats.set(host, nat(host));
+    const [first] = cluster.hosts;
+    cluster.hosts.push(host);
+    await cluster.during(host.start());
+    const wireguardSubnet = parsePrefix("198.19.0.0/16");
+    const token = first?.node.manager.authority.joinToken(role);
+    await cluster.during(
+      first === undefined
+        ? host.node.create({ pools: [], dataPort: 4789, gossipPort: 7946, wireguardSubnet, ...options })
+        : host.node.join({
+            token,
+            manager: { host: first.address, port: 2377 },
+            advertise: host.address,
+            ...options,
+          }),
+    );
+    await cluster.during(host.node.wireguard.untilConnected());
+    return host;
+  }
+
+  /** Whether packets pass between the own addresses of two nodes, in both directions. */
+  connects(one: MemoryHost, other: MemoryHost): boolean {
+    return !this.cluster.isCut(this.#addressOf(one), this.#addressOf(other));
+  }
+
+  /** Lets time pass until two nodes are connected. Returns how long that has taken, in s. */
+  async secondsUntilConnected(one: MemoryHost, other: MemoryHost): Promise<number> {
+    let seconds = 0;
+    for (; seconds < 60 && !this.connects(one, other); seconds++) await this.cluster.time.run(1000);
+    return seconds;
+  }
+
+  /** Lets time pass. A stream in memory would outlive its way, so this ends such streams now and then. */
+  async pass(seconds: number): Promise<void> {
+    for (let passed = 0; passed < seconds; passed += 5) {
+      await this.cluster.time.run(5000);
+      this.cluster.breakConnections();
+    }
+  }
+
+  async mark(relay: MemoryHost, isRelay = true): Promise<void> {
+    const { manager } = this.cluster.hosts[0]?.node ?? assert.fail();
+    await this.cluster.during(manager.updateNode(idOf(relay), { isRelay }));
+    await this.cluster.time.run(100);
+  }
+
+  #addressOf(host: MemoryHost) {
+    return parseAddress(`198.19.0.${this.cluster.hosts.indexOf(host) + 1}`);
+  }
+}
+
+/** Declares a test with a new {@link Scene}. */
+export function scene(name: string, work: (scene: Scene, cluster: MemoryCluster) => Promise<void>): void {
+  test(name, async () => {
+    const one = new Scene();
+    await work(one, one.cluster);
+    for (const host of one.cluster.hosts) if (host.isUp) await host.kill();
+  });
+}
+
+export const idOf = (host: MemoryHost) => host.node.records.joined.node;
+/** Returns how a host reaches each other node, by their names. */
+export const waysOf = (host: MemoryHost) =>
+  Object.fromEntries(host.node.wireguard.statuses().map((status) => [status.node.hostname, wayText(status)]));
+/** Returns the identities of the objects of WireGuard in a host's kernel. */
+export const ofWireguard = (host: MemoryHost) =>
+  host.kernel
+    .all()
+    .map(({ object }) => identityOf(object))
+    .filter((one) => /weft-wg|wireguard/.test(one));
