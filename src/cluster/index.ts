@@ -50,5 +50,4 @@ export type { Answerer } from "./questions/outbox.ts";
 export { type Question, question } from "./questions/question.ts";
 export type { NodeAnswer, Questions } from "./questions/questions.ts";
 export { acceptStreams, openStream, streamQuestion } from "./questions/streams.ts";
-export { topologyIn, whyRelayIsNeeded } from "./wireguard/relays.ts";
 export { type PeerStatus, wayText } from "./wireguard/wireguard-peers.ts";

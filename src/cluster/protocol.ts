@@ -208,3 +208,6 @@ export type AddressesRequest = z.infer<typeof AddressesRequest>;
 /** All addresses that the node has in the subnet from now on. */
 export const Addresses = z.object({ Addresses: listOf(AddressInput, mostAddresses), Revision: z.int() });
 export type Addresses = z.infer<typeof Addresses>;
+
+/** A node asks for its own removal. With `Force`, it goes also if other nodes need it as a relay. */
+export const LeaveRequest = z.object({ Force: z.boolean() });

@@ -316,6 +316,8 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     ["inspect"],
   ],
   ["node promote east", ["updateNode", "east", { Role: "manager" }], ["inspect"]],
+  ["node demote -f east", ["updateNode", "east", { Role: "worker", Force: true }], ["inspect"]],
+  ["node update --no-relay --force east", ["updateNode", "east", { Relay: false, Force: true }]],
   ["node demote east", ["updateNode", "east", { Role: "worker" }], ["inspect"]],
   ["cluster leave -f", ["leave", { force: true }]],
   ["cluster inspect", ["inspect"]],

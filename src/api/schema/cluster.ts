@@ -249,6 +249,7 @@ export const NodeUpdate = z
     Relay: z.boolean().optional().meta({
       description: "Whether a worker passes on the packets of other nodes. It can read and forge them.",
     }),
+    Force: z.boolean().optional().meta({ description: "Ends a relay also if other nodes may need it." }),
     Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
     ConfirmedAddress: z.string().optional().meta({

@@ -36,7 +36,7 @@ export function nodeCommand(command: Command, context: CliContext): void {
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
   roleCommand(command.command("promote"), context, "manager");
-  roleCommand(command.command("demote"), context, "worker");
+  roleCommand(command.command("demote").option("-f, --force", forceHelp), context, "worker");
   removeCommand(command.command("rm").alias("remove"), context);
 }
 
@@ -103,6 +103,8 @@ function inspectCommand(command: Command, context: CliContext): void {
     });
 }
 
+const forceHelp = "End a relay also if other nodes may need it";
+
 /** The options of `weft node update` by the field of the API request that they set. */
 const updateOptions = {
   Hostname: {
@@ -133,6 +135,7 @@ const updateOptions = {
     ),
     flag("--no-relay", "Take that back"),
   ],
+  Force: flag("-f, --force", forceHelp),
   Labels: words("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   ConfirmedAddress: {
@@ -147,7 +150,7 @@ function updateCommand(command: Command, context: CliContext): void {
     .description("Change a node's availability, role, labels and name")
     .argument("<node>", "Hostname or ID")
     .action(async (node: string, changes: FieldsOf<typeof updateOptions>) => {
-      if (Object.keys(changes).length === 0)
+      if (Object.keys(changes).every((field) => field === "Force"))
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);
@@ -159,9 +162,9 @@ function roleCommand(command: Command, context: CliContext, Role: NodeRole): voi
   command
     .description(`Make nodes ${Role}s`)
     .argument("<node...>", "Hostnames or IDs")
-    .action(async (names: readonly string[]) => {
+    .action(async (names: readonly string[], { force }: { readonly force?: true }) => {
       await context.forEach(names, async (name) => {
-        await context.client.updateNode(name, { Role });
+        await context.client.updateNode(name, { Role, ...(force && { Force: true }) });
         await context.print(`${name}\n`);
       });
       await warnOfQuorum(context);

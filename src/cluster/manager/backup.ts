@@ -115,7 +115,7 @@ export function removeNodesAt({ store, tables }: Manager, addresses: readonly st
             : [];
       if (!own.some((address) => addresses.includes(address))) continue;
       nodeTable.put(transaction, node.id, node); // a voter cannot be removed
-      removeNode(transaction, tables, node.id);
+      removeNode(transaction, tables, node.id, { force: true });
     }
   });
 }
@@ -158,7 +158,7 @@ function makeSoleManager(transaction: Transaction, manager: Id): void {
     node.id === manager
       ? { ...node, role: "manager", membership: { state: "sole" } }
       : { ...node, role: "worker" };
-  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: () => true }; // a backup cannot know who answers
+  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: (id: Id) => id === manager }; // a backup cannot know who else answers
   const put = (node: NodeRecord) =>
     nodeTable.put(transaction, node.id, withRelayBlock(node, nodeTable.list(transaction)));
   for (const node of former.nodes.filter(({ id }) => id !== manager)) {

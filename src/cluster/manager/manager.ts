@@ -226,11 +226,11 @@ export class Manager implements ManagerParts {
 
   /**
    * Removes a node from the cluster. Its certificate is refused from now on, its addresses become free, and the keys that
-   * it knows are replaced. Throws NODE_REMOVED.
+   * it knows are replaced. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers, or without `force` for a needed relay.
    */
-  removeNode(id: Id): Promise<void> {
+  removeNode(id: Id, { force = false } = {}): Promise<void> {
     return this.store.transact((transaction) => {
-      removeNode(transaction, this.tables, id);
+      removeNode(transaction, this.tables, id, { force });
       clusterTable.put(transaction, settingsKey, { ...clusterIn(transaction), areKeysKnown: true });
     });
   }

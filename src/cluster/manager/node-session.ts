@@ -241,8 +241,8 @@ export class NodeSession {
     return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }
 
-  leave(): Promise<void> {
-    return this.#inTurn(() => this.manager.removeNode(this.#node));
+  leave(force: boolean): Promise<void> {
+    return this.#inTurn(() => this.manager.removeNode(this.#node, { force }));
   }
 
   /**

@@ -38,6 +38,8 @@ export interface NodeChange {
   readonly availability?: Availability;
   /** Whether the node passes on the packets of others, also as a worker. */
   readonly isRelay?: boolean;
+  /** Ends a relay also if other nodes may need it. */
+  readonly force?: boolean;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of labels to remove. */
@@ -155,7 +157,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
   if (mayRelay(changed) && !mayRelay(node)) refuseFurtherRelay(transaction);
-  if (!mayRelay(changed) && mayRelay(node)) refuseEndOfRelay(transaction, node);
+  if (!mayRelay(changed) && !change.force) refuseEndOfRelay(transaction, node);
   nodeTable.put(transaction, id, withRelayBlock(changed, nodeTable.list(transaction)));
 }
 
@@ -199,19 +201,28 @@ function refuseFurtherRelay(reader: StoreReader): void {
 }
 
 function refuseEndOfRelay(reader: StoreReader, node: NodeRecord): void {
-  const isManager = node.role === "manager";
-  if (isManager && votersAmong([node]).length === 0) return; // a promotion that has failed has to be undone
+  if (!mayRelay(node)) return;
   const reason = whyRelayIsNeeded(node, topologyIn(reader));
   if (reason === undefined) return;
-  const advice = isManager
-    ? `keep it as a relay by weft node update --relay ${node.hostname} first`
-    : "first mark a node with a public address by weft node update --relay NODE, and start or remove the silent nodes";
-  throw new WeftError("NODE_IN_USE", `${reason}: ${advice}`);
+  const advice =
+    node.role === "manager"
+      ? `keep it as a relay by weft node update --relay ${node.hostname} first`
+      : "first mark a node with a public address by weft node update --relay NODE, and start or remove the silent nodes";
+  throw new WeftError(
+    "NODE_IN_USE",
+    `${reason}: ${advice}; --force is for a lost or stolen node, and can cut nodes off and end the quorum`,
+  );
 }
 
-/** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers. */
-export function removeNode(transaction: Transaction, tables: readonly AnyTable[], id: Id): void {
-  const { role, membership, hostname } = nodeOf(transaction, id);
+/** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers, or without `force` for a needed relay. */
+export function removeNode(
+  transaction: Transaction,
+  tables: readonly AnyTable[],
+  id: Id,
+  { force }: { readonly force: boolean },
+): void {
+  const node = nodeOf(transaction, id);
+  const { role, membership, hostname } = node;
   if (
     membership?.state === "voter" &&
     votersAmong(nodeTable.list(transaction)).some((voter) => voter.id !== id)
@@ -220,6 +231,7 @@ export function removeNode(transaction: Transaction, tables: readonly AnyTable[]
       "NODE_IN_USE",
       `node ${hostname} is a manager: run weft node demote ${hostname} first`,
     );
+  if (!force) refuseEndOfRelay(transaction, node); // also if it is down: its kernel may still relay
   for (const table of tables) if (table.endsWithNode) table.deleteAll(transaction, id);
   releaseRetired(
     transaction,

@@ -9,6 +9,7 @@ import {
   Heartbeat,
   Joined,
   JoinRequest,
+  LeaveRequest,
   ManagerStatus,
   NodeFacts,
   Renewed,
@@ -117,7 +118,12 @@ export const managerRoutes = {
     run: (session, batch) => session.answer(batch),
   }),
   /** Removes the node from the cluster. */
-  leave: route({ method: "DELETE", path: "/v1/node", run: (session) => session.leave() }),
+  leave: route({
+    method: "POST",
+    path: "/v1/node/leave",
+    body: LeaveRequest,
+    run: (session, { Force }) => session.leave(Force),
+  }),
   /** Gives the node addresses of a network. */
   assignAddresses: route({
     method: "POST",

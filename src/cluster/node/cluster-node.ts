@@ -240,15 +240,16 @@ export class ClusterNode {
 
   /**
    * Lets this host leave its cluster, and removes the cluster's networks from it. Throws NOT_IN_CLUSTER, and unless `force`
-   * is set, the errors of {@link refuseToLeave} and MANAGER_UNREACHABLE.
+   * is set, CLUSTER_IN_USE if containers are on these networks or if this is the cluster's last manager,
+   * NODE_IN_USE if other nodes need it as a relay, and MANAGER_UNREACHABLE.
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records, (id) => this.isAlive(id));
+    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records);
     if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
     try {
-      if (this.isOneOfManagers) await this.#stepDown();
-      await session.managers.call(managerRoutes.leave);
+      if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker", { force });
+      await session.managers.call(managerRoutes.leave, { Force: force });
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
     }
@@ -268,7 +269,7 @@ export class ClusterNode {
       records: this.#records,
       gossip: () => undefined,
     });
-    await managers.call(managerRoutes.leave);
+    await managers.call(managerRoutes.leave, { Force: true });
   }
 
   /** Whether this host has a {@link manager} now. */
@@ -337,8 +338,8 @@ export class ClusterNode {
   }
 
   /** Promotes or demotes a node; see {@link changeRole}. */
-  setRole(node: Id, role: Role): Promise<void> {
-    return changeRole(this.#quorumParts, this.manager, node, role);
+  setRole(node: Id, role: Role, { force = false } = {}): Promise<void> {
+    return changeRole(this.#quorumParts, this.manager, node, role, force);
   }
 
   /** The way to the managers. Throws NOT_IN_CLUSTER. */
@@ -401,12 +402,6 @@ export class ClusterNode {
     // With a vote, this host has to leave in order, or the other managers may lose their quorum.
     await this.leave({ force: this.#records.own?.membership?.state !== "voter" });
     throw problem;
-  }
-
-  /** Makes this manager a worker before it leaves. It relays until then, because the other managers may need that to record its leave. */
-  async #stepDown(): Promise<void> {
-    const { node, wireguard } = this.#records.joined;
-    await changeRole(this.#quorumParts, this.manager, node, "worker", wireguard && { isRelay: true });
   }
 
   /** Removes everything of the cluster from this host. After an error, {@link leave} can try again. */

@@ -1,17 +1,14 @@
 import type { Controller, Network } from "../../cnm/index.ts";
-import { type Id, WeftError } from "../../core/index.ts";
+import { WeftError } from "../../core/index.ts";
 import { ownDrivers } from "../manager/records.ts";
-import { whyRelayIsNeeded } from "../wireguard/relays.ts";
-import { seenTable } from "../wireguard/seen-table.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** Throws CLUSTER_IN_USE if containers of this host are on the cluster's networks, if other nodes need it as a relay, or if the cluster would end. */
+/** Throws CLUSTER_IN_USE if containers of this host are on the cluster's networks, or if the cluster would end. */
 export function refuseToLeave(
   controller: Controller | undefined,
   isLastManager: boolean,
   records: NodeRecords,
-  answers: (node: Id) => boolean,
 ): void {
   const refusal = (reason: string) =>
     new WeftError("CLUSTER_IN_USE", `cannot leave the cluster: ${reason}: use --force to leave it anyway`);
@@ -19,13 +16,7 @@ export function refuseToLeave(
     .filter(({ joined }) => joined)
     .map(({ name }) => name);
   if (used.length > 0) throw refusal(`sandboxes on this host use its networks: ${used.join(", ")}`);
-  if (!isLastManager) {
-    const { own, nodes } = records;
-    const reason =
-      own && whyRelayIsNeeded(own, { nodes, answers, seenAt: (id) => records.get(seenTable, id) });
-    if (reason !== undefined) throw refusal(reason);
-    return;
-  }
+  if (!isLastManager) return;
   const held = networksOfPlugins(records);
   const advice =
     held.length === 0

@@ -55,14 +55,14 @@ export async function quorumOf({ session, records }: QuorumParts): Promise<Quoru
 
 /**
  * Promotes or demotes a node, and waits until the node has its role. Throws NODE_IN_USE if the cluster would lose its quorum, and the
- * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone. With `mark`, a demoted node stays a relay.
+ * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone. `force` is as in NodeChange.
  */
 export async function changeRole(
   parts: QuorumParts,
   manager: Manager,
   id: Id,
   role: Role,
-  mark?: { readonly isRelay: true },
+  force: boolean,
 ): Promise<void> {
   const { session } = parts;
   const node = manager.nodes().find((one) => one.id === id);
@@ -78,11 +78,11 @@ export async function changeRole(
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
   const withinMs = await roleTimeoutWith(manager.store);
-  await manager.updateNode(id, { role, ...mark });
+  await manager.updateNode(id, { role, force });
   try {
     await untilRoleTaken(parts, id, role, withinMs);
   } catch (error) {
-    if (role === "manager") await manager.updateNode(id, { role: "worker" });
+    if (role === "manager") await manager.updateNode(id, { role: "worker", force: true });
     throw error;
   }
 }

@@ -1,8 +1,7 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
 import { checkedFacts } from "../manager/checked-facts.ts";
 import { votersAmong } from "../manager/records.ts";
-import { managerRoutes } from "../manager/routes.ts";
-import type { NodeFacts } from "../protocol.ts";
+import { announcePort } from "./announce-port.ts";
 import { isManagerAway } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
@@ -22,14 +21,12 @@ export interface JoinOptions {
 
 /** How long the command waits for the manager's records, in ms. */
 const recordsWithinMs = 5000;
-/** How long a new record may take from a manager to the other nodes, in ms. */
-const newsWithinMs = 2000;
 
 /**
  * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and new ones of its own. A token means that
  * the user takes the host for a new one, so then only a node that lacks an address changes.
  * The node keeps its identity, and its containers keep their networks. Throws IN_CLUSTER if the node lacks nothing or the
- * address leads to another cluster, NO_QUORUM, INVALID_OPTION, and the errors of Managers.moveTo(); then nothing has changed.
+ * address leads to another cluster, NO_QUORUM, INVALID_OPTION, and the errors of Managers.moveTo() and {@link announcePort}; then nothing has changed.
  */
 export async function rejoin(
   host: FactSources,
@@ -72,7 +69,8 @@ export async function rejoin(
   try {
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {
-    throw isWeftError(error, "CERTIFICATE_REFUSED") ? inCluster() : error;
+    if (isWeftError(error, "CERTIFICATE_REFUSED")) throw inCluster();
+    if (!hasNewPort || !isManagerAway(error)) throw error; // the former port may be why no manager answers
   }
   const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });
   // An update between the two steps would tell the managers the former port again.
@@ -81,16 +79,6 @@ export async function rejoin(
   await session.follower.followNow(recordsWithinMs);
   await session.update();
   return records.joined;
-}
-
-/** Tells all nodes of a new port of WireGuard while the former one works. A NAT lets in nothing from a port that its node does not know. */
-async function announcePort({ session, records, clock }: QuorumParts, facts: NodeFacts): Promise<void> {
-  try {
-    await session.managers.call(managerRoutes.update, { ...facts, Mtu: records.own?.mtu ?? facts.Mtu });
-  } catch (error) {
-    if (!isManagerAway(error)) throw error; // the former port may be why no manager answers
-  }
-  await clock.sleep(newsWithinMs);
 }
 
 /** A manager cannot take another's address from a user: etcd changes the addresses of its members only with a quorum. */

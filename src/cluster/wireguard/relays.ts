@@ -66,7 +66,10 @@ const privateSubnets = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64
   parsePrefix,
 );
 
-/** This is an estimate, because the records know no firewalls. The leader does not see the NAT before its own LAN, so the address counts too. */
+/**
+ * This is an estimate, because the records know no firewalls, and a node can lie about its address. So users can override it.
+ * The leader does not see the NAT before its own LAN, so the address counts too.
+ */
 function reachOf(node: NodeRecord, { seenAt }: Topology): number {
   const seen = seenAt(node.id);
   if (seen !== undefined && !node.wireguard?.addresses.includes(seen.address)) return reaches.nobody;

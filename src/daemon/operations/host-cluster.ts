@@ -27,9 +27,7 @@ import {
   narrowOverlays,
   parseWireguardSubnet,
   tablesWith,
-  topologyIn,
   wayText,
-  whyRelayIsNeeded,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import {
@@ -234,24 +232,33 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    { Role, Hostname, Availability, Relay, Labels, RemovedLabels, ConfirmedAddress }: NodeUpdate,
+    {
+      Role,
+      Hostname,
+      Availability,
+      Relay,
+      Labels,
+      RemovedLabels,
+      ConfirmedAddress,
+      Force = false,
+    }: NodeUpdate,
   ): Promise<void> {
     const change = {
       hostname: Hostname,
       availability: Availability,
       isRelay: Relay,
+      force: Force,
       labels: Labels,
       removedLabels: RemovedLabels,
       confirmedAddress: ConfirmedAddress === undefined ? undefined : parseAddress(ConfirmedAddress),
     };
     const { id } = this.#find(reference);
     await this.#node.manager.updateNode(id, compact(change));
-    if (Role !== undefined) await this.#node.setRole(id, Role);
+    if (Role !== undefined) await this.#node.setRole(id, Role, { force: Force });
   }
 
   async removeNode(reference: string, { force }: { readonly force: boolean }): Promise<void> {
-    const node = this.#find(reference);
-    const { id, hostname } = node;
+    const { id, hostname } = this.#find(reference);
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
     const { state } = this.#node.manager.statusOf(id);
@@ -260,11 +267,7 @@ export class HostCluster implements ClusterOperations {
         "NODE_IN_USE",
         `node ${hostname} is ${state}: run weft cluster leave there first, or remove it with --force`,
       );
-    // The kernel of a node that is down may still relay.
-    const reason = force ? undefined : whyRelayIsNeeded(node, topologyIn(this.#node.manager.store));
-    if (reason !== undefined)
-      throw new WeftError("NODE_IN_USE", `${reason}: if ${hostname} is lost, remove it with --force`);
-    await this.#node.manager.removeNode(id);
+    await this.#node.manager.removeNode(id, { force });
   }
 
   /** Runs `work`, which makes this host a node of a cluster. */

@@ -139,13 +139,6 @@ test("a restore on a new host replaces the manager with its address, and no work
   );
 });
 
-test("the promotion of the only public node can be undone while it has no vote", async () => {
-  const { manager, add, idOf, node } = await withNodes(2);
-  await add(hidden(3, {}, ["192.0.2.3"]));
-  for (const role of ["manager", "worker"] as const) await manager.updateNode(idOf(3), { role });
-  assert.equal(node(3)?.relayBlock, undefined);
-});
-
 test("WireGuard and its probes share no port with another part of weft", () => {
   const check = (Port: number, ports = {}) =>
     checkedFacts(hidden(1, { Wireguard: { Key: keyOf(1), Port, Addresses: [] } }), {

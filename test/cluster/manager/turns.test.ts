@@ -45,7 +45,7 @@ test("every request of a node that writes or signs needs the node's turn, except
       renew: () => session.renew(request),
       goodbye: () => session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: [] }),
       update: () => session.update(facts(1)),
-      leave: () => session.leave(),
+      leave: () => session.leave(false),
       assignAddresses: () => session.assignAddresses(id, wanted),
       reportTasks: () => ask(reportTasks, { Tasks: [], ClosedPorts: [] }),
       answer: () => session.answer({ Question: node, Items: [], Last: true }),

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
-import { whyRelayIsNeeded } from "../../../src/cluster/index.ts";
+import { whyRelayIsNeeded } from "../../../src/cluster/wireguard/relays.ts";
 import { type Id, newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { nodeRecord } from "../manager/node-fixture.ts";
@@ -98,14 +98,18 @@ scene("a needed manager that leaves by force takes no vote with it", async (s, c
 scene("a restore keeps a former manager as a relay only if it is needed, and says so", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const spare = await s.add(() => natAt(3), { role: "manager" });
+  const lost = await s.add();
+  await s.mark(lost);
   await s.pass(5);
   const operations = new HostCluster(manager.node);
   const Backup = (await cluster.during(operations.backupCluster().then(buffer))).toString("base64");
+  await lost.powerOff();
   for (const host of [open, spare]) await host.kill();
   const { Warnings } = await cluster.during(operations.restoreCluster({ Backup }));
+  assert.equal(Warnings?.length, 1);
   assert.match(String(Warnings), /^the former manager host1 stays a relay.* --force host1$/);
   await s.pass(30);
-  assert.deepEqual(worker.node.wireguard.relays, [1, 2]);
+  assert.deepEqual(worker.node.wireguard.relays, [1, 2, 5]);
   assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
 });
 
@@ -118,4 +122,42 @@ scene("a relay without its daemon takes over, also after another node has become
   await manager.powerOff();
   assert.ok((await s.secondsUntilConnected(one, other)) <= 8);
   assert.equal(waysOf(one).host5, "relay host3");
+});
+
+/** Returns two public workers that relay, a manager behind a NAT, and a worker behind another one. */
+async function withTwoPublicRelays(s: Scene) {
+  const [one, manager, worker] = await withOnePublicHost(s);
+  const other = await s.add();
+  for (const relay of [one, other]) await s.mark(relay);
+  await s.cluster.during(manager.node.setRole(idOf(one), "worker"));
+  await s.pass(10);
+  return { one, other, manager, worker };
+}
+
+scene("of two public relays that leave at once, one stays", async (s, cluster) => {
+  const { one, other, manager, worker } = await withTwoPublicRelays(s);
+  await cluster.during(Promise.allSettled([one, other].map(({ node }) => node.leave({ force: false }))));
+  assert.equal(manager.node.manager.nodes().length, 3);
+  assert.ok((await s.secondsUntilConnected(manager, worker)) < 30);
+});
+
+scene(
+  "while the other relay is off, a relay keeps its port, and only force takes its mark",
+  async (s, cluster) => {
+    const { one, other, manager } = await withTwoPublicRelays(s);
+    await one.powerOff();
+    await s.pass(30);
+    const moving = other.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 });
+    await assert.rejects(cluster.during(moving), /new port, but host1 does not answer/);
+    const unmark = (Force: boolean) =>
+      cluster.during(new HostCluster(manager.node).updateNode("host4", { Relay: false, Force }));
+    await assert.rejects(unmark(false), /all other relays are silent/);
+    await unmark(true);
+  },
+);
+
+scene("force demotes a needed manager without a mark", async (s, cluster) => {
+  const [, manager] = await withOnePublicHost(s);
+  await cluster.during(new HostCluster(manager.node).updateNode("host1", { Role: "worker", Force: true }));
+  assert.deepEqual(manager.node.wireguard.relays, [2]);
 });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { inspect } from "node:util";
 import { twoAddressesOf } from "../../../src/cluster/manager/node-keys.ts";
 import { seenTable } from "../../../src/cluster/wireguard/seen-table.ts";
-import { parseAddress, parsePrefix, WeftError } from "../../../src/core/index.ts";
+import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { closedUplink, wireguardGuard } from "../../../src/drivers/firewall/wireguard-guard.ts";
 import { clusterFindings } from "../../../src/explain/doctor/cluster-findings.ts";
 import { hostNetns, identityOf } from "../../../src/kernel/index.ts";
@@ -216,15 +216,20 @@ scene("the only public manager moves to another port, and those behind NATs foll
     assert.deepEqual([node.hasQuorum, node.wireguard.statusOf(idOf(first))?.heardFrom?.port], [true, 5000]);
 });
 
-scene("a node moves to another port also while no manager answers", async (s, cluster) => {
-  const [manager, worker] = [await s.add(), await s.add()];
-  const call = worker.node.managers.call.bind(worker.node.managers);
-  worker.node.managers.call = () => Promise.reject(new WeftError("NO_QUORUM", "none"));
-  await cluster.during(
-    worker.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 }),
-  );
+scene("without a quorum, a worker moves to another port, and a relay does not", async (s, cluster) => {
+  const [first, second, worker] = [
+    await s.add(),
+    await s.add(() => natAt(1), { role: "manager" }),
+    await s.add(),
+  ];
+  const move = ({ node }: MemoryHost) =>
+    cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));
+  await second.kill();
+  await assert.rejects(move(first), /the managers cannot tell them now/);
+  assert.equal(first.node.wireguard.desired()?.port, 51820);
+  await first.kill();
+  await move(worker);
   assert.equal(worker.node.wireguard.desired()?.port, 4000);
-  worker.node.managers.call = call;
 });
 
 scene("each node has the guard and the smaller MTU, and only a relay forwards", async (s) => {
