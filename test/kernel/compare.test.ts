@@ -37,8 +37,9 @@ const pair = (far: {
 });
 const far = { netns: sandbox, name: "eth0" };
 
-const mapped = (to: string, port: number): KernelObject => ({
+const mapped = (to: string, port: number, table = element("a").table): KernelObject => ({
   ...element("a"),
+  table,
   type: { key: ["ifname"], data: ["ipv6_addr", "inet_service"] },
   element: { key: ["a"], data: [to, port] },
 });
@@ -96,6 +97,7 @@ test("compare() tells how to change the found object into the wanted one", () =>
     ["none", mapped("FD00::2", 80), mapped("fd00::2", 80)],
     ["recreate", mapped("fd00::2", 80), mapped("fd00::3", 80)],
     ["recreate", mapped("fd00::2", 80), mapped("fd00::2", 81)],
+    ["in-place", mapped("fd00::2", 80, "weft-exposed"), mapped("fd00::3", 80, "weft-exposed")],
     ["recreate", mapped("nonsense", 80), mapped("fd00::2", 80)],
     ["none", address("br0", "10.0.0.1/24"), address("br0", "10.0.0.1/24")],
     ["none", up("br0"), up("br0")],

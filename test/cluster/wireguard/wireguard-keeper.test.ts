@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { constants } from "node:os";
 import { inspect } from "node:util";
 import { twoAddressesOf } from "../../../src/cluster/manager/node-keys.ts";
 import { seenTable } from "../../../src/cluster/wireguard/seen-table.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { closedUplink, wireguardGuard } from "../../../src/drivers/firewall/wireguard-guard.ts";
 import { clusterFindings } from "../../../src/explain/doctor/cluster-findings.ts";
-import { hostNetns, identityOf } from "../../../src/kernel/index.ts";
+import { hostNetns, identityOf, KernelError } from "../../../src/kernel/index.ts";
 import type { MemoryHost } from "../node/memory-cluster.ts";
 import { natAt } from "./memory-wireguard.ts";
 import { idOf, ofWireguard, scene, waysOf } from "./wireguard-scene.ts";
@@ -291,4 +292,44 @@ scene("the doctor names a LAN that comes to overlap the tunnel's subnet", async 
     ({ Found }) => /subnet (\S+) overlaps/.exec(Found)?.[1] ?? [],
   );
   assert.deepEqual(found, ["198.19.5.0/24"]);
+});
+
+scene("a node names its address of the other family too, if other machines can use it", async (s) => {
+  const host = await s.add();
+  const link = {
+    name: "eth0",
+    kind: "device",
+    mtu: 1500,
+    loopback: false,
+    up: true,
+    running: true,
+    ours: false,
+  };
+  const namedWith = async (source: string) => {
+    host.facts.waysOut.set(6, { link, source: parseAddress(source) });
+    await s.pass(10);
+    return host.node.records.own?.wireguard?.addresses;
+  };
+  assert.deepEqual(await namedWith("2001:db8::1"), [host.address, "2001:db8::1"]);
+  assert.deepEqual(await namedWith("fe80::1"), [host.address]);
+});
+
+scene("a relay whose port is taken says so, and moves also without a quorum", async (s, cluster) => {
+  const [first, second] = [await s.add(), await s.add(undefined, { role: "manager" })];
+  await second.kill();
+  const { controller, facts, node } = first;
+  const planHost = controller.planHost.bind(controller);
+  controller.planHost = (part) =>
+    part === "wireguard" && node.wireguard.desired()?.port === 51820
+      ? Promise.reject(new KernelError({ errno: constants.errno.EADDRINUSE, call: "bind", object: "" }))
+      : planHost(part);
+  facts.udpPorts.set(51820, ["the program vpn"]);
+  facts.uplinks = ["vmbr0"]; // any change makes the node plan its link again
+  await s.pass(15);
+  assert.match(first.failingJobs().join(), /in use by the program vpn: .* --wireguard-port PORT/);
+  await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));
+  assert.doesNotMatch(first.failingJobs().join(), /vpn/);
+  facts.udpPorts.clear();
+  await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 51820 }));
+  assert.equal(node.wireguard.desired()?.port, 51820, "it may always return to the recorded port");
 });
