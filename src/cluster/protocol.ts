@@ -110,6 +110,8 @@ export const Heartbeat = z.object({
   Hindrance: Message,
   /** What a user has to mend on the node, although it takes tasks. */
   Warning: Message.optional(),
+  /** Set in the answer to DAEMON_REPLACED. It proves that the daemon has outlived the start of the newer one. */
+  StillRuns: z.literal(true).optional(),
 });
 export type Heartbeat = z.infer<typeof Heartbeat>;
 

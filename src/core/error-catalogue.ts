@@ -296,6 +296,10 @@ export const errorCatalogue = {
     "Forbidden",
     "This host has a copy of another node's store, and that node runs. Let this host leave the cluster by force, and join again.",
   ),
+  DAEMON_REPLACED: entry(
+    "Conflict",
+    "A newer daemon speaks for this node. A daemon that still runs says so by itself, and the newer one then counts as a copy.",
+  ),
   LAB_EXISTS: entry("Conflict", "There is a lab already. Remove it first, or use another directory."),
   LAB_NOT_FOUND: entry("NotFound", "There is no lab, or it has no node with this name."),
   LAB_ENDED: entry(

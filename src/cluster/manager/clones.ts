@@ -42,10 +42,18 @@ export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): b
 
 /**
  * Records the daemon of a heartbeat. Behind one NAT, a clone looks like a daemon that has restarted. But after a restart, the former
- * daemon never speaks again. Throws NODE_REMOVED.
+ * daemon answers nothing. A heartbeat alone proves no life, because the kernel goes on sending what a cut has held back. Throws NODE_REMOVED,
+ * and DAEMON_REPLACED until the former daemon has answered that error by `stillRuns`.
  */
-export function recordSpeaker(transaction: Transaction, node: Id, speaker: Speaker): void {
+export function recordSpeaker(
+  transaction: Transaction,
+  node: Id,
+  speaker: Speaker,
+  stillRuns: boolean,
+): void {
   const known = speakerTable.get(transaction, node);
+  if (speaker.id === known?.replaced && !stillRuns)
+    throw new WeftError("DAEMON_REPLACED", "a newer daemon speaks for this node");
   const history =
     speaker.id === known?.id
       ? known

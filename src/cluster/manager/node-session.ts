@@ -208,7 +208,9 @@ export class NodeSession {
     if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
     const speaker = this.#speaker(peer);
     if (isNewSpeaker(manager.store, id, speaker))
-      await manager.store.transact((transaction) => recordSpeaker(transaction, id, speaker));
+      await manager.store.transact((transaction) =>
+        recordSpeaker(transaction, id, speaker, heartbeat.StillRuns === true),
+      );
     await manager.heartbeat(id, heartbeat, key);
   }
 

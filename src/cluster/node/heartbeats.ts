@@ -2,6 +2,7 @@ import {
   type Clock,
   deepEqual,
   type Id,
+  isWeftError,
   type Job,
   type Jobs,
   newId,
@@ -73,13 +74,23 @@ export class Heartbeats {
     return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
   }
 
+  async #send(heartbeat: Heartbeat): Promise<void> {
+    const { managers } = this.#init;
+    try {
+      await managers.call(managerRoutes.heartbeat, heartbeat);
+    } catch (error) {
+      if (!isWeftError(error, "DAEMON_REPLACED")) throw error;
+      await managers.call(managerRoutes.heartbeat, { ...heartbeat, StillRuns: true }); // the newer daemon is a clone's
+    }
+  }
+
   async #beat(): Promise<void> {
-    const { managers, clock, stream } = this.#init;
+    const { clock, stream } = this.#init;
     const began = clock.monotonic();
     let isHeard = false;
     try {
       this.#sent = this.#init.words();
-      await managers.call(managerRoutes.heartbeat, { Run: this.#run, ...this.#sent });
+      await this.#send({ Run: this.#run, ...this.#sent });
       isHeard = true;
       // A manager is back, so the stream need not wait for the end of its back-off.
       if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();

@@ -2,9 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { speakerTable } from "../../../src/cluster/manager/clones.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { newId } from "../../../src/core/index.ts";
 import { replaceEntries } from "../../store/replace-entries.ts";
+import { DaemonLife } from "../node/daemon-life.ts";
 import { MemoryHost } from "../node/memory-cluster.ts";
+import { memoryConnection } from "../node/memory-connection.ts";
 import { ServiceScene } from "../node/service-scene.ts";
 import { natAt } from "../wireguard/memory-wireguard.ts";
 
@@ -111,3 +115,30 @@ test("a refused copy does not speak for the node while the original's daemon res
   });
   assert.equal(await scene.cluster.during(copy.node.health()), undefined);
 });
+
+for (const restarts of [1, 2])
+  test(`late heartbeats of a daemon do not make a copy of its successor number ${restarts}`, async () => {
+    const scene = await ServiceScene.create();
+    const [{ cluster }, host] = [scene, scene.host(3)];
+    await scene.pass(2);
+    const ofFormerDaemon = memoryConnection({
+      cluster,
+      host,
+      life: new DaemonLife(cluster.time),
+      address: scene.host(1).address,
+      credentials: host.node.records.joined.credentials,
+      daemon: speakerTable.get(scene.manager.store, scene.idOf(3))?.id ?? assert.fail(),
+      isRemoved: () => false,
+    });
+    for (let done = 0; done < restarts; done++) {
+      await host.kill();
+      await cluster.during(host.start());
+      await scene.pass(2);
+    }
+    const late = { Run: newId(cluster.random), KeysRevision: 0, CasRevision: 0, Released: [], Hindrance: "" };
+    for (let sent = 0; sent < 3; sent++) {
+      await cluster.during(ofFormerDaemon.call(managerRoutes.heartbeat, late).catch(() => {})); // nobody reads the answer
+      await scene.pass(5);
+    }
+    assert.deepEqual([scene.statusOf(3), host.failingJobs()], ["ready", []]);
+  });
