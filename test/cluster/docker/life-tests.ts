@@ -173,6 +173,14 @@ for i in $(seq 20); do
   [ $((i % 2)) = 0 ] || docker rm --force c$i
 done > /dev/null 2>&1; true`;
 
+/** Shows whether a container that only Docker lists really runs, and whether it has a network. */
+const showContainers = `set +e
+for id in $(docker ps --quiet); do
+  docker inspect --format '{{.Name}} {{json .State}}' $id
+  timeout 5 docker exec $id ip -4 -o address
+done 2>&1
+tail -n 50 /run/dockerd.log`;
+
 async function agreeAfterFaults({
   lab,
   nodes: [one],
@@ -217,7 +225,10 @@ async function agreeAfterFaults({
       views = `Docker: ${docker}; weft: ${weft}`;
       return docker !== "" && docker === weft;
     };
-    await until(`both know the same after ${fault}`, agree, () => views);
+    await until(`both know the same after ${fault}`, agree, () => views).catch(async (error: unknown) => {
+      console.log(await sh(showContainers));
+      throw error;
+    });
     await eventually(page("web"), /^root:/);
     await sh("docker ps --all --quiet | xargs -r docker rm --force");
     await until("weft has no container", async () => (await connected()).length === 0);
