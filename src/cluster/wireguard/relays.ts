@@ -1,4 +1,4 @@
-// Which nodes are relays, and which of them the cluster cannot spare.
+// The rules for relays: who may relay, and when the cluster still needs a relay.
 
 import { contains, type Id, parsePrefix } from "../../core/index.ts";
 import { relayBlocks } from "../../drivers/index.ts";
