@@ -1,9 +1,15 @@
 // weft's main job in one go, by its command line, in a throw-away host: two networks, programs that find each other
 // by name, the way out through NAT, a published port, a network that stays apart, and a daemon that is killed while
 // all of it goes on. Then a lab, with one network over several hosts. Run as root: npm run demo
+// `npm run demo -- --ui` shows the live map of a lab instead.
+
+import { spawnSync } from "node:child_process";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
-import { Shell } from "./demo/shell.ts";
+import { parseArgs } from "node:util";
+import { messageOf } from "../src/core/index.ts";
+import { openLabShop } from "./demo/lab-shop.ts";
+import { Shell, weftProgram } from "./demo/shell.ts";
 import { buildStage, type Stage } from "./demo/stage.ts";
 
 const node = process.execPath;
@@ -120,28 +126,54 @@ async function playCluster(host: Shell): Promise<void> {
   await host.weft(["lab", "down"]);
 }
 
-const start = performance.now();
-const stage = buildStage();
-const run = join(stage.folder, "run");
-const folders = ["--root", stage.root, "--run", run];
-const host = new Shell(stage.host, "host ", {
-  WEFT_HOST: join(run, "weft.sock"),
-  WEFT_LAB: join(stage.folder, "lab"),
-});
-const outside = new Shell(stage.outside, "world ");
-const server = outside.start([node, "web-server.js", "8080", "hello from outside"]);
-let over = false;
-try {
-  await play(folders, stage, host, outside);
-  await playCluster(host);
-  over = true;
-} finally {
-  // A demo that failed shows why, and leaves nothing either.
-  if (!over) {
-    await host.weft(["down", "--purge", "-f", "--netns", stage.host, ...folders]).catch(() => {});
-    await host.weft(["lab", "down"]).catch(() => {});
+async function playAll(): Promise<void> {
+  const start = performance.now();
+  const stage = buildStage();
+  const run = join(stage.folder, "run");
+  const folders = ["--root", stage.root, "--run", run];
+  const host = new Shell(stage.host, "host ", {
+    WEFT_HOST: join(run, "weft.sock"),
+    WEFT_LAB: join(stage.folder, "lab"),
+  });
+  const outside = new Shell(stage.outside, "world ");
+  const server = outside.start([node, "web-server.js", "8080", "hello from outside"]);
+  let over = false;
+  try {
+    await play(folders, stage, host, outside);
+    await playCluster(host);
+    over = true;
+  } finally {
+    // A demo that failed shows why, and leaves nothing either.
+    if (!over) {
+      await host.weft(["down", "--purge", "-f", "--netns", stage.host, ...folders]).catch(() => {});
+      await host.weft(["lab", "down"]).catch(() => {});
+    }
+    await server.end();
+    stage.strike();
   }
-  await server.end();
-  stage.strike();
+  say(`Nothing is left. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
 }
-say(`Nothing is left. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
+
+/** Unlike the other scenes, this one leaves its lab running. */
+async function playMap(): Promise<void> {
+  const host = new Shell("/proc/self/ns/net", "host ");
+  await openLabShop(host);
+  say(`The shop runs. Try these in another terminal, and watch the map:
+
+  alias weft='${node} ${weftProgram}'
+  weft lab exec node1 weft service scale app=5
+  weft lab cut node2 node3
+  weft lab heal
+
+Ctrl-C ends the map, and the lab stays. \`weft lab ui\` shows it again, and \`weft lab down\` removes it. The map's address:
+`);
+  process.exitCode = spawnSync(node, [weftProgram, "lab", "ui"], { stdio: "inherit" }).status ?? 1;
+}
+
+try {
+  const { values } = parseArgs({ options: { ui: { type: "boolean" } } });
+  await (values.ui ? playMap() : playAll());
+} catch (error) {
+  console.error(messageOf(error));
+  process.exitCode = 1;
+}

@@ -86,7 +86,7 @@ const command = await build({
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // The client's parts share no files with the daemon's, because these load the native modules, which a client may lack.
-const isClients = ([, source]) => source.startsWith(resolve("src/cli"));
+const isClients = ([, source]) => ["src/cli", "src/ui"].some((folder) => source.startsWith(resolve(folder)));
 const buildParts = (isWanted) =>
   build({
     ...modules,
@@ -98,9 +98,22 @@ const builtParts = [await buildParts(isClients), await buildParts((part) => !isC
 await build({ ...modules, entryPoints: programs });
 await build({ ...modules, entryPoints: entrances, splitting: true });
 
+// The page of `weft ui`. It takes a few pure functions from src/core, and esbuild drops the files that need Node.
+const page = await build({
+  ...settings,
+  entryPoints: ["tsx", "css", "html", "svg"].map((extension) => `src/ui/page/page.${extension}`),
+  loader: { ".html": "copy", ".svg": "copy" },
+  platform: "browser",
+  format: "esm",
+  target: "es2023",
+  external: ["node:*"],
+  minify: true,
+  sourcemap: false,
+});
+
 // The licenses of the bundled packages ask for a copy of their text.
 const packages = new Set(
-  [command, ...builtParts]
+  [command, page, ...builtParts]
     .flatMap(({ metafile }) => Object.keys(metafile.inputs))
     .flatMap((file) => file.match(/^.*node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []),
 );

@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 /** Highest first. */
 const order = [
   "cli",
+  "ui",
   "lab",
   "daemon",
   "explain",
@@ -56,7 +57,7 @@ console.log(`${graph.size} files: every import goes down the list of folders, an
 
 function sourceFiles(folder) {
   return readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && entry.name.endsWith(".ts"))
+    .filter((entry) => entry.isFile() && /\.tsx?$/.test(entry.name))
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
 }
 

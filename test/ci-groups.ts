@@ -21,6 +21,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/cluster/tunnel-guard.full.test.ts",
     "test/gossip/serf/serf.full.test.ts",
     "test/store/etcd-store.full.test.ts",
+    "test/ui/page/lab.full.test.ts",
   ],
   /** The newest Docker and Podman. */
   engines: [
@@ -53,12 +54,13 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/taken-ports.full.test.ts",
     "test/e2e/tunnel-guard.full.test.ts",
   ],
-  /** What a new user gets: the lines of the documentation, and the packages. */
+  /** What a new user gets: the lines of the documentation, the packages, and the map's looks. */
   release: [
     "test/package/deb.full.test.ts",
     "test/package/npm.full.test.ts",
     "test/package/workflow.full.test.ts",
     "test/readme/readme.full.test.ts",
+    "test/ui/page/looks.full.test.ts",
   ],
   /** IPsec, WireGuard, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */
   kernel: [

@@ -6,7 +6,8 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { inNetnsAt } from "../../src/kernel/netlink/index.ts";
 
-const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));
+/** The path of the command `weft` in this clone. */
+export const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));
 /** Where the programs are that the demo runs. */
 const folder = fileURLToPath(new URL(".", import.meta.url));
 

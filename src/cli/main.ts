@@ -1,7 +1,7 @@
 #!/usr/bin/env -S node --
 // The `weft` command: its options, its requests to the daemon, and its output.
 // Start with program.ts, which lists the commands.
-// May import: lab, daemon, engines, images, api, runtime, policy, kernel, core.
+// May import: ui, lab, daemon, engines, images, api, runtime, policy, kernel, core.
 
 // Node needs `--` before this file's name. Otherwise it obeys an --env-file anywhere in weft's arguments, and NODE_OPTIONS in a
 // container's variables would run code on the host.

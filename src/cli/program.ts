@@ -14,6 +14,7 @@ import { engineCommand } from "./commands/engine.ts";
 import { eventsCommand } from "./commands/events.ts";
 import { execCommand } from "./commands/exec.ts";
 import { flowsCommand } from "./commands/flows.ts";
+import { graphCommand } from "./commands/graph.ts";
 import { imageCommand } from "./commands/image.ts";
 import { infoCommand, metricsCommand, versionCommand } from "./commands/info.ts";
 import { inspectCommand } from "./commands/inspect.ts";
@@ -45,6 +46,7 @@ import { statusCommand } from "./commands/status.ts";
 import { storeCommand } from "./commands/store.ts";
 import { topCommand } from "./commands/top.ts";
 import { traceCommand } from "./commands/trace.ts";
+import { uiCommand } from "./commands/ui.ts";
 import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
@@ -69,6 +71,8 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "network", summary: "Manage networks", configure: networkCommand },
     { name: "policy", summary: "Say which containers may reach which", configure: policyCommand },
     { name: "flows", summary: "Show who talks to whom, and what policies deny", configure: flowsCommand },
+    { name: "ui", summary: "Show a live map in the browser", configure: uiCommand },
+    { name: "graph", summary: "Print the map for Graphviz or Mermaid", configure: graphCommand },
   ],
   "Sandboxes:": [
     { name: "run", summary: "Run an image or a command in a new sandbox", configure: runCommand },

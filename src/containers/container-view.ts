@@ -10,6 +10,7 @@ import type {
 import type { EndpointRecord, Sandbox as ModelSandbox } from "../cnm/index.ts";
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
 import type { PortBinding } from "../ports/index.ts";
+import { engineOf } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
 
 /** A container's record with its sandbox in the controller, which is undefined while the container is closed. */
@@ -113,6 +114,7 @@ export function summaryView(details: ContainerDetails, now: number): SandboxSumm
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
   const { Image, Entrypoint = [], Args = [] } = record.config.Command ?? {};
+  const Engine = engineOf(record.config, model?.info().handover === true);
   return {
     Id: record.id,
     Name: record.name,
@@ -128,6 +130,7 @@ export function summaryView(details: ContainerDetails, now: number): SandboxSumm
         ? endpoints.map(({ network }) => networkName(network))
         : record.networks.map(({ Network }) => Network),
     IPAddresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
+    ...(Engine !== undefined && { Engine }),
   };
 }
 

@@ -3,6 +3,7 @@
 // May import: images, volumes, api, runtime, cnm, ports, kernel, store, core.
 
 export type { CommandRunner } from "./command-lifecycle.ts";
+export { isPodmans } from "./container-engine.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { Description } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";

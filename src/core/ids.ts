@@ -20,7 +20,7 @@ export function isId(text: string): text is Id {
 }
 
 /** Returns the first 12 digits, which are shown to people and used in names of links. */
-export function shortId(id: Id): string {
+export function shortId(id: string): string {
   return id.slice(0, 12);
 }
 

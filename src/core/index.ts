@@ -12,6 +12,7 @@ export * from "./error-catalogue.ts";
 export * from "./errors.ts";
 export * from "./events.ts";
 export * from "./folders.ts";
+export { groupBy } from "./group-by.ts";
 export { Heap } from "./heap.ts";
 export * from "./ids.ts";
 export * from "./jobs.ts";

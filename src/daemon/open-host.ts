@@ -249,6 +249,7 @@ async function open(
   const parts = {
     controller,
     cluster: node,
+    name: () => node.questions.hostnameOf(node.questions.own),
     checkTraffic: () => checkTraffic({ node, prober, controller, registry }),
     checkNames: () => names.findings(),
     jobs,

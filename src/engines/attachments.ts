@@ -7,9 +7,9 @@ import type {
   Description,
   HandoverOptions,
 } from "../containers/index.ts";
+import { isPodmans } from "../containers/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { HostNetworks } from "../networks/index.ts";
-import { isPodmans } from "./podman-engine.ts";
 
 /** The parts of the daemon that {@link Attachments} uses. */
 export interface AttachmentsInit {

@@ -13,12 +13,12 @@ import type {
 import { containerLabel } from "../api/index.ts";
 import type { EngineFolders } from "../cnm/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
-import { endpointView } from "../containers/index.ts";
+import { endpointView, isPodmans } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
 import { recordOf, Table } from "../store/index.ts";
 import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
-import { describePodmanContainer, findPodmanVersion, isPodmans, podmanSocket } from "./podman-engine.ts";
+import { describePodmanContainer, findPodmanVersion, podmanSocket } from "./podman-engine.ts";
 import {
   backendOf,
   hasPodmanFiles,

@@ -1,8 +1,7 @@
 import { existsSync } from "node:fs";
-import { basename } from "node:path";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
-import { type Description, machinesIn } from "../containers/index.ts";
+import { type Description, isPodmans, machinesIn } from "../containers/index.ts";
 import { WeftError } from "../core/index.ts";
 import { findProgram } from "../runtime/index.ts";
 import { EngineApi } from "./engine-api.ts";
@@ -18,11 +17,6 @@ const Inspected = z.object({
   NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
   HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
-
-/** Whether a network namespace is one of Podman's. Other engines with CNI name theirs otherwise. */
-export function isPodmans(netns: string): boolean {
-  return basename(netns).startsWith("netns-");
-}
 
 /** Returns the version of the host's Podman. `root` is the root folder of the host's files. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {

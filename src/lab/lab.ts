@@ -57,11 +57,13 @@ export async function createLab({ folder: path, count, program, managers }: LabI
   }
 }
 
+/** The kernel shows a node's files to others below /proc. */
+function socketIn({ process }: LabNode): string {
+  return join(`/proc/${process?.pid}/root`, socketPath(defaultFolders.run));
+}
+
 async function formCluster(nodes: readonly LabNode[], managers: number): Promise<void> {
-  const [manager, ...others] = nodes.map(({ process }) => {
-    const root = `/proc/${process?.pid}/root`; // the node's files, as the kernel shows them to others
-    return new WeftClient({ socketPath: join(root, socketPath(defaultFolders.run)) });
-  });
+  const [manager, ...others] = nodes.map((node) => new WeftClient({ socketPath: socketIn(node) }));
   if (manager === undefined) return;
   await manager.initCluster({});
   const invitation = await manager.joinToken({ role: "worker" });
@@ -112,6 +114,13 @@ export class Lab {
     return this.#launcher.exec(id, process, { cwd: "/", ...init });
   }
 
+  /** Returns the path at which this machine reaches a node's daemon now. Throws as {@link kill} does. */
+  socketOf(name: string): string {
+    const now = new Lab(this.#folder); // a reboot replaces the node's process
+    now.#requireDaemon(name);
+    return socketIn(now.#node(name));
+  }
+
   /** Starts a node's daemon with `weft up`. Throws LAUNCH with the message of `weft up`, and as {@link exec} does. */
   async start(name: string): Promise<void> {
     const { program, args, id, process } = this.exec(name, { command: ["weft", "up"] });
@@ -130,12 +139,7 @@ export class Lab {
    * LAB_ENDED, and DAEMON_UNREACHABLE when no daemon runs.
    */
   async kill(name: string): Promise<void> {
-    const pid = this.#daemonOf(this.#node(name).name);
-    if (pid === undefined)
-      throw new WeftError(
-        "DAEMON_UNREACHABLE",
-        `no daemon runs on ${name}: start it with \`weft lab start ${name}\``,
-      );
+    const pid = this.#requireDaemon(name);
     process.kill(pid, "SIGKILL");
     while (this.#daemonOf(name) === pid) await systemClock.sleep(10);
   }
@@ -213,6 +217,15 @@ export class Lab {
     }
     this.#requireRunning();
     return node;
+  }
+
+  #requireDaemon(name: string): number {
+    const pid = this.#daemonOf(this.#node(name).name);
+    if (pid !== undefined) return pid;
+    throw new WeftError(
+      "DAEMON_UNREACHABLE",
+      `no daemon runs on ${name}: start it with \`weft lab start ${name}\``,
+    );
   }
 
   #requireRunning(): void {

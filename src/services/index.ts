@@ -9,7 +9,6 @@ export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
-export type { ServiceStatus } from "./manager/service-status.ts";
 export { Services } from "./manager/services.ts";
 export type { DigestOf } from "./pin-image.ts";
 export type { FilledTask } from "./placeholders.ts";

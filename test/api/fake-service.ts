@@ -344,6 +344,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       Arch: "x64",
     }),
     info: () => ({
+      Name: "east",
       Pid: 1,
       RootDir: "/var/lib/weft",
       RunDir: "/run/weft",

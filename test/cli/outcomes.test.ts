@@ -290,6 +290,7 @@ test("down ends no process of its own container in place of a daemon in another 
   const sleeping = spawn("sleep", ["1000"]);
   try {
     const info = {
+      Name: "east",
       Pid: sleeping.pid ?? assert.fail(),
       RootDir: "/not/there",
       RunDir: "/not/there",

@@ -55,28 +55,39 @@ export async function withExample(
   }
 }
 
+/** Pushes the images of examples/shop. Returns a function that deploys it with a password. */
+export async function prepareShop({
+  registry,
+  folder,
+  weft,
+  override,
+}: ExampleUser): Promise<(password: string) => Promise<string>> {
+  const quickly = { deploy: { update_config: { monitor: "0s" } } };
+  override({
+    services: {
+      proxy: { image: await registry.push("nginx:1", nginxImage()) },
+      app: quickly,
+      db: { image: await registry.push("postgres:1", postgresImage()), ...quickly },
+      cache: { image: await registry.push("redis:1", redisImage()) },
+    },
+  });
+  const APP_IMAGE = await registry.push("shop:latest", shopImage(1));
+  return (password: string) => {
+    writeFileSync(join(folder, "db_password"), `${password}\n`);
+    return weft(
+      ["stack", "deploy", "-q", "--with-registry-auth", "-c", "compose.yaml", "-c", "test.yaml", "shop"],
+      { APP_IMAGE },
+    );
+  };
+}
+
 /** Deploys examples/shop, updates it, changes its secret, rolls it back and drains a node, while a client sends requests. */
 export function liveWithShop(scene: ClusterScene): Promise<void> {
   const { lab, nodes, outside } = scene;
   const [one, two, three] = nodes;
-  return withExample("shop", scene, async ({ registry, folder, weft, override }) => {
-    const quickly = { deploy: { update_config: { monitor: "0s" } } };
-    override({
-      services: {
-        proxy: { image: await registry.push("nginx:1", nginxImage()) },
-        app: quickly,
-        db: { image: await registry.push("postgres:1", postgresImage()), ...quickly },
-        cache: { image: await registry.push("redis:1", redisImage()) },
-      },
-    });
-    const APP_IMAGE = await registry.push("shop:latest", shopImage(1));
-    const deploy = (password: string) => {
-      writeFileSync(join(folder, "db_password"), `${password}\n`);
-      return weft(
-        ["stack", "deploy", "-q", "--with-registry-auth", "-c", "compose.yaml", "-c", "test.yaml", "shop"],
-        { APP_IMAGE },
-      );
-    };
+  return withExample("shop", scene, async (user) => {
+    const { registry, weft } = user;
+    const deploy = await prepareShop(user);
     const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
     const starts = async (version: number) => {
       let page = "";

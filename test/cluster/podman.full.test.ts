@@ -44,6 +44,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         "weft has the label",
         async () => (await node.client.sandbox("web")).Labels.tier === "front",
       );
+      assert.equal(await node.ok("ps", "--format", "{{.Names}} {{.Engine}}"), "web podman");
 
       await sh(`podman run -d --name client --network app --dns ${three.ipv4} ${serve}`);
       await until("the container asks its own server", async () =>

@@ -229,9 +229,18 @@ async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Prom
   const forward = start("exec weft port-forward 8000:shop_web:80");
   await shows(forward, "Forwarding");
   assert.equal(await run("busybox wget -qO- http://127.0.0.1:8000/"), "hello\n");
+  const ui = start("exec weft ui --no-open");
+  await shows(ui, "http://127.0.0.1");
+  const address = lastLine(ui.printed());
+  assert.match(await run(`busybox wget -qO- ${address}page.js`), /Tidy up/);
+  const page = start(`exec busybox wget -qO- ${address}fabric`);
+  await shows(page, "service:shop_web");
   a.run(breakConnections);
-  assert.equal(await forward.status, 1);
-  assert.match(lastLine(forward.printed()), /^weft: the ssh connection to root@a broke/);
+  for (const command of [forward, ui]) {
+    assert.equal(await command.status, 1);
+    assert.match(lastLine(command.printed()), /^weft: the ssh connection to root@a broke/);
+  }
+  await page.status;
 }
 
 /** `weft status` sends several requests, some at the same time. */

@@ -17,6 +17,9 @@ export type Version = z.infer<typeof Version>;
 /** Key figures of the daemon and its host. */
 export const Info = z
   .strictObject({
+    Name: z
+      .string()
+      .meta({ description: "The name of the host in flows and traces. In a cluster, that of its node." }),
     Pid: z.number().int(),
     RootDir: z.string(),
     RunDir: z.string(),

@@ -298,6 +298,9 @@ export const SandboxSummary = z
     Labels: StringMap,
     Networks: z.array(z.string()),
     IPAddresses: z.array(z.string()),
+    Engine: z.enum(["docker", "podman", "cni"]).optional().meta({
+      description: "Absent for weft's own containers. cni stands for every other user of the CNI plugin.",
+    }),
   })
   .meta({ id: "SandboxSummary" });
 export type SandboxSummary = z.infer<typeof SandboxSummary>;

@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import type { Flow, FlowEnd, FlowReport } from "../../api/index.ts";
+import { shortTaskName } from "../../api/status/index.ts";
 import { byteSizeText } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { alignColumns } from "../text/listing.ts";
@@ -91,8 +92,7 @@ function cellsOf({ Time, From, To, Protocol, Port, Verdict, Count, Bytes, Reason
   ].map((cell) => printable(cell));
 }
 
-/** A task's name ends with its id, which says nothing to people. */
 function endText({ Kind, Name, Service }: FlowEnd): string {
   if (Kind === "node") return `node ${Name}`;
-  return Service === undefined ? Name : Name.replace(/(?<=\..+)\.\w{12,}$/, "");
+  return Service === undefined ? Name : shortTaskName(Name);
 }

@@ -19,6 +19,7 @@ import {
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
 import { execInForeground, foregroundProgram, type ProcessValues, requireRootToEnter } from "./exec.ts";
+import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 
 /** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
 export function labCommand(command: Command, context: CliContext): void {
@@ -30,6 +31,7 @@ export function labCommand(command: Command, context: CliContext): void {
   upCommand(add("up", "Create a lab whose nodes are a cluster"), context);
   psCommand(add("ps", "List the nodes"), context);
   execCommand(add("exec", "Run a command on a node"), context);
+  uiCommand(add("ui", "Show a live map of the lab in the browser"), context);
   add("cut", "Cut the connection between two nodes")
     .argument("<node>")
     .argument("<other>")
@@ -75,9 +77,10 @@ const examples = `
 Examples:
   weft lab up
   weft lab exec node1 weft network create -d overlay app
-  weft lab exec node1 weft run -d --name web --network app busybox httpd -f
-  weft lab exec node3 weft run --rm --network app busybox ping -c 1 web
+  weft lab exec node1 weft run -d --name web --network app --rootfs / busybox httpd -f
+  weft lab exec node3 weft run --rm --network app --rootfs / busybox ping -c 1 web
   weft lab cut node1 node2
+  weft lab ui
   weft lab down
 
 The lab's files are in ${defaultLabFolder}. The variable WEFT_LAB names another directory.`;
@@ -156,6 +159,15 @@ function psCommand(command: Command, context: CliContext): void {
     });
     await context.print(render(await filteredByColumns(listing, lab.nodes.map(lineOf), options), 0));
   });
+}
+
+function uiCommand(command: Command, context: CliContext): void {
+  addUiOptions(command)
+    .argument("[node]", "The node whose daemon is asked", "node1")
+    .action(async (node: string, options: UiOptions) => {
+      const lab = await openLab(context);
+      await showUi(context, () => ({ socketPath: lab.socketOf(node) }), options);
+    });
 }
 
 function execCommand(command: Command, context: CliContext): void {

@@ -1,10 +1,10 @@
-import { once } from "node:events";
-import { type AddressInfo, createServer, isIP, type Server, type Socket } from "node:net";
+import { createServer, isIP, type Server, type Socket } from "node:net";
 import type { Command } from "commander";
 import { isWeftError, messageOf, parseAddress, resetSocket, splice } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import { UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
+import { addressOf, listenOn, placeOf, portInUse } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
 /** One operand of `weft port-forward`. */
@@ -119,17 +119,8 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
 /** Returns the servers of a forward. Throws ExitError, and leaves no server then. */
 async function listen(forward: Forward, onConnection: (socket: Socket) => void): Promise<Server[]> {
   const { address, localPort } = forward;
-  const listenAt = async (host: string, port: number) => {
-    const server = createServer({ allowHalfOpen: true, noDelay: true }, onConnection);
-    // Without ipv6Only, `[::]` would also open the port at every address of IPv4.
-    await once(server.listen({ host, port, ipv6Only: isIP(host) === 6 }), "listening").catch(
-      (cause: NodeJS.ErrnoException) => {
-        const reason = listenFailures[cause.code ?? ""] ?? cause.message;
-        throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
-      },
-    );
-    return server;
-  };
+  const listenAt = (host: string, port: number) =>
+    listenOn(createServer({ allowHalfOpen: true, noDelay: true }, onConnection), host, port);
   if (address !== undefined) return [await listenAt(address, localPort)];
   const first = await listenAt("127.0.0.1", localPort);
   try {
@@ -141,20 +132,4 @@ async function listen(forward: Forward, onConnection: (socket: Socket) => void):
     if (localPort === 0) return listen(forward, onConnection); // the kernel's choice was free only for IPv4
     throw error;
   }
-}
-
-const portInUse = "another program uses it: choose another port, or 0 for any free one";
-const listenFailures: Readonly<Record<string, string>> = {
-  EADDRINUSE: portInUse,
-  EACCES: "only root may use this port: choose one from 1024 on",
-  EADDRNOTAVAIL: "this machine does not have the address",
-};
-
-function addressOf(server: Server): AddressInfo {
-  return server.address() as AddressInfo; // it listens on a TCP port
-}
-
-function placeOf(server: Server): string {
-  const { address, family, port } = addressOf(server);
-  return family === "IPv6" ? `[${address}]:${port}` : `${address}:${port}`;
 }

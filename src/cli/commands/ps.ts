@@ -32,6 +32,7 @@ const listing: Listing<SandboxSummary> = {
     { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
     { name: "Networks", header: "NETWORKS", value: ({ Networks }) => Networks.join(",") },
     { name: "IPAddresses", header: "IP ADDRESSES", value: ({ IPAddresses }) => IPAddresses.join(",") },
+    { name: "Engine", header: "ENGINE", value: ({ Engine = "weft" }) => Engine },
   ],
   shown: ["ID", "Image", "Command", "RunningFor", "Status", "Ports", "Networks", "Names"],
   id: ({ Id }, { whole }) => idText(Id, whole),

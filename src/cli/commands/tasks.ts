@@ -1,6 +1,8 @@
 // What `weft service ps`, `weft stack ps` and `weft node ps` share.
+
 import type { Command } from "commander";
 import type { ServicePort, Task } from "../../api/index.ts";
+import { hasEnded } from "../../api/status/index.ts";
 import { durationText, selectorPrefix } from "../../core/index.ts";
 import { addListingOptions, idText, type Listing } from "../text/listing.ts";
 
@@ -39,11 +41,6 @@ export function portsText(ports: readonly ServicePort[]): string {
 /** Adds the options of a command that lists tasks. */
 export function addTaskListOptions(command: Command): Command {
   return addListingOptions(command, "id, name, service, node, label, state or desired-state");
-}
-
-/** Whether nothing of a task runs any more. */
-export function hasEnded({ State }: Task): boolean {
-  return ["complete", "failed", "rejected", "shutdown", "orphaned"].includes(State);
 }
 
 function stateText(task: Task, now: number): string {

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
+import { hasEnded } from "../../api/status/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { Progress, type ProgressRow } from "../text/progress.ts";
-import { hasEnded } from "./tasks.ts";
 
 /** The options of commands that wait for a service's tasks. */
 export interface WaitOptions {

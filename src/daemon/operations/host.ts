@@ -67,6 +67,8 @@ import type { DaemonConfig } from "../config.ts";
 export interface HostInit {
   readonly controller: Controller;
   readonly cluster: Pick<ClusterNode, "health" | "member">;
+  /** Returns the name of this host in flows and traces. */
+  readonly name: () => string;
   readonly checkTraffic: () => Promise<readonly Finding[]>;
   readonly checkNames: () => Promise<readonly Finding[]>;
   readonly jobs: Pick<Jobs, "failing">;
@@ -109,6 +111,7 @@ export class Host implements HostOperations {
     let running = 0;
     for (const record of registry.all()) if (record.process !== undefined) running++;
     return {
+      Name: this.#init.name(),
       Pid: process.pid,
       RootDir: folders.root,
       RunDir: folders.run,

@@ -1,4 +1,4 @@
-import type { Finding, NodeState } from "../../api/index.ts";
+import { type Finding, nodeFinding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
 import { pathFindings } from "./path-findings.ts";
@@ -22,14 +22,7 @@ export function clusterFindings({
   const Check = "cluster";
   const others = [
     quorumFinding(quorum),
-    ...unready.map(
-      ({ hostname, state, reason }): Finding => ({
-        Check: `${Check}: node ${hostname}`,
-        Level: state === "away" ? "warning" : "problem",
-        Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
-        Advice: nodeAdvice[state],
-      }),
-    ),
+    ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
     ...unequipped.map(
       ({ network, reason }): Finding => ({
         Check: `${Check}: network ${network.name}`,
@@ -57,16 +50,6 @@ export function clusterFindings({
     ...others,
   ];
 }
-
-const nodeAdvice: Readonly<Record<NodeState, string>> = {
-  ready:
-    "do so on one of these nodes; weft network inspect NETWORK there lists the containers with their addresses",
-  unready: "remove the cause on that node; it then takes tasks again by itself",
-  away: "start weft there before the cluster's restart grace ends, or its tasks move",
-  disconnected:
-    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
-  down: "start the node, or remove it with weft node rm",
-};
 
 function droppedFinding(count: number): Finding {
   return {

@@ -1,4 +1,4 @@
-import type { Flow, FlowReport } from "../../api/index.ts";
+import { type Flow, type FlowReport, outdatedDenial } from "../../api/index.ts";
 import type {
   Connection,
   Controller,
@@ -164,7 +164,7 @@ function keyOf({
 
 /** The policies may have changed since a refusal. */
 function outdated({ verdict }: Judgement): Partial<Flow> {
-  return verdict === "denied" ? {} : { Policies: [], Reason: "it was denied then, and is allowed now" };
+  return verdict === "denied" ? {} : { Policies: [], Reason: outdatedDenial };
 }
 
 function isLocal(end: JudgedEnd): boolean {

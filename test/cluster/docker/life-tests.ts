@@ -34,7 +34,10 @@ export const lifeTests: DockerTests = {
         /^root:/,
       );
     assert.match(await three.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:8080/passwd`), /^root:/);
-    assert.equal(await one.ok("ps", "--filter", "label=tier=front", "--format", "{{.Names}}"), "web");
+    assert.equal(
+      await one.ok("ps", "--filter", "label=tier=front", "--format", "{{.Names}} {{.Engine}}"),
+      "web docker",
+    );
     // A program's first question comes before Docker has told weft anything about its container.
     for (let turn = 0; turn < 5; turn++)
       assert.match(await sh("docker run --rm --network app box wget -qO- http://web/passwd", two), /^root:/);

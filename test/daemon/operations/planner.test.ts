@@ -36,6 +36,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
     jobs: testJobs(),
     checkTraffic: async () => [],
     checkNames: async () => [],
+    name: () => "host",
     cluster: { member: undefined, health: async () => undefined },
   };
 }

@@ -1,0 +1,51 @@
+// A small shop with steady traffic, for a look at the map. It needs no images: each container is a few lines for this machine's Node.
+import type { Shell } from "./shell.ts";
+
+/** Returns the end of a command line that runs a script. The nodes of a lab do not see files of the repository below /tmp. */
+function running(script: string): readonly string[] {
+  return ["--rootfs", "/", process.execPath, "-e", script];
+}
+
+/** Each request has its own connection, so the services' virtual IPs spread them. */
+const get = `(url) => http.get(url, { agent: false, signal: AbortSignal.timeout(900) }, (answer) => answer.resume()).on("error", () => {})`;
+
+/** A server that answers with so many bytes, and asks its backends for each request. */
+function server(port: number, bytes: number, ...backends: readonly string[]): readonly string[] {
+  const ask = backends.length === 0 ? "" : `${JSON.stringify(backends)}.map(${get}); `;
+  return running(
+    `http.createServer((_, answer) => { ${ask}answer.end("x".repeat(${bytes})) }).listen(${port})`,
+  );
+}
+
+function client(everyMs: number, url: string): readonly string[] {
+  return running(`setInterval(${get}, ${everyMs}, "${url}")`);
+}
+
+const policy =
+  "{ name: db, network: back, select: { service: db }, ingress: [{ from: [{ service: app }], ports: [5432] }] }";
+
+/** Creates a lab in which a visitor uses the shop, and a policy keeps a report from the database. After an error, the new lab is gone. */
+export async function openLabShop(host: Shell): Promise<void> {
+  const on = (node: string, line: string, last: readonly string[] = []) =>
+    host.weft(["lab", "exec", node, "weft", ...line.split(" "), ...last]);
+  const service = (line: string, command: readonly string[]) =>
+    on("node1", `service create -q --stop-signal KILL --name ${line}`, command);
+  await host.weft(["lab", "up"]);
+  try {
+    await on("node1", "network create -d overlay front");
+    await on("node1", "network create -d overlay --internal back");
+    await service("db --network back", server(5432, 8000));
+    await service("cache --network back", server(6379, 100));
+    await service(
+      "app --network front --network back --replicas 3",
+      server(8000, 60_000, "http://db:5432", "http://cache:6379"),
+    );
+    await service("proxy --network front --replicas 2 -p 8080:80", server(80, 400_000, "http://app:8000"));
+    await host.weft(["lab", "exec", "node1", "sh", "-c", `echo "${policy}" | weft policy apply -f -`]);
+    await on("node2", "run -d --name visitor --network front", client(300, "http://proxy"));
+    await on("node3", "run -d --name report --network back", client(2000, "http://db:5432"));
+  } catch (error) {
+    await host.weft(["lab", "down"]).catch(() => {}); // the reader needs the first error
+    throw error;
+  }
+}

@@ -1,0 +1,34 @@
+// Writes docs/images/map.png: the map of a real lab, as Chromium shows it. Run as root: npm run screenshot
+import { mkdtempSync, rmdirSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { openLabShop } from "../dist/examples/demo/lab-shop.js";
+import { Shell } from "../dist/examples/demo/shell.js";
+import { withMap } from "../dist/test/ui/page/map-page.js";
+import { startUi } from "../dist/test/ui/running-ui.js";
+
+async function photograph(map) {
+  await map.line("denied", "report", "db").waitFor();
+  await map.panel.getByText("What the map lacks").waitFor({ state: "detached" });
+  await map.button("Tidy up").click();
+  await map.card("db").click();
+  await map.page.screenshot({ path: "docs/images/map.png" });
+}
+
+const folder = mkdtempSync(join(tmpdir(), "weft-screenshot-"));
+const env = { WEFT_LAB: join(folder, "lab") };
+const host = new Shell("/proc/self/ns/net", "host ", env);
+try {
+  await openLabShop(host);
+  try {
+    const ui = await startUi(["lab", "ui", "--no-open"], env);
+    await withMap(ui.url, photograph, {
+      viewport: { width: 1240, height: 850 },
+      deviceScaleFactor: 1.5,
+    }).finally(ui.stop);
+  } finally {
+    await host.weft(["lab", "down"]);
+  }
+} finally {
+  rmdirSync(folder);
+}

@@ -1,0 +1,77 @@
+// What the status of a node, a service, a task or a flow means. The daemon and its clients say the same about it.
+// This file is an entrance of its own, so that a client loads no schemas for it.
+
+import type { Finding, NodeState, Service, Task } from "../schema/index.ts";
+
+/** The reason of a flow that was denied before the policies changed. */
+export const outdatedDenial = "it was denied then, and is allowed now";
+
+/** Whether nothing of a task runs any more. */
+export function hasEnded({ State }: Task): boolean {
+  return ["complete", "failed", "rejected", "shutdown", "orphaned"].includes(State);
+}
+
+/** Returns a task's name without its id, which says nothing to people. */
+export function shortTaskName(name: string): string {
+  return name.replace(/(?<=\..+)\.\w{12,}$/, "");
+}
+
+const nodeAdvice: Readonly<Record<NodeState, string>> = {
+  ready:
+    "do so on one of these nodes; weft network inspect NETWORK there lists the containers with their addresses",
+  unready: "remove the cause on that node; it then takes tasks again by itself",
+  away: "start weft there before the cluster's restart grace ends, or its tasks move",
+  disconnected:
+    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
+  down: "start the node, or remove it with weft node rm",
+};
+
+/** Reports a node that is not ready, or that is ready and has a complaint. */
+export function nodeFinding(hostname: string, state: NodeState, reason: string): Finding {
+  return {
+    Check: `cluster: node ${hostname}`,
+    Level: state === "away" ? "warning" : "problem",
+    Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
+    Advice: nodeAdvice[state],
+  };
+}
+
+/** What to do about a server that does not listen where its published port leads. */
+export const listenAdvice =
+  "let the server listen on 0.0.0.0 and on that port, or publish the port on which it listens";
+
+/** Reports a service that lacks tasks, whose update has paused, or whose published ports do not work. */
+export function serviceFindings({
+  Spec: { Name },
+  Problems,
+  ClosedPorts,
+  UpdateStatus,
+}: {
+  readonly Spec: Pick<Service["Spec"], "Name">;
+  readonly Problems: readonly string[];
+  readonly ClosedPorts: readonly string[];
+  readonly UpdateStatus?: Pick<NonNullable<Service["UpdateStatus"]>, "State" | "Message"> | undefined;
+}): readonly Finding[] {
+  const problem = (all: readonly string[], Advice: string): Finding[] =>
+    all.slice(0, 1).map((first) => ({
+      Check: `service ${Name}`,
+      Level: first.endsWith("(UDP)") ? "warning" : "problem", // many servers leave a UDP port closed
+      Found: all.length > 1 ? `${first} (and ${all.length - 1} more)` : first,
+      Advice,
+    }));
+  return [
+    ...problem(
+      UpdateStatus?.State === "paused" ? [`its update is paused: ${UpdateStatus.Message}`] : [],
+      `mend the cause and update it again, or run weft service rollback ${Name}`,
+    ),
+    ...problem(Problems, `see weft service ps ${Name} and weft service logs ${Name}`),
+    ...problem(ClosedPorts, portAdvice(ClosedPorts[0] ?? "")),
+  ];
+}
+
+function portAdvice(problem: string): string {
+  if (problem.includes(" listens ")) return listenAdvice;
+  if (problem.includes(" open nowhere"))
+    return "give a node such an address, or publish the port at another one";
+  return "free the port on that node";
+}

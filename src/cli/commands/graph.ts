@@ -1,0 +1,62 @@
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { parseDuration, systemClock, systemRandom } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+
+interface GraphOptions {
+  readonly format: "dot" | "mermaid";
+  readonly by: "network" | "node";
+  /** In ms. */
+  readonly for?: number;
+}
+
+const help = `
+A manager draws the whole cluster.
+
+Examples:
+  weft graph | dot -Tsvg > map.svg
+  weft graph --format mermaid --by node`;
+
+/** `weft graph`. */
+export function graphCommand(command: Command, context: CliContext): void {
+  command
+    .addOption(
+      new Option("--format <language>", "Graphviz's language, or Mermaid's")
+        .choices(["dot", "mermaid"])
+        .default("dot"),
+    )
+    .addOption(
+      new Option("--by <group>", "What the boxes are grouped by")
+        .choices(["network", "node"])
+        .default("network"),
+    )
+    .option("--for <duration>", "How long to watch the flows first, up to 2m (default: 3s)", parseWatchTime)
+    .addHelpText("after", help)
+    .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
+      await context.client.ping();
+      const { FabricWatch, graphText } = await import("../../ui/index.ts"); // other commands start sooner without it
+      const done = new AbortController();
+      const watch = new FabricWatch(
+        { daemon: () => context.clientOptions, clock: systemClock, random: systemRandom },
+        done.signal,
+      );
+      try {
+        await systemClock.sleep(ms);
+        await watch.untilComplete();
+        const fabric = watch.snapshot();
+        if (fabric.outage !== "") throw new ExitError(1, fabric.outage);
+        await context.print(graphText(fabric, format, by));
+        await context.printWarnings(fabric.gaps);
+      } finally {
+        done.abort();
+      }
+    });
+}
+
+/** The kernel forgets a connection two minutes after its end, so a longer watch would show no more. */
+function parseWatchTime(text: string): number {
+  const ms = parseDuration(text) ?? -1;
+  if (ms < 0 || ms > 120_000)
+    throw new InvalidArgumentError("It should be a duration of up to 2m, such as 10s.");
+  return ms;
+}

@@ -1,0 +1,97 @@
+import { isIPv4 } from "node:net";
+import { type Command, InvalidArgumentError } from "commander";
+import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
+import { systemClock, systemRandom } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { listenOn, placeOf } from "../foreground/local-server.ts";
+import { SignalForwarder } from "../foreground/signal-forwarder.ts";
+
+/** The options of `weft ui` and `weft lab ui`. */
+export interface UiOptions {
+  readonly listen?: { readonly host: string; readonly port: number };
+  readonly open: boolean;
+}
+
+const help = `
+The page shows nodes, networks, services, containers and their flows, and can start traces. It changes nothing.
+A manager shows the whole cluster. Whoever has the address sees the page. Ctrl-C ends the command.`;
+
+/** `weft ui`. */
+export function uiCommand(command: Command, context: CliContext): void {
+  addUiOptions(command).action((options: UiOptions) => showUi(context, () => context.clientOptions, options));
+}
+
+/** Adds the {@link UiOptions}. */
+export function addUiOptions(command: Command): Command {
+  return command
+    .option("--listen <address>", "PORT, 127.0.0.1:PORT or [::1]:PORT (default: a free port)", parseListen)
+    .option("--no-open", "Only print the address, and open no browser")
+    .addHelpText("after", help);
+}
+
+function parseListen(text: string): UiOptions["listen"] {
+  const [, address = "localhost", digits] = /^(?:(.+):)?(\d{1,5})$/.exec(text) ?? [];
+  const port = Number(digits);
+  if (!(port <= 65_535)) throw new InvalidArgumentError("It should look like 127.0.0.1:8000.");
+  if (address === "localhost") return { host: "127.0.0.1", port };
+  if (address === "[::1]") return { host: "::1", port };
+  if (isIPv4(address) && address.startsWith("127.")) return { host: address, port };
+  throw new InvalidArgumentError(
+    "The page is not encrypted, so it listens only on 127.0.0.1 or [::1]. On another machine, run weft -H ssh://HOST ui.",
+  );
+}
+
+/** Serves the page until a signal comes. Throws if the daemon does not answer at first, and when ssh ends. */
+export async function showUi(
+  context: CliContext,
+  daemon: () => ClientOptions,
+  { listen, open }: UiOptions,
+): Promise<void> {
+  await new WeftClient(daemon()).ping();
+  const { servePage } = await import("../../ui/index.ts"); // other commands start sooner without it
+  const { listener, path, ticketPath } = servePage({ daemon, clock: systemClock, random: systemRandom });
+  const server = process.getBuiltinModule("node:http").createServer(listener);
+  const origin = `http://${placeOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;
+  server.on("error", (error) => context.printError(error));
+  const signals = new SignalForwarder();
+  try {
+    const signalled = new Promise((resolve) => signals.forwardTo(resolve));
+    await context.print(`${origin}${path}\n`);
+    if (open) openBrowser(context, `${origin}${ticketPath}`);
+    await Promise.race([signalled, context.daemon.untilBroken()]);
+  } finally {
+    signals.close();
+    server.close();
+    server.closeAllConnections();
+  }
+}
+
+/** The programs that open an address in the user's browser. */
+const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
+  darwin: ["open"],
+  win32: ["rundll32", "url.dll,FileProtocolHandler"],
+};
+
+/** Warns if no browser opens. */
+function openBrowser(context: CliContext, url: string): void {
+  const { env } = context.environment;
+  const warn = (reason: string) => void context.printWarnings([`cannot open a browser: ${reason}`]);
+  const opener = env.BROWSER ? [env.BROWSER] : openers[process.platform];
+  if (opener === undefined && !env.DISPLAY && !env.WAYLAND_DISPLAY) {
+    const { port, host } = new URL(url);
+    warn(
+      `this session has no display: open the address yourself; from another machine, log in with ssh -L ${port}:${host} first`,
+    );
+    return;
+  }
+  const [program = "xdg-open", ...args] = opener ?? [];
+  process
+    .getBuiltinModule("node:child_process")
+    .spawn(program, [...args, url], { env, stdio: "ignore", detached: true }) // Ctrl-C must not end the browser
+    .on("error", () => warn(`${program} does not start: open the address yourself`))
+    .on(
+      "exit",
+      (status) => status && warn(`${program} has ended with status ${status}: open the address yourself`),
+    )
+    .unref();
+}

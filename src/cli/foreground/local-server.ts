@@ -1,0 +1,35 @@
+import { once } from "node:events";
+import { type AddressInfo, isIP, type Server } from "node:net";
+import { ExitError } from "../failures.ts";
+
+/** The end of the message for a port that is taken. */
+export const portInUse = "another program uses it: choose another port, or 0 for any free one";
+
+const listenFailures: Readonly<Record<string, string>> = {
+  EADDRINUSE: portInUse,
+  EACCES: "only root may use this port: choose one from 1024 on",
+  EADDRNOTAVAIL: "this machine does not have the address",
+};
+
+/** Lets a server listen on a TCP port of this machine, and returns it. Throws ExitError. */
+export async function listenOn(server: Server, host: string, port: number): Promise<Server> {
+  // Without ipv6Only, `[::]` would also open the port at every address of IPv4.
+  await once(server.listen({ host, port, ipv6Only: isIP(host) === 6 }), "listening").catch(
+    (cause: NodeJS.ErrnoException) => {
+      const reason = listenFailures[cause.code ?? ""] ?? cause.message;
+      throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
+    },
+  );
+  return server;
+}
+
+/** Returns where a server of {@link listenOn} listens. */
+export function addressOf(server: Server): AddressInfo {
+  return server.address() as AddressInfo; // it listens on a TCP port
+}
+
+/** Returns the same as text, such as `[::1]:8080`. */
+export function placeOf(server: Server): string {
+  const { address, family, port } = addressOf(server);
+  return family === "IPv6" ? `[${address}]:${port}` : `${address}:${port}`;
+}

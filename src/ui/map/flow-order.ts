@@ -1,0 +1,89 @@
+import { graphlib, layout } from "@dagrejs/dagre";
+import { groupBy } from "../../core/index.ts";
+import { mainLines } from "./fold.ts";
+import type { Card, Graph, Group } from "./graph.ts";
+
+/** The order in which things get their places. */
+export interface FlowOrder {
+  /** The groups of one chain belong side by side, such as the networks of a stack. */
+  readonly chains: readonly (readonly Group[])[];
+  readonly cards: readonly Card[];
+}
+
+/** Where dagre has put a card. Cards without a way between them are in different components. */
+interface Position {
+  readonly component: number;
+  readonly x: number;
+  readonly y: number;
+}
+
+const kinds: readonly Group["kind"][] = ["nodes", "clients", "network", "node", "servers"];
+const last = Number.MAX_SAFE_INTEGER;
+
+/**
+ * Sorts networks and cards as dagre lays them out: clients before their servers, and with few crossings. What has no flows comes last.
+ * The map does not take dagre's coordinates, because one new card would move the others.
+ */
+export function inFlowOrder(graph: Graph): FlowOrder {
+  const positions = positionsOf(graph);
+  const positionOf = ({ id, item }: Card): Position => {
+    if (item?.kind === "node") return { component: -1, x: 0, y: 0 };
+    return item === undefined
+      ? { component: last, x: last, y: last }
+      : (positions.get(id) ?? { component: last, x: last, y: 0 });
+  };
+  const cards = graph.cards.toSorted((one, other) => {
+    const [a, b] = [positionOf(one), positionOf(other)];
+    return a.component - b.component || a.x - b.x || a.y - b.y;
+  });
+  const members = groupBy(cards, ({ group }) => group);
+  const middleOf = ({ id, kind }: Group) => {
+    const xs =
+      kind === "network" ? (members.get(id) ?? []).flatMap((card) => positions.get(card.id)?.x ?? []) : [];
+    return xs.length === 0 ? last : xs.reduce((sum, x) => sum + x) / xs.length;
+  };
+  const groups = graph.groups.toSorted(
+    (a, b) => kinds.indexOf(a.kind) - kinds.indexOf(b.kind) || middleOf(a) - middleOf(b),
+  );
+  return { cards, chains: chainsOf({ ...graph, groups }) };
+}
+
+/** dagre's time grows fast with the number of lines, so it gets only the main ones. */
+function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
+  const drawing = new graphlib.Graph().setGraph({ rankdir: "LR" });
+  const passing = lines.filter(({ kind }) => kind === "allowed" || kind === "audited");
+  for (const { from, to } of mainLines(passing, new Set())) {
+    for (const id of [from, to]) drawing.setNode(id, { width: 1, height: 1 });
+    drawing.setEdge(from, to, {});
+  }
+  layout(drawing);
+  const components: readonly (readonly string[])[] = graphlib.alg.components(drawing);
+  return new Map(
+    components.flatMap((ids, component) => ids.map((id) => [id, { component, ...drawing.node(id) }])),
+  );
+}
+
+/** A network with more groups, such as that of a proxy for all stacks, does not say which of them belong together. */
+const mostGroupsOfNetwork = 3;
+
+/** A chain goes on with a group that its last one talks to, or else with one that shares a network with it. */
+function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
+  const groupOf = new Map(cards.map(({ id, group }) => [id, group]));
+  const talks = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));
+  const uses = groupBy(
+    groups.flatMap(({ items }) => items),
+    (id) => id,
+  );
+  const waiting = new Set(groups);
+  const chainFrom = (group: Group): readonly Group[] => {
+    waiting.delete(group);
+    if (group.kind !== "network" && group.kind !== "clients") return [group];
+    const networks = group.items.filter((id) => (uses.get(id)?.length ?? 0) <= mostGroupsOfNetwork);
+    const others = [...waiting].filter(({ kind }) => kind === "network");
+    const next =
+      others.find(({ id }) => talks.has(`${group.id} ${id}`)) ??
+      others.find(({ items }) => items.some((id) => networks.includes(id)));
+    return next === undefined ? [group] : [group, ...chainFrom(next)];
+  };
+  return groups.flatMap((group) => (waiting.has(group) ? [chainFrom(group)] : []));
+}

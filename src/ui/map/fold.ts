@@ -1,0 +1,59 @@
+// Keeps the map of a large cluster readable.
+
+import { groupBy } from "../../core/index.ts";
+import { type Card, itemsOn, type Line } from "./graph.ts";
+
+/** The map has about so many cards and lines. A group keeps some cards, however many groups there are. */
+const most = { cards: 120, cardsAside: 8, lines: 60 } as const;
+const leastCardsOfGroup = 3;
+
+/** Folds the rest of each large group into one card. Cards that `mustStay` do stay, and those with problems are the next to stay. */
+export function foldCards(cards: readonly Card[], mustStay: (card: Card) => boolean): readonly Card[] {
+  const groups = groupBy(cards, ({ group }) => group);
+  const share = shareOf(Array.from(groups.values(), ({ length }) => length));
+  return [...groups].flatMap(([group, all]) => {
+    // Many nodes would fill the first screen, and a crawler talks to any number of servers.
+    const isCrowd = (group === "nodes" || group === "servers") && all.length > most.cardsAside;
+    const room = isCrowd ? leastCardsOfGroup : share;
+    const failing = all.filter(({ problems: [worst] }) => worst?.Level === "problem");
+    const staying = new Set([...all.filter(mustStay), ...failing.slice(0, room)]);
+    for (const card of all) if (staying.size < room) staying.add(card);
+    const rest = all.filter((card) => !staying.has(card));
+    if (rest.length === 0) return all;
+    const more: Card = {
+      id: `${group} more`,
+      group,
+      title: `${rest.length} more`,
+      subtitle: "choose to show them",
+      engines: "",
+      members: rest.flatMap(itemsOn),
+      problems:
+        (failing.find((card) => !staying.has(card)) ?? rest.find(({ problems }) => problems.length > 0))
+          ?.problems ?? [],
+    };
+    return [...all.filter((card) => staying.has(card)), more];
+  });
+}
+
+/** Returns how many cards a group may have. What small groups do not need goes to the large ones. */
+function shareOf(sizes: readonly number[]): number {
+  const total = (share: number) => sizes.reduce((sum, size) => sum + Math.min(size, share), 0);
+  let share: number = most.cards;
+  while (share > leastCardsOfGroup && total(share) > most.cards) share--;
+  return share;
+}
+
+/** Returns the lines that matter most, in their order: those of the `selected` cards, then faults, then the thickest. */
+export function mainLines(lines: readonly Line[], selected: ReadonlySet<string>): readonly Line[] {
+  const rank = ({ from, to, kind }: Line) =>
+    2 * Number(selected.has(from) || selected.has(to)) + Number(kind !== "allowed");
+  const main = new Set(
+    lines.toSorted((a, b) => rank(b) - rank(a) || widthOf(b) - widthOf(a)).slice(0, most.lines),
+  );
+  return lines.filter((line) => main.has(line));
+}
+
+/** Returns the width of a line in px: 1.5 below 1 kB/s, and one more for each factor of ten, up to 100 MB/s. */
+export function widthOf({ bytesPerSecond }: Pick<Line, "bytesPerSecond">): number {
+  return 1.5 + Math.min(6, Math.max(0, Math.floor(Math.log10(bytesPerSecond)) - 2));
+}

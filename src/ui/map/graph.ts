@@ -1,0 +1,193 @@
+// What the map draws: cards in groups, and lines between the cards.
+
+import { groupBy } from "../../core/index.ts";
+import { type Fabric, type Item, itemId, outsideClients, type Problem, type Traffic } from "../fabric.ts";
+
+/** A network, a set of networks, or a node. Nodes and outsiders have groups of their own. */
+export interface Group {
+  readonly id: string;
+  readonly kind: "nodes" | "clients" | "network" | "node" | "servers";
+  readonly title: string;
+  /** The ids of the networks or of the node. */
+  readonly items: readonly string[];
+}
+
+/** One box of the map. */
+export interface Card {
+  readonly id: string;
+  readonly group: string;
+  /** Absent on the card that stands for the rest of a large group. */
+  readonly item?: Item;
+  readonly title: string;
+  readonly subtitle: string;
+  /** Those of its containers, such as `docker, weft`. */
+  readonly engines: string;
+  /** The items that are folded into it, such as a service's tasks. */
+  readonly members: readonly Item[];
+  readonly problems: readonly Problem[];
+}
+
+/** All traffic with one verdict from one card to another, a loss between two nodes, or a step of a trace. */
+export interface Line {
+  readonly from: string;
+  readonly to: string;
+  readonly kind: Traffic["verdict"] | "lost" | "trace";
+  readonly label: string;
+  readonly bytesPerSecond: number;
+}
+
+/** The groups and the cards are in the order of their names. */
+export interface Graph {
+  readonly groups: readonly Group[];
+  readonly cards: readonly Card[];
+  readonly lines: readonly Line[];
+  /** The id of the card that shows an item, by the item's id. */
+  readonly cardOf: ReadonlyMap<string, string>;
+}
+
+/** How to draw a fabric. */
+export interface View {
+  readonly groupBy: "network" | "node";
+  /** The ids of the services whose tasks get their own cards. */
+  readonly unfolded: ReadonlySet<string>;
+  /** The ids of the items to draw. Default: all. */
+  readonly only?: ReadonlySet<string> | undefined;
+  /** Replaces the cards of a large map by fewer. */
+  readonly fold?: (cards: readonly Card[]) => readonly Card[];
+}
+
+/** Compares names as people do: `web.2` comes before `web.10`. */
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+/** Every host has these networks. They are drawn only when they are in use. */
+const predefined = ["bridge", "host", "none", "ingress"];
+
+/** Returns what to draw. */
+export function graphOf(fabric: Fabric, view: View): Graph {
+  const items = new Map(fabric.items.map((item) => [item.id, item]));
+  const drawn = fabric.items
+    .filter(({ id }) => view.only?.has(id) ?? true)
+    .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
+  const withTasks = new Set(drawn.map(({ service }) => service));
+  const isByNetwork = view.groupBy === "network";
+  const hasSeveralNodes = fabric.items.filter(({ kind }) => kind === "node").length > 1;
+  const groupOf = (item: Item) => groupFor(item, view, items, hasSeveralNodes);
+
+  // By node, a service has a card on each node that has a task of it.
+  const places = drawn
+    .filter(({ kind, id }) => kind !== "network" && (isByNetwork || !withTasks.has(id)))
+    .map((item) => {
+      const service = items.get(item.service ?? "");
+      const owner = service === undefined || view.unfolded.has(service.id) ? item : service;
+      return { item, owner, group: groupOf(isByNetwork ? (service ?? item) : item) };
+    });
+  const withWaitingTasks = new Set(drawn.filter(({ isWaiting }) => isWaiting).map(({ service }) => service));
+  const all = Array.from(
+    groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`),
+    ([id, same]): Card => {
+      const [{ owner, group }] = same;
+      const own = same.map(({ item }) => item);
+      // A service that lacks tasks stands out only where they are.
+      const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
+      return { id, group: group.id, problems, ...contentOf(owner, own, view) };
+    },
+  );
+
+  const used = new Set(places.flatMap(({ item }) => item.networks));
+  const unused = drawn.filter(
+    ({ kind, id, name }) => isByNetwork && kind === "network" && !used.has(id) && !predefined.includes(name),
+  );
+  const groups = new Map(
+    [...places.map(({ group }) => group), ...unused.map(groupOf)].map((group) => [group.id, group]),
+  );
+  const cards = view.fold?.(all) ?? all;
+  const cardOf = new Map(
+    cards.flatMap((card) =>
+      itemsOn(card)
+        .filter(({ id }) => isByNetwork || !withTasks.has(id))
+        .map(({ id }) => [id, card.id]),
+    ),
+  );
+  return {
+    groups: [...groups.values()].sort((a, b) => byName(a.title, b.title)),
+    cards,
+    lines: linesOf(fabric, cardOf),
+    cardOf,
+  };
+}
+
+/** Returns a card's own item, and those that are folded into it. */
+export function itemsOn({ item, members }: Card): readonly Item[] {
+  return item === undefined ? members : [item, ...members];
+}
+
+/** Returns the problems of some items. A task that does not run shares those of its service. */
+export function problemsAbout({ problems }: Fabric, items: readonly Item[]): readonly Problem[] {
+  const ids = new Set(items.flatMap(({ id, service, isWaiting }) => (isWaiting ? [id, service] : id)));
+  return problems.filter(({ about }) => about.some((id) => ids.has(id)));
+}
+
+/** By network, the members of several networks form a group of their own. So each has one card. */
+function groupFor(item: Item, view: View, items: ReadonlyMap<string, Item>, hasSeveralNodes: boolean): Group {
+  const special = (kind: Group["kind"], title: string) => ({ id: kind, kind, title, items: [] });
+  if (item.kind === "outside")
+    return item.id === outsideClients ? special("clients", "from outside") : special("servers", "to outside");
+  if (view.groupBy === "node") {
+    if (item.node === undefined) return special("node", "on no known node");
+    const id = itemId("node", item.node);
+    return { id, kind: "node", title: item.node, items: [id] };
+  }
+  if (item.kind === "node") return special("nodes", hasSeveralNodes ? "nodes" : "host");
+  const ids = item.kind === "network" ? [item.id] : item.networks.toSorted();
+  if (ids.length === 0) return special("network", "on no network");
+  const titles = ids.map((id) => {
+    const { name = id.slice(itemId("network", "").length), node } = items.get(id) ?? {};
+    return node !== undefined && hasSeveralNodes ? `${name} on ${node}` : name;
+  });
+  return { id: ids.join("+"), kind: "network", title: titles.join(" + "), items: ids };
+}
+
+/** Returns what the card of `item` says. `own` are the items that it shows. */
+function contentOf(item: Item, own: readonly Item[], view: View): Omit<Card, "id" | "group" | "problems"> {
+  const members = own.filter((one) => one !== item);
+  const running = members.filter(({ isWaiting }) => !isWaiting);
+  const countsOwn = members.length > 0 && (view.groupBy === "node" || item.state === "");
+  return {
+    item,
+    title: item.name,
+    subtitle: countsOwn ? `${running.length}/${members.length} tasks` : item.state,
+    engines: [...new Set(own.flatMap(({ engine }) => engine ?? []))].sort().join(", "),
+    members,
+  };
+}
+
+function linesOf({ traffic, problems }: Fabric, cardOf: Graph["cardOf"]): readonly Line[] {
+  const between = (client: string, server: string, line: Omit<Line, "from" | "to">): Line[] => {
+    const [from, to] = [cardOf.get(client), cardOf.get(server)];
+    return from === undefined || to === undefined ? [] : [{ from, to, ...line }];
+  };
+  const single = [
+    ...problems.flatMap(({ isLoss, about: [one = "", other = ""], Found }) =>
+      isLoss ? between(one, other, { kind: "lost", label: Found, bytesPerSecond: 0 }) : [],
+    ),
+    ...traffic.flatMap(({ from, to, verdict, port, bytesPerSecond }) =>
+      between(from, to, { kind: verdict, label: port, bytesPerSecond }),
+    ),
+  ];
+  return Array.from(groupBy(single, lineId).values(), (same) => {
+    const labels = [...new Set(same.map(({ label }) => label))].sort(byName);
+    return {
+      ...same[0],
+      label:
+        labels.length > 4
+          ? `${labels.slice(0, 3).join(", ")} and ${labels.length - 3} more`
+          : labels.join(", "),
+      bytesPerSecond: same.reduce((sum, { bytesPerSecond }) => sum + bytesPerSecond, 0),
+    };
+  }).sort((a, b) => byName(lineId(a), lineId(b)));
+}
+
+/** Returns a text that no other line of a graph has. */
+export function lineId({ from, to, kind }: Line): string {
+  return `${from} ${to} ${kind}`;
+}

@@ -1,0 +1,40 @@
+import type { TraceHop } from "../../api/index.ts";
+import { itemId } from "../fabric.ts";
+import { type Graph, type Line, lineId } from "./graph.ts";
+
+/** Returns the ids of the items at which a hop may be, the most exact first. */
+export function itemsAt({ Node, Place }: TraceHop): readonly string[] {
+  const node = itemId("node", Node);
+  return Place === Node ? [node] : [itemId("container", Place, Node), node];
+}
+
+/** The hops of a trace on the map. */
+export interface TraceWay {
+  /** The ids of the cards that the probe has passed, in the order of its first visits. */
+  readonly cards: readonly string[];
+  readonly lines: readonly Line[];
+  /** The card of the last hop. */
+  readonly last: string | undefined;
+}
+
+/** Returns the way of some hops. Where an answer takes the probe's way back, it gets no second line. */
+export function wayOf(hops: readonly TraceHop[], { cardOf }: Pick<Graph, "cardOf">): TraceWay {
+  const visits = hops.flatMap((hop) =>
+    itemsAt(hop)
+      .flatMap((id) => cardOf.get(id) ?? [])
+      .slice(0, 1),
+  );
+  const lines = new Map<string, Line>();
+  for (const [at, to] of visits.entries()) {
+    const line: Line = {
+      from: visits[at - 1] ?? to,
+      to,
+      kind: "trace",
+      label: "the probe's way",
+      bytesPerSecond: 0,
+    };
+    if (line.from !== to && !lines.has(lineId({ ...line, from: to, to: line.from })))
+      lines.set(lineId(line), line);
+  }
+  return { cards: [...new Set(visits)], lines: [...lines.values()], last: visits.at(-1) };
+}

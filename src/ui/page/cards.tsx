@@ -1,0 +1,144 @@
+import type { Trace } from "../../api/index.ts";
+import type { Item } from "../fabric.ts";
+import type { Card, Graph } from "../map/graph.ts";
+import type { Box, Grid } from "../map/grid.ts";
+import type { Layout } from "../map/layout.ts";
+import type { TraceWay } from "../map/trace-way.ts";
+import { Icon } from "./icon.tsx";
+import type { Choose } from "./settings.ts";
+
+/** What a card says about the probe that has passed it. */
+interface TraceMark {
+  readonly text: string;
+  readonly look: "passed" | "last" | "last failed";
+}
+
+/** Numbers the cards on a probe's way. With the `result`, the last one says how the probe has ended. */
+export function traceMarkOf({ id }: Card, way: TraceWay, result: Trace | undefined): TraceMark | undefined {
+  const number = way.cards.indexOf(id) + 1;
+  if (number === 0) return undefined;
+  if (id !== way.last) return { text: `${number}`, look: "passed" };
+  if (result === undefined) return { text: `${number}`, look: "last" };
+  return result.Reachable
+    ? { text: `${number} · reached`, look: "last" }
+    : { text: `${number} · ends here`, look: "last failed" };
+}
+
+interface CardProps {
+  readonly card: Card;
+  readonly box: Box;
+  readonly isSelected: boolean;
+  /** True if the card does not pass the filter itself. */
+  readonly isPeer: boolean;
+  readonly isTabStop: boolean;
+  readonly traceMark: TraceMark | undefined;
+  readonly onFocus: () => void;
+  readonly onClick: () => void;
+}
+
+/** One box of the map. */
+export function CardButton({
+  card,
+  box,
+  isSelected,
+  isPeer,
+  isTabStop,
+  traceMark,
+  onFocus,
+  onClick,
+}: CardProps) {
+  const {
+    item,
+    title,
+    subtitle,
+    members,
+    problems: [worst],
+  } = card;
+  return (
+    <button
+      type="button"
+      class={["card", worst?.Level, isPeer && "peer", traceMark?.look].filter(Boolean).join(" ")}
+      style={styleOf(box)}
+      title={[title, subtitle, worst?.Found].filter(Boolean).join("\n")}
+      aria-pressed={isSelected}
+      tabIndex={isTabStop ? 0 : -1}
+      onFocus={onFocus}
+      onClick={onClick}
+    >
+      <span class="row">
+        <Icon name={item?.kind ?? "more"} />
+        <strong>{shortened(title)}</strong>
+        {worst !== undefined && <Icon name={worst.Level === "problem" ? "problem" : "warning"} />}
+      </span>
+      <span class="row">
+        <small>{subtitle}</small>
+        {item?.kind === "service" && <TaskDots tasks={members} />}
+      </span>
+      {card.engines !== "" && <small>run by {card.engines}</small>}
+      {traceMark !== undefined && <mark>{traceMark.text}</mark>}
+    </button>
+  );
+}
+
+/** A card has room for so many characters, and so many dots. */
+const most = { characters: 32, dots: 5 } as const;
+
+/** Long names often differ only at their ends. */
+function shortened(name: string): string {
+  return name.length <= most.characters
+    ? name
+    : `${name.slice(0, most.characters / 2)}…${name.slice(2 - most.characters / 2)}`;
+}
+
+/** A task that does not run is hollow, and comes first. */
+function TaskDots({ tasks }: { readonly tasks: readonly Item[] }) {
+  const shown = tasks.toSorted((a, b) => Number(b.isWaiting) - Number(a.isWaiting)).slice(0, most.dots);
+  return (
+    <span class="dots" aria-hidden="true">
+      {shown.map(({ id, isWaiting }) => (
+        <i key={id} class={isWaiting ? "waiting" : ""} />
+      ))}
+      {tasks.length > shown.length && "+"}
+    </span>
+  );
+}
+
+/** The frames of the groups. A title selects its networks. */
+export function Frames({
+  graph,
+  layout,
+  grid,
+  onChoose,
+}: {
+  readonly graph: Graph;
+  readonly layout: Layout;
+  readonly grid: Grid;
+  readonly onChoose: Choose;
+}) {
+  return graph.groups.flatMap(({ id, kind, title, items }) =>
+    layout.frames
+      .filter(({ group }) => group === id)
+      .map((frame) => (
+        <div
+          key={`${id} ${frame.column} ${frame.row}`}
+          class={`frame of-${kind}`}
+          style={styleOf(grid.frame(frame))}
+        >
+          <h2 title={title}>
+            {kind === "network" && items.length > 0 ? (
+              <button type="button" tabIndex={-1} onClick={() => onChoose(...items)}>
+                {title}
+              </button>
+            ) : (
+              <span>{title}</span>
+            )}
+          </h2>
+          {!graph.cards.some(({ group }) => group === id) && <small>no containers</small>}
+        </div>
+      )),
+  );
+}
+
+function styleOf({ left, top, width, height }: Box) {
+  return { left: `${left}px`, top: `${top}px`, width: `${width}px`, height: `${height}px` };
+}

@@ -1,0 +1,93 @@
+import { Fragment } from "preact";
+import { type Fabric, type Item, itemId } from "../fabric.ts";
+import { membersOf } from "../map/filter.ts";
+import { byName, problemsAbout } from "../map/graph.ts";
+import { Icon } from "./icon.tsx";
+import { ItemLinks, ProblemList } from "./problems.tsx";
+import type { Choose } from "./settings.ts";
+import { Table } from "./table.tsx";
+
+interface DetailsProps {
+  readonly item: Item;
+  readonly fabric: Fabric;
+  readonly unfolded: ReadonlySet<string>;
+  readonly onChoose: Choose;
+  readonly onToggleFold: (service: string) => void;
+  readonly onTrace: () => void;
+}
+
+/** The panel of a selected item. */
+export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrace }: DetailsProps) {
+  const service = item.kind === "service" ? item.id : item.service;
+  const members = membersOf(fabric, item).toSorted((a, b) => byName(a.name, b.name));
+  return (
+    <section>
+      <div class="title">
+        <h2>
+          <Icon name={item.kind} /> {item.name}
+        </h2>
+        <button type="button" onClick={() => onChoose()}>
+          Close
+        </button>
+      </div>
+      <ProblemList
+        problems={problemsAbout(fabric, item.kind === "service" ? [item, ...members] : [item])}
+        items={[]}
+        onChoose={onChoose}
+      />
+      <p class="actions">
+        {item.traceFrom !== undefined && (
+          <button type="button" onClick={onTrace}>
+            Trace from here
+          </button>
+        )}
+        {service !== undefined && (
+          <button type="button" onClick={() => onToggleFold(service)}>
+            {unfolded.has(service) ? "Fold the tasks" : "Unfold the tasks"}
+          </button>
+        )}
+      </p>
+      <Facts item={item} fabric={fabric} onChoose={onChoose} />
+      <Table
+        header={["Container", "Node", "Engine", "State"]}
+        items={members}
+        keyOf={({ id }) => id}
+        cellsOf={(member) => [
+          <ItemLinks key="name" items={[member]} onChoose={onChoose} />,
+          member.node,
+          member.engine,
+          member.state,
+        ]}
+        whenEmpty=""
+      />
+    </section>
+  );
+}
+
+function Facts({ item, fabric, onChoose }: Pick<DetailsProps, "item" | "fabric" | "onChoose">) {
+  const linksTo = (...ids: readonly (string | undefined)[]) => {
+    const items = fabric.items.filter(({ id }) => id !== item.id && ids.includes(id));
+    return items.length === 0 ? "" : <ItemLinks items={items} onChoose={onChoose} />;
+  };
+  const facts = [
+    [item.kind === "network" ? "Driver" : "State", item.state],
+    ["Engine", item.engine ?? ""],
+    ["Node", linksTo(itemId("node", item.node ?? ""))],
+    ["Service", linksTo(item.service)],
+    ["Networks", linksTo(...item.networks)],
+    [item.kind === "service" ? "Virtual IPs" : "Addresses", item.addresses.join("\n")],
+    ...item.details,
+  ] as const;
+  return (
+    <dl>
+      {facts
+        .filter(([, value]) => value !== "")
+        .map(([title, value]) => (
+          <Fragment key={title}>
+            <dt>{title}</dt>
+            <dd>{value}</dd>
+          </Fragment>
+        ))}
+    </dl>
+  );
+}

@@ -1,0 +1,79 @@
+import { useEffect, useState } from "preact/hooks";
+import type { PolicyMatrix } from "../../api/index.ts";
+import type { Fabric } from "../fabric.ts";
+import { type Answer, request } from "./requests.ts";
+import { Table } from "./table.tsx";
+
+/** The policy matrix of one network, and a menu of the networks that have policies. */
+export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) {
+  const [wanted, setWanted] = useState("");
+  const shown = policies.find(({ network }) => network === wanted) ?? policies[0];
+  if (shown === undefined)
+    return (
+      <p class="quiet">
+        No network has a policy, so all containers of a network reach each other.{" "}
+        <code>weft policy suggest NETWORK</code> writes policies from the flows.
+      </p>
+    );
+  return (
+    <>
+      <p>
+        <select
+          aria-label="Network"
+          value={shown.network}
+          onChange={({ currentTarget }) => setWanted(currentTarget.value)}
+        >
+          {policies.map(({ network }) => (
+            <option key={network}>{network}</option>
+          ))}
+        </select>{" "}
+        has these policies: {shown.names.join(", ")}. Each cell lists the open ports.
+      </p>
+      <Matrix key={shown.network} network={shown.network} />
+    </>
+  );
+}
+
+/** A matrix changes with the policies and with the containers. In ms. */
+const againMs = 5000;
+
+function Matrix({ network }: { readonly network: string }) {
+  const [answer, setAnswer] = useState<Answer<PolicyMatrix>>({ state: "waiting" });
+  useEffect(() => {
+    const ask = () => request<PolicyMatrix>(`matrix?network=${encodeURIComponent(network)}`).then(setAnswer);
+    // A hidden page gets no frames, and so asks nothing.
+    const timer = setTimeout(() => requestAnimationFrame(ask), answer.state === "waiting" ? 0 : againMs);
+    return () => clearTimeout(timer);
+  }, [network, answer]);
+  if (answer.state === "waiting") return <p class="quiet">Asking the nodes…</p>;
+  if (answer.state === "failed") return <p class="finding problem">{answer.reason}</p>;
+
+  const { Groups, Ports, Warnings } = answer.value;
+  const names = Groups.map(({ Members }) =>
+    Members.length > 3
+      ? `${Members.slice(0, 2).join(", ")} and ${Members.length - 2} more`
+      : Members.join(", "),
+  );
+  const cellOf = (ports: readonly string[] | null) =>
+    ports && (ports.join(", ") || <span class="verdict denied">none</span>);
+  return (
+    <>
+      <Table
+        header={["From", ...names.map((name) => `to ${name}`)]}
+        items={[...Ports.entries()].filter(([at]) => Groups[at]?.Kind !== "name")}
+        cellsOf={([at, row]) => [
+          <strong key="from" title={Groups[at]?.Members.join(", ")}>
+            {names[at]}
+          </strong>,
+          ...row.map(cellOf),
+        ]}
+        whenEmpty="The network has no containers."
+      />
+      {Warnings.map((warning) => (
+        <p key={warning} class="finding warning">
+          {warning}
+        </p>
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,92 @@
+import type { Fabric, Item, Problem } from "../fabric.ts";
+import { Icon } from "./icon.tsx";
+import type { Choose } from "./settings.ts";
+
+/** The panel while nothing is selected: what there is, what is wrong, and what the map lacks. */
+export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readonly onChoose: Choose }) {
+  const { host, items, problems, gaps, outage } = fabric;
+  if (host === "") return null;
+  const counts = (["node", "service", "container"] as const).map((kind) => {
+    const { length } = items.filter((item) => item.kind === kind);
+    return `${length} ${kind}${length === 1 ? "" : "s"}`;
+  });
+  return (
+    <section>
+      <h2>Seen from {host}</h2>
+      <p>{counts.join(", ")}</p>
+      {problems.length + gaps.length === 0 && outage === "" && (
+        <p>
+          <Icon name="ok" /> No problems found.
+        </p>
+      )}
+      <ProblemList problems={problems} items={items} onChoose={onChoose} />
+      {gaps.length > 0 && <h3>What the map lacks</h3>}
+      <ul class="quiet">
+        {gaps.map((gap) => (
+          <li key={gap}>{gap}</li>
+        ))}
+      </ul>
+      <p class="quiet">
+        Choose a card for its details. On the map, the arrow keys move and <kbd>Enter</kbd> chooses.{" "}
+        <kbd>/</kbd> searches, <kbd>t</kbd> traces, and <kbd>Esc</kbd> goes back.
+      </p>
+    </section>
+  );
+}
+
+const mostProblems = 50;
+
+/** Each problem with its reason, its remedy, and links to those of `items` that it concerns. */
+export function ProblemList({
+  problems,
+  items,
+  onChoose,
+}: {
+  readonly problems: readonly Problem[];
+  readonly items: readonly Item[];
+  readonly onChoose: Choose;
+}) {
+  return (
+    <>
+      {problems.slice(0, mostProblems).map(({ Check, Level, Found, Advice, about }) => (
+        <article key={`${Check} ${Found}`} class={`finding ${Level}`}>
+          <h3>
+            <Icon name={Level === "problem" ? "problem" : "warning"} /> {Check}
+          </h3>
+          <p>{Found}</p>
+          {Advice !== "" && (
+            <p>
+              <strong>What to do:</strong> {Advice}
+            </p>
+          )}
+          <ItemLinks
+            items={about.flatMap((id) => items.find((item) => item.id === id) ?? [])}
+            onChoose={onChoose}
+          />
+        </article>
+      ))}
+      {problems.length > mostProblems && (
+        <p>And {problems.length - mostProblems} more: see weft doctor --all-nodes.</p>
+      )}
+    </>
+  );
+}
+
+/** The names of items, each of which selects its item. */
+export function ItemLinks({
+  items,
+  onChoose,
+}: {
+  readonly items: readonly Pick<Item, "id" | "name">[];
+  readonly onChoose: Choose;
+}) {
+  return items.length === 0 ? null : (
+    <span class="links">
+      {items.map(({ id, name }) => (
+        <button key={id} type="button" onClick={() => onChoose(id)}>
+          {name}
+        </button>
+      ))}
+    </span>
+  );
+}

@@ -1,0 +1,131 @@
+import { useState } from "preact/hooks";
+import type { Fabric, Item, Traffic } from "../fabric.ts";
+import { membersOf } from "../map/filter.ts";
+import { byName } from "../map/graph.ts";
+import { Icon } from "./icon.tsx";
+import { rateText } from "./lines.tsx";
+import { Policies } from "./policies.tsx";
+import { ItemLinks } from "./problems.tsx";
+import type { Choose } from "./settings.ts";
+import { Table } from "./table.tsx";
+
+interface TablesProps {
+  readonly fabric: Fabric;
+  /** The flows are only those of the selected items, or else of the items that pass the filter. */
+  readonly selected: readonly Item[];
+  readonly matches: ReadonlySet<string> | undefined;
+  readonly onChoose: Choose;
+}
+
+const tables = [
+  ["Flows", Flows],
+  ["Policies", Policies],
+  ["Node pairs", NodePairs],
+  ["Events", Events],
+] as const;
+
+/** The tables beside the map, one at a time. */
+export function Tables(props: TablesProps) {
+  const [[shownName, Shown], show] = useState<(typeof tables)[number]>(tables[0]);
+  return (
+    <div class="tables">
+      <nav aria-label="Tables">
+        {tables.map((table) => (
+          <button
+            key={table[0]}
+            type="button"
+            aria-pressed={table[0] === shownName}
+            onClick={() => show(table)}
+          >
+            {table[0]}
+          </button>
+        ))}
+      </nav>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard has to scroll it */}
+      <section key={shownName} aria-label={shownName} tabIndex={0}>
+        <Shown {...props} />
+      </section>
+    </div>
+  );
+}
+
+const verdictIcons = { allowed: "ok", audited: "warning", denied: "problem" } as const;
+
+function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
+  const wanted =
+    selected.length === 0
+      ? matches
+      : new Set(selected.flatMap((item) => [item, ...membersOf(fabric, item)]).map(({ id }) => id));
+  const existing = new Set(fabric.items.map(({ id }) => id));
+  const end = (id: string, name: string) =>
+    existing.has(id) ? <ItemLinks items={[{ id, name }]} onChoose={onChoose} /> : name;
+  // By name and not by rate, so that the rows stay where they are.
+  const keyOf = ({ verdict, from, to, fromName, toName, port }: Traffic) =>
+    `${Number(verdict === "allowed")} ${fromName} ${toName} ${port} ${verdict} ${from} ${to}`;
+  return (
+    <Table
+      header={["From", "To", "Port", "Verdict", "Count", "Traffic", "Policy"]}
+      items={fabric.traffic
+        .filter(({ from, to }) => wanted === undefined || wanted.has(from) || wanted.has(to))
+        .sort((a, b) => byName(keyOf(a), keyOf(b)))}
+      keyOf={keyOf}
+      cellsOf={({ from, to, fromName, toName, port, verdict, count, bytesPerSecond, reason }) => [
+        end(from, fromName),
+        end(to, toName),
+        port,
+        <span key="verdict" class={`verdict ${verdict}`}>
+          <Icon name={verdictIcons[verdict]} /> {verdict}
+        </span>,
+        count,
+        rateText(bytesPerSecond),
+        reason,
+      ]}
+      whenEmpty={
+        wanted === undefined
+          ? "No flows yet. They appear when containers open connections."
+          : "What you have chosen has no flows."
+      }
+    />
+  );
+}
+
+function NodePairs({ fabric }: TablesProps) {
+  return (
+    <Table
+      header={["From", "To", "Round\u00a0trip", "MTU", "Way", "Problems"]}
+      items={fabric.pings.toSorted((a, b) => Math.sign(b.Problems.length) - Math.sign(a.Problems.length))}
+      cellsOf={({ From, To, RoundTripMs, MTU, Way = "direct", Problems }) => [
+        From,
+        To,
+        RoundTripMs === undefined ? "unknown" : `${RoundTripMs.toFixed(1)} ms`,
+        MTU ?? "unknown",
+        Way,
+        Problems.length > 0 && (
+          <span key="problems">
+            <Icon name="problem" /> {Problems.join("; ")}
+          </span>
+        ),
+      ]}
+      whenEmpty="No pairs: the nodes of a cluster probe each other."
+    />
+  );
+}
+
+function Events({ fabric }: TablesProps) {
+  return (
+    <Table
+      header={["Time", "Type", "Action", "Name", "Attributes"]}
+      items={fabric.events}
+      cellsOf={({ Time, Type, Action, Actor }) => [
+        new Date(Time).toTimeString().slice(0, 8),
+        Type,
+        Action,
+        Actor.Name,
+        Object.entries(Actor.Attributes)
+          .map(([key, value]) => `${key}=${value}`)
+          .join(", "),
+      ]}
+      whenEmpty="Nothing has happened in the last ten minutes."
+    />
+  );
+}

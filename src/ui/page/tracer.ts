@@ -1,0 +1,116 @@
+import { useEffect, useState } from "preact/hooks";
+import type { Trace, TraceHop } from "../../api/index.ts";
+import type { Fabric, Item } from "../fabric.ts";
+import { likelyPort, type TraceForm, traceRequestOf } from "../map/trace-form.ts";
+import { type Answer, request } from "./requests.ts";
+
+interface TraceState {
+  readonly isOpen: boolean;
+  readonly form: TraceForm;
+  /** A port that the user has typed stays for the next trace. */
+  readonly isPortTyped: boolean;
+  /** The ids of the items that the user has chosen as the ends. */
+  readonly chosen: readonly string[];
+  readonly answer: Answer<Trace> | undefined;
+}
+
+/** The trace that the user prepares or looks at. */
+export interface Tracer extends TraceState {
+  /** The hops that have lit up so far. */
+  readonly hops: readonly TraceHop[];
+  /** Set when all hops have lit up. */
+  readonly result: Trace | undefined;
+  readonly open: (start: Item | undefined) => void;
+  readonly close: () => void;
+  /** The first item is the start. The second is the target, and sends the probe. A third begins anew. */
+  readonly choose: (item: Item) => void;
+  readonly edit: (fields: Partial<TraceForm>) => void;
+  readonly send: () => void;
+}
+
+const closed: TraceState = {
+  isOpen: false,
+  form: { from: "", to: "", port: "" },
+  isPortTyped: false,
+  chosen: [],
+  answer: undefined,
+};
+
+/** Keeps the state of a trace. */
+export function useTracer(fabric: Fabric): Tracer {
+  const [state, setState] = useState(closed);
+  const { form, isPortTyped, chosen, answer } = state;
+  const trace = answer?.state === "done" ? answer.value : undefined;
+  const hops = useHopByHop(trace);
+  const refuse = (reason: string) => setState({ ...state, answer: { state: "failed", reason } });
+
+  const send = async (next: TraceState) => {
+    const body = traceRequestOf(next.form);
+    if (typeof body === "string") return setState({ ...next, answer: { state: "failed", reason: body } });
+    const waiting = { state: "waiting" } as const;
+    setState({ ...next, answer: waiting });
+    const answer = await request<Trace>("trace", body);
+    setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // the user may have begun another trace
+  };
+  const chooseStart = ({ id, name, traceFrom: from }: Item) => {
+    if (from === undefined)
+      return refuse(`No probe can start at ${name}. Choose a container, a service or a node.`);
+    setState({
+      isOpen: true,
+      isPortTyped,
+      form: { from, to: "", port: isPortTyped ? form.port : "" },
+      chosen: [id],
+      answer: undefined,
+    });
+  };
+  const chooseTarget = (item: Item) => {
+    if (item.traceTo === undefined)
+      return refuse(`The map knows no address of ${item.name}. Type one as the target.`);
+    const port = isPortTyped
+      ? form.port
+      : likelyPort(
+          fabric,
+          fabric.items.find(({ id }) => id === chosen[0]),
+          item,
+        );
+    void send({ ...state, form: { ...form, to: item.traceTo, port }, chosen: [...chosen, item.id] });
+  };
+  return {
+    ...state,
+    hops,
+    result: hops.length === trace?.Hops.length ? trace : undefined,
+    open: (start) =>
+      start?.traceFrom === undefined ? setState({ ...closed, isOpen: true }) : chooseStart(start),
+    close: () => setState(closed),
+    choose: awaitsTarget(form) ? chooseTarget : chooseStart,
+    edit: (fields) =>
+      setState({
+        ...state,
+        form: { ...form, ...fields },
+        answer: undefined,
+        ...("port" in fields ? { isPortTyped: true } : { chosen: [] }),
+      }),
+    send: () => void send(state),
+  };
+}
+
+/** Whether the next choice is the target. */
+export function awaitsTarget({ from, to }: TraceForm): boolean {
+  return from !== "" && to === "";
+}
+
+/** The pause between two hops, in ms. */
+const hopMs = 180;
+
+/** Returns one more hop after each pause, or all at once for a user who wants no motion. */
+function useHopByHop(trace: Trace | undefined): readonly TraceHop[] {
+  const [lit, setLit] = useState({ trace, count: 0 });
+  const all = trace?.Hops ?? [];
+  const count = lit.trace === trace ? lit.count : 1;
+  useEffect(() => {
+    const timer =
+      count < all.length ? setTimeout(() => setLit({ trace, count: count + 1 }), hopMs) : undefined;
+    return () => clearTimeout(timer);
+  }, [trace, count]);
+  return matchMedia("(prefers-reduced-motion: reduce)").matches ? all : all.slice(0, count);
+}

@@ -1,0 +1,127 @@
+import { readFile } from "node:fs/promises";
+import type { RequestListener } from "node:http";
+import { getRequestListener, type HttpBindings } from "@hono/node-server";
+import { type Context, Hono } from "hono";
+import { bodyLimit } from "hono/body-limit";
+import { streamSSE } from "hono/streaming";
+import { z } from "zod";
+import type { WeftClient } from "../../api/client/index.ts";
+import { messageOf, unprintable } from "../../core/index.ts";
+import { askDaemon, type UiParts } from "../watch/ask-daemon.ts";
+import { FabricWatch } from "../watch/fabric-watch.ts";
+import { isSecret, refuseOtherSites } from "./guard.ts";
+import { isFromOwnUser } from "./socket-owner.ts";
+
+/** What answers the browser. */
+export interface PageServer {
+  readonly listener: RequestListener;
+  /** The path of the page, with the token. */
+  readonly path: string;
+  /** Leads to `path` once. It is for the browser's command line, which other users of the machine can read. */
+  readonly ticketPath: string;
+}
+
+/** Returns the server of the page. It asks the daemon nothing while no page is open. */
+export function servePage(parts: UiParts): PageServer {
+  const newSecret = () => Buffer.from(parts.random.bytes(16)).toString("hex");
+  const [token, ticket] = [newSecret(), newSecret()];
+  let isTicketUsed = false;
+
+  const app = new Hono<{ Bindings: HttpBindings }>()
+    .use(refuseOtherSites)
+    .use(async (context, next) => {
+      const [, given = ""] = context.req.path.split("/");
+      if (isSecret(given, token)) return next();
+      if (isTicketUsed || !isSecret(given, ticket) || !isFromOwnUser(context.env.incoming.socket))
+        return context.text("this address lacks the token: open the address that weft ui has printed", 403);
+      isTicketUsed = true;
+      return context.redirect(`/${token}/`);
+    })
+    .get("/:token", (context) => context.redirect(`/${token}/`))
+    .get("/:token/", file("page.html", "text/html"))
+    .get("/:token/page.js", file("page.js", "text/javascript"))
+    .get("/:token/page.css", file("page.css", "text/css"))
+    .get("/:token/page.svg", file("page.svg", "image/svg+xml"))
+    .get("/:token/fabric", (context) =>
+      streamSSE(context, (stream) =>
+        sendFabric(parts, context.req.raw.signal, (data) => stream.writeSSE({ data })),
+      ),
+    )
+    .get("/:token/matrix", (context) =>
+      relay(parts, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
+    )
+    .post("/:token/trace", bodyLimit({ maxSize: 4096 }), async (context) => {
+      const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // no JSON is no form
+      if (data === undefined) return context.text("a trace needs a start and a target", 400);
+      return relay(parts, context, (client) => client.trace(data));
+    })
+    .onError((error, context) => context.text(harmless(messageOf(error)), 502));
+  return {
+    listener: getRequestListener(app.fetch, { overrideGlobalObjects: false }),
+    path: `/${token}/`,
+    ticketPath: `/${ticket}`,
+  };
+}
+
+/** The fields of a trace that the page may set. The daemon checks their values. */
+const TraceForm = z.strictObject({
+  From: z.string(),
+  To: z.string(),
+  Port: z.number().optional(),
+  Protocol: z.enum(["tcp", "udp"]),
+});
+
+/** The build puts the page's files beside the bundle of this one. */
+function file(name: string, type: string) {
+  return async (context: Context) =>
+    context.body(await readFile(new URL(name, import.meta.url), "utf8"), 200, {
+      "Content-Type": `${type}; charset=utf-8`,
+    });
+}
+
+async function relay(
+  parts: UiParts,
+  context: Context,
+  ask: (client: WeftClient) => Promise<object>,
+): Promise<Response> {
+  const answer = await askDaemon(parts, { withinMs: 120_000, signal: context.req.raw.signal }, ask);
+  return context.body(harmlessJson(answer), 200, { "Content-Type": "application/json" });
+}
+
+/** The page arranges the map by the flows in its first message, and the nodes report new flows after a second. In ms. */
+const firstMessageMs = 1500;
+
+/** Sends the whole Fabric, and then its fields that have changed, until `signal` fires. */
+async function sendFabric(
+  parts: UiParts,
+  signal: AbortSignal,
+  send: (json: string) => Promise<void>,
+): Promise<void> {
+  const watch = new FabricWatch(parts, signal);
+  const sent = new Set<string>();
+  try {
+    for (await parts.clock.sleep(firstMessageMs, signal); ; await watch.untilChanged()) {
+      const fields = Object.entries(watch.snapshot()).map(
+        ([name, value]) => `"${name}":${harmlessJson(value)}`,
+      );
+      const changed = fields.filter((field) => !sent.has(field));
+      sent.clear();
+      for (const field of fields) sent.add(field);
+      if (changed.length > 0) await send(`{${changed.join()}}`);
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
+}
+
+const everyUnprintable = new RegExp(unprintable, "gu");
+
+/** A mark that turns the direction of a text could make one name look like another. */
+function harmless(text: string): string {
+  return text.replace(everyUnprintable, "\ufffd");
+}
+
+/** JSON has escaped the line ends, so they stay. */
+function harmlessJson(value: unknown): string {
+  return harmless(JSON.stringify(value));
+}

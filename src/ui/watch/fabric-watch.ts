@@ -1,0 +1,102 @@
+import { Events, groupBy, type Job, Jobs, messageOf, within } from "../../core/index.ts";
+import { emptyFabric, type Fabric } from "../fabric.ts";
+import { askDaemon, type UiParts } from "./ask-daemon.ts";
+import { itemsOf } from "./items.ts";
+import { NodeReports } from "./node-reports.ts";
+import { problemsOf } from "./problems.ts";
+import { type Records, readRecords } from "./records.ts";
+import { trafficOf } from "./traffic.ts";
+
+/** In ms: the pause between two readings without an event, after an event, and after a failure; and the longest wait for an answer. */
+const recordsMs = { usual: 5000, least: 200, failed: 1000, answer: 15_000 } as const;
+/** The rates of the flows change without an event. In ms. */
+const snapshotEveryMs = 1000;
+
+/** A failing job shows on the map, so it needs no log. */
+const log = { info: () => {}, warn: () => {} };
+
+/** Follows a daemon by its API, also through its restarts. It only reads. */
+export class FabricWatch {
+  readonly #parts: UiParts;
+  readonly #jobs: Jobs;
+  readonly #reading: Job;
+  readonly #changes = new Events<void>();
+  #known: { readonly records: Records; readonly reports: NodeReports } | undefined;
+
+  /** Watches until `signal` fires. */
+  constructor(parts: UiParts, signal: AbortSignal) {
+    this.#parts = parts;
+    this.#jobs = new Jobs({ ...parts, log }).group(signal);
+    this.#reading = this.#jobs.add("records");
+    signal.addEventListener("abort", () => this.#known?.reports.close());
+    void this.#reading.repeat({ pauseMs: recordsMs.usual, longestPauseMs: recordsMs.failed }, async () => {
+      await this.#read();
+      this.#reading.succeed();
+      this.#changes.emit();
+      await parts.clock.sleep(recordsMs.least, signal);
+    });
+  }
+
+  /** Returns what is known now. */
+  snapshot(): Fabric {
+    const outage = this.#reading.failure === undefined ? "" : messageOf(this.#reading.failure);
+    if (this.#known === undefined) return { ...emptyFabric, outage };
+    const { records, reports } = this.#known;
+    const { sandboxes, flows, pings, checks, events } = reports.latest;
+    const { items, traffic, gaps } = trafficOf(
+      flows.list(),
+      itemsOf(records, sandboxes),
+      records.scope !== "node",
+    );
+    const policies = groupBy(
+      records.policies.filter(({ HasNetwork }) => HasNetwork),
+      ({ Spec }) => Spec.network,
+    );
+    return {
+      host: records.info.Name,
+      items,
+      traffic,
+      problems: problemsOf(records, pings, checks),
+      pings,
+      events,
+      policies: Array.from(policies, ([network, all]) => ({ network, names: all.map(({ Name }) => Name) })),
+      gaps: outage === "" ? [...reports.gaps(), ...gaps] : [],
+      outage,
+    };
+  }
+
+  /** Resolves when each request has been answered once, or has failed. Rejects when the watch ends. */
+  async untilComplete(): Promise<void> {
+    while (this.#reading.failure === undefined && this.#known?.reports.isComplete !== true)
+      await this.untilChanged();
+  }
+
+  /** Resolves when the snapshot may have changed. Rejects when the watch ends. */
+  async untilChanged(): Promise<void> {
+    await within(this.#parts.clock, snapshotEveryMs, this.#changes.next(this.#jobs.signal));
+  }
+
+  async #read(): Promise<void> {
+    const { signal } = this.#jobs;
+    const records = await askDaemon(this.#parts, { withinMs: recordsMs.answer, signal }, readRecords);
+    signal.throwIfAborted();
+    const before = this.#known;
+    if (before !== undefined && sessionOf(before.records) === sessionOf(records)) {
+      this.#known = { ...before, records };
+      return;
+    }
+    before?.reports.close();
+    const reports = new NodeReports(this.#parts, this.#jobs, {
+      records,
+      earlier: before?.reports.latest,
+      onChange: () => this.#changes.emit(),
+      onEvent: () => this.#reading.wake(),
+    });
+    this.#known = { records, reports };
+  }
+}
+
+/** A daemon decides at the start of a stream which nodes it covers. So the streams begin anew when one of these changes. */
+function sessionOf({ scope, info }: Records): string {
+  return `${scope} ${info.Name} ${info.StartedAt}`;
+}

@@ -1,0 +1,217 @@
+import type { Network, Node, NodeList, SandboxSummary, Service, Task } from "../../api/index.ts";
+import { hasEnded, shortTaskName } from "../../api/status/index.ts";
+import { serviceLabel, shortId } from "../../core/index.ts";
+import { type Item, itemId } from "../fabric.ts";
+import type { Records } from "./records.ts";
+
+/** Returns the id of the network that a node knows by a name. */
+type NetworkIdOf = (name: string, node?: string) => string;
+
+/** Returns the nodes, networks, services and containers, each once. */
+export function itemsOf(records: Records, lists: readonly NodeList<SandboxSummary>[]): readonly Item[] {
+  const { info, networks, nodes, services, tasks } = records;
+  const global = new Set(networks.filter(({ Scope }) => Scope === "global").map(({ Name }) => Name));
+  const networkIdOf: NetworkIdOf = (name, node) =>
+    itemId("network", name, global.has(name) ? undefined : node);
+
+  const sandboxes = placedSandboxes(lists, tasks);
+  const wantedTasks = tasks.filter(
+    ({ DesiredState, State }) => DesiredState === "running" && State !== "complete",
+  );
+
+  const all = [
+    ...(nodes.length === 0 ? [hostItem(info.Name)] : nodes.map((node) => nodeItem(node, nodes))),
+    ...networks.filter(({ ConfigOnly }) => !ConfigOnly).map((network) => networkItem(network, info.Name)),
+    ...services.map((service) => serviceItem(service, wantedTasks, networkIdOf)),
+    ...sandboxes.map((placed) => containerItem(placed, networkIdOf)),
+    ...wantedTasks.map((task) => taskItem(task, networkIdOf)),
+    ...sandboxes.flatMap(({ sandbox, node }) => namedBy(sandbox, node, networkIdOf)),
+  ];
+  // The first item with an id knows the most.
+  const items = new Map<string, Item>();
+  for (const item of all) if (!items.has(item.id)) items.set(item.id, item);
+  return [...items.values()];
+}
+
+/** A sandbox with its node, and with its task if the daemon knows one. */
+interface PlacedSandbox {
+  readonly sandbox: SandboxSummary;
+  readonly node: string;
+  readonly task: Task | undefined;
+  /** True if the sandbox is from the node's last answer before it fell silent. */
+  readonly isOld: boolean;
+}
+
+/** Leaves out the sandboxes of tasks that have ended. The manager knows that sooner, and also while the node is silent. */
+function placedSandboxes(
+  lists: readonly NodeList<SandboxSummary>[],
+  tasks: readonly Task[],
+): readonly PlacedSandbox[] {
+  const taskByName = new Map(tasks.map((task) => [task.Name, task]));
+  return lists
+    .flatMap(({ Node: node, Items, Failure }) =>
+      Items.map((sandbox) => ({
+        sandbox,
+        node,
+        task: taskByName.get(sandbox.Name),
+        isOld: Failure !== undefined,
+      })),
+    )
+    .filter(({ sandbox, task, isOld }) =>
+      task === undefined ? !(isOld && serviceLabel in sandbox.Labels) : !hasEnded(task),
+    );
+}
+
+/** Returns an item of which only the name is known. */
+export function plainItem(kind: Item["kind"], name: string, node?: string): Item {
+  return {
+    id: itemId(kind, name, node),
+    kind,
+    name,
+    node,
+    state: "",
+    networks: [],
+    addresses: [],
+    details: [],
+  };
+}
+
+/** Returns the name under which a node's answers are listed. A node that has taken another's name has its id behind it. */
+export function nodeName(node: Node, nodes: readonly Node[]): string {
+  const isNamesake = nodes.find(({ Hostname }) => Hostname === node.Hostname) !== node;
+  return isNamesake ? `${node.Hostname}.${shortId(node.Id)}` : node.Hostname;
+}
+
+function hostItem(name: string): Item {
+  return { ...plainItem("node", name), node: name, state: "this host", traceFrom: name };
+}
+
+function nodeItem(node: Node, nodes: readonly Node[]): Item {
+  const { Role, Status, Availability, Address, Version, Wireguard, Labels } = node;
+  return {
+    ...hostItem(nodeName(node, nodes)),
+    state: `${Role}, ${Status === "ready" && Availability !== "active" ? Availability : Status}`,
+    addresses: [Address],
+    details: detailsOf({ Availability, Version, WireGuard: Wireguard?.Endpoint, Labels: labelsText(Labels) }),
+    traceTo: Address,
+  };
+}
+
+function networkItem({ Name, Scope, Driver, Internal, IPAM, Labels }: Network, host: string): Item {
+  return {
+    ...plainItem("network", Name, Scope === "global" ? undefined : host),
+    state: Internal ? `${Driver}, internal` : Driver,
+    addresses: IPAM.Config.flatMap(({ Subnet }) => Subnet ?? []),
+    details: detailsOf({ Labels: labelsText(Labels) }),
+  };
+}
+
+function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: NetworkIdOf): Item {
+  const { Spec, Running, Desired, VirtualIPs, UpdateStatus } = service;
+  // A task also names the network `ingress`, which the managers have added.
+  const networks = tasks.find((task) => task.Service === Spec.Name)?.Networks ?? Object.keys(VirtualIPs);
+  return {
+    ...plainItem("service", Spec.Name),
+    state: `${Running}/${Desired} tasks`,
+    networks: networks.map((name) => networkIdOf(name)),
+    addresses: Object.values(VirtualIPs).flat(),
+    details: detailsOf({
+      Image: imageName(Spec.Sandbox.Command.Image),
+      Mode: Spec.Mode,
+      Ports: Spec.Ports.map(({ Published, Target, Protocol }) => `${Published}->${Target}/${Protocol}`).join(
+        "\n",
+      ),
+      Update: UpdateStatus?.State,
+      Labels: labelsText(Spec.Labels),
+    }),
+    traceFrom: Spec.Name,
+    traceTo: Spec.Name,
+  };
+}
+
+function containerItem({ sandbox, node, task, isOld }: PlacedSandbox, networkIdOf: NetworkIdOf): Item {
+  const { Name, Engine, State, Status, Image, Ports, Labels } = sandbox;
+  const service = Labels[serviceLabel];
+  // weft does not run the command of an engine's container, so its own state says nothing.
+  const state = task?.State ?? (Engine === undefined ? State : "running");
+  return {
+    ...plainItem("container", Name, node),
+    ...(service !== undefined && { name: shortTaskName(Name), service: itemId("service", service) }),
+    state: isOld ? "its node is silent" : state,
+    engine: Engine ?? "weft",
+    isWaiting: state !== "running" && state !== "created",
+    networks: sandbox.Networks.map((name) => networkIdOf(name, node)),
+    addresses: sandbox.IPAddresses,
+    details: detailsOf({
+      Status: Engine === undefined && !isOld ? Status : undefined,
+      Message: task?.Message,
+      Image: imageName(Image ?? task?.Image),
+      Ports: Ports.replaceAll(", ", "\n"),
+      Labels: labelsText(Labels),
+    }),
+    traceFrom: `${Name}@${node}`,
+    traceTo: Name,
+  };
+}
+
+function taskItem(
+  { Name, Node, Service, State, Message, Image, Networks }: Task,
+  networkIdOf: NetworkIdOf,
+): Item {
+  const node = Node === "" ? undefined : Node;
+  return {
+    ...plainItem("container", Name, node),
+    name: shortTaskName(Name),
+    service: itemId("service", Service),
+    state: State,
+    isWaiting: State !== "running",
+    networks: Networks.map((name) => networkIdOf(name, node)),
+    details: detailsOf({ Message, Image: imageName(Image) }),
+    traceFrom: Name,
+    traceTo: Name,
+  };
+}
+
+/** Only containers tell of the local networks of other nodes, and on a worker of the services. */
+function namedBy(
+  { Networks, Labels }: SandboxSummary,
+  node: string,
+  networkIdOf: NetworkIdOf,
+): readonly Item[] {
+  const networks = Networks.map((name) => ({
+    ...plainItem("network", name, node),
+    id: networkIdOf(name, node),
+  }));
+  const service = Labels[serviceLabel];
+  if (service === undefined) return networks;
+  return [
+    ...networks,
+    {
+      ...plainItem("service", service),
+      networks: networks.map(({ id }) => id),
+      traceFrom: service,
+      traceTo: service,
+    },
+  ];
+}
+
+/** A label may be very long, and the page gets all items at each change. */
+const longestDetail = 2000;
+
+function detailsOf(texts: Readonly<Record<string, string | undefined>>): Item["details"] {
+  return Object.entries(texts).flatMap(([title, text = ""]) =>
+    text === ""
+      ? []
+      : [[title, text.length > longestDetail ? `${text.slice(0, longestDetail)}…` : text] as const],
+  );
+}
+
+function labelsText(labels: Readonly<Record<string, string>>): string {
+  return Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join("\n");
+}
+
+function imageName(image: string | undefined): string | undefined {
+  return image?.replace(/@sha256:.*/, "");
+}

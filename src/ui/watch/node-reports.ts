@@ -1,0 +1,193 @@
+import { WeftClient } from "../../api/client/index.ts";
+import type { Event, Finding, FlowReport, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
+import { type Job, type Jobs, messageOf } from "../../core/index.ts";
+import { askDaemon, type UiParts } from "./ask-daemon.ts";
+import { FlowTable } from "./flow-table.ts";
+import type { Records } from "./records.ts";
+
+/** What the nodes have said last. */
+interface Latest {
+  readonly sandboxes: readonly NodeList<SandboxSummary>[];
+  readonly checks: readonly NodeList<Finding>[];
+  readonly pings: readonly NodePing[];
+  readonly flows: FlowTable;
+  readonly events: readonly Event[];
+}
+
+interface NodeReportsInit {
+  readonly records: Records;
+  /** It stays until the new answers are there, so that the map does not go blank. */
+  readonly earlier: Latest | undefined;
+  readonly onChange: () => void;
+  /** Called for each event of the daemon, and when its events break off. */
+  readonly onEvent: () => void;
+}
+
+/** How often a question is asked. Each one costs every node some work. */
+interface Pace {
+  readonly everyMs: number;
+  /** These events bring it forward, but not to less than `leastMs` after the last answer. */
+  readonly after: readonly Event["Type"][];
+  readonly leastMs: number;
+}
+
+const paces = {
+  containers: { everyMs: 15_000, after: ["sandbox", "network", "node"], leastMs: 500 },
+  probes: { everyMs: 15_000, after: ["node"], leastMs: 2000 },
+  checks: { everyMs: 60_000, after: ["node", "host"], leastMs: 5000 },
+  flows: { everyMs: 30_000, after: ["policy", "node"], leastMs: 1000 },
+} as const satisfies Record<string, Pace>;
+
+/** The daemon gives a silent node up sooner. In ms. */
+const withinMs = 45_000;
+const mostEvents = 200;
+/** Each node and each client can cause a remark about the flows. */
+const mostRemarks = 20;
+
+/** Asks for what only the nodes know. Each question has its own job, because a silent node holds it up for many seconds. */
+export class NodeReports {
+  readonly #parts: UiParts;
+  readonly #init: NodeReportsInit;
+  readonly #closed = new AbortController();
+  readonly #jobs: Jobs;
+  readonly #polls = new Map<Job, Pace>();
+  /** The jobs that wait for their first answer. */
+  readonly #unanswered = new Set<Job>();
+  /** Why flows are missing, with the time at which it was said. */
+  readonly #remarks = new Map<string, number>();
+  #latest: Latest;
+
+  /** Asks until {@link close}. */
+  constructor(parts: UiParts, jobs: Jobs, init: NodeReportsInit) {
+    this.#parts = parts;
+    this.#init = init;
+    this.#jobs = jobs.group(this.#closed.signal);
+    this.#latest = init.earlier ?? {
+      sandboxes: [],
+      checks: [],
+      pings: [],
+      flows: new FlowTable(parts.clock),
+      events: [],
+    };
+    const { scope, info } = init.records;
+    const own = <Item>(items: readonly Item[]) => [{ Node: info.Name, Items: [...items] }];
+
+    this.#follow("events", (client) => this.#followEvents(client).finally(init.onEvent));
+    this.#follow("new flows", (client) => this.#followFlows(client));
+    this.#poll("flows", (client) => this.#renewFlows(client));
+    this.#poll("containers", async (client) => ({
+      sandboxes:
+        scope === "cluster"
+          ? this.#withSilentNodes(await client.clusterSandboxes())
+          : own(await client.sandboxes()),
+    }));
+    this.#poll("probes", async (client) => ({ pings: scope === "host" ? [] : await client.pingNodes() }));
+    this.#poll("checks", async (client) => ({
+      checks: scope === "cluster" ? await client.clusterDoctor() : own(await client.doctor()),
+    }));
+  }
+
+  get latest(): Latest {
+    return this.#latest;
+  }
+
+  /** Whether each question has been answered once, or has failed. */
+  get isComplete(): boolean {
+    return this.#unanswered.size === 0;
+  }
+
+  /** Says what is missing or old, and why. */
+  gaps(): readonly string[] {
+    const failures = (what: string, lists: readonly NodeList<unknown>[]) =>
+      lists.flatMap(({ Node, Failure }) =>
+        Failure === undefined ? [] : `${Node} has not told its ${what}: ${Failure}`,
+      );
+    return [
+      ...(this.#init.records.scope === "node"
+        ? ["this is one node's view: a manager with a quorum shows the whole cluster"]
+        : []),
+      ...Array.from(this.#unanswered, ({ name }) => `the ${name} have not arrived yet`),
+      ...this.#jobs.failing().map(({ name, error }) => `cannot read the ${name}: ${messageOf(error)}`),
+      ...failures("containers", this.#latest.sandboxes),
+      ...failures("checks", this.#latest.checks),
+      ...this.#remarks.keys(),
+    ];
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  #poll(name: keyof typeof paces, read: (client: WeftClient) => Promise<Partial<Latest>>): void {
+    const [job, pace] = [this.#jobs.add(name), paces[name]];
+    const { signal } = this.#closed;
+    this.#polls.set(job, pace);
+    this.#unanswered.add(job);
+    void job.repeat({ pauseMs: pace.everyMs, longestPauseMs: 5000 }, async () => {
+      const answer = await askDaemon(this.#parts, { withinMs, signal }, read).finally(() =>
+        this.#unanswered.delete(job),
+      );
+      this.#latest = { ...this.#latest, ...answer };
+      job.succeed();
+      this.#init.onChange();
+      await this.#parts.clock.sleep(pace.leastMs, signal);
+    });
+  }
+
+  #follow(name: string, read: (client: WeftClient) => Promise<void>): void {
+    const job = this.#jobs.add(name);
+    void job.repeat({ pauseMs: 2000 }, () => {
+      job.succeed(); // a stream that works never returns
+      return read(new WeftClient({ ...this.#parts.daemon(), signal: this.#closed.signal }));
+    });
+  }
+
+  async #followEvents(client: WeftClient): Promise<void> {
+    let events: readonly Event[] = [];
+    for await (const event of client.events({ since: "10m" })) {
+      events = [event, ...events].slice(0, mostEvents);
+      this.#latest = { ...this.#latest, events };
+      for (const [job, { after }] of this.#polls) if (after.includes(event.Type)) job.wake();
+      this.#init.onEvent();
+    }
+  }
+
+  /** Each node first tells all that it knows, and then what is new. */
+  async #followFlows(client: WeftClient): Promise<void> {
+    const complete = new Set<string>();
+    for await (const report of client.flows({ follow: true })) {
+      if (report.Type === "complete") complete.add(report.Node);
+      this.#addFlow(report, complete.has(report.Node) ? "news" : "total");
+    }
+  }
+
+  /** The stream never says that a flow has ended, and is silent about an idle one. So the whole list decides which flows stay. */
+  async #renewFlows(client: WeftClient): Promise<Pick<Latest, "flows">> {
+    const { flows } = this.#latest;
+    const began = this.#parts.clock.monotonic();
+    for await (const report of client.flows()) this.#addFlow(report, "total");
+    flows.forgetBefore(began);
+    for (const [remark, at] of this.#remarks) if (at < began) this.#remarks.delete(remark);
+    return { flows };
+  }
+
+  #addFlow(report: FlowReport, figures: "news" | "total"): void {
+    if (report.Type === "missing") this.#remark(`flows of ${report.Node} are missing: ${report.Reason}`);
+    if (report.Type === "lost") this.#remark(`${report.Source} has too many flows, so some are left out`);
+    if (report.Type === "flow" && !this.#latest.flows.add(report, figures))
+      this.#remark("there are too many flows, so some are left out: see weft flows");
+  }
+
+  #remark(text: string): void {
+    if (this.#remarks.has(text) || this.#remarks.size < mostRemarks)
+      this.#remarks.set(text, this.#parts.clock.monotonic());
+  }
+
+  /** A silent daemon does not mean dead containers, so its last list stays. */
+  #withSilentNodes(lists: Latest["sandboxes"]): Latest["sandboxes"] {
+    return lists.map((list) => {
+      const last = this.#latest.sandboxes.find(({ Node }) => Node === list.Node);
+      return list.Failure === undefined || last === undefined ? list : { ...list, Items: last.Items };
+    });
+  }
+}

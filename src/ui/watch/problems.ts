@@ -1,0 +1,100 @@
+import type { Finding, NodeList, NodePing } from "../../api/index.ts";
+import { nodeFinding, serviceFindings } from "../../api/status/index.ts";
+import { groupBy } from "../../core/index.ts";
+import { itemId, type Problem } from "../fabric.ts";
+import { nodeName } from "./items.ts";
+import type { Records } from "./records.ts";
+
+/**
+ * Returns what is wrong, the worst first. The checks of `weft doctor` take long and run seldom. So the states of nodes and services come
+ * from the records, and the losses between nodes from the pings.
+ */
+export function problemsOf(
+  { nodes, services }: Records,
+  pings: readonly NodePing[],
+  checks: readonly NodeList<Finding>[],
+): readonly Problem[] {
+  const ofNodes = nodes
+    .filter(({ Status }) => Status !== "ready")
+    .map((node) => ({
+      ...nodeFinding(node.Hostname, node.Status, node.Message),
+      about: [itemId("node", nodeName(node, nodes))],
+    }));
+  const ofServices = services.flatMap((service) =>
+    serviceFindings(service).map((finding) => ({
+      ...finding,
+      about: [itemId("service", service.Spec.Name)],
+    })),
+  );
+  const ofPairs = lossesIn(
+    pings,
+    ofNodes,
+    checks.flatMap(({ Items }) => Items),
+  );
+  const ofHosts = checks.flatMap(({ Node, Items }) =>
+    Items.filter((finding) => isWrong(finding) && !isKnownSooner(finding)).map((finding) => ({
+      ...finding,
+      about: [subjectOf(finding, Node)],
+    })),
+  );
+  const same = groupBy([...ofNodes, ...ofPairs, ...ofServices, ...ofHosts], ({ Check, Found, Advice }) =>
+    JSON.stringify([Check, Found, Advice]),
+  );
+  return Array.from(same.values(), (all) => ({
+    ...all[0],
+    about: [...new Set(all.flatMap(({ about }) => about))],
+  })).sort((a, b) => Number(b.Level === "problem") - Number(a.Level === "problem"));
+}
+
+/** Returns one problem for each pair of nodes that loses probes. */
+function lossesIn(
+  pings: readonly NodePing[],
+  ofNodes: readonly Problem[],
+  findings: readonly Finding[],
+): readonly Problem[] {
+  const unready = new Set(ofNodes.flatMap(({ about }) => about));
+  const reached = new Set(pings.filter(({ RoundTripMs }) => RoundTripMs !== undefined).map(({ To }) => To));
+  const textsOf = ({ From, To, RoundTripMs, Problems }: NodePing): readonly string[] => {
+    if (Problems[0]?.startsWith(`${From} was not asked`)) return [];
+    if (!unready.has(itemId("node", To)) || Problems.some((text) => text.endsWith(" is lost")))
+      return Problems;
+    // A node that answers nobody is one problem, and not one for each pair. But a manager also calls a node down that only it cannot reach.
+    return RoundTripMs === undefined && reached.has(To)
+      ? [`${To} does not answer ${From}, although it answers other nodes`]
+      : [];
+  };
+  const pairs = groupBy(
+    pings.filter((ping) => textsOf(ping).length > 0),
+    ({ From, To }) => [From, To].sort().join(" and "),
+  );
+  return Array.from(pairs, ([names, both]): Problem => {
+    const texts = [...new Set(both.flatMap(textsOf))];
+    return {
+      Check: `connection of ${names}`,
+      Level: "problem",
+      Found: texts.join("\n"),
+      Advice: findings.find(({ Found }) => texts.includes(Found))?.Advice ?? cutAdvice,
+      about: [both[0].From, both[0].To].sort().map((name) => itemId("node", name)),
+      isLoss: true,
+    };
+  });
+}
+
+const cutAdvice =
+  "see whether the two hosts reach each other, and whether their firewalls let the cluster's ports through; a trace between two of their containers says where the packets end";
+
+function isWrong({ Level }: Finding): boolean {
+  return Level === "problem" || Level === "warning";
+}
+
+/** The check `cluster` only names the nodes that do not answer. */
+function isKnownSooner({ Check, Found }: Finding): boolean {
+  if (Check.startsWith("cluster: node ")) return Found.includes("gets no tasks");
+  return Check === "cluster" || Check === "cluster: probes" || Check.startsWith("service ");
+}
+
+/** A node may lie. So what it says marks only itself and its own containers. */
+function subjectOf({ Check }: Finding, node: string): string {
+  const [, container] = /^container (\S+)$/.exec(Check) ?? [];
+  return container === undefined ? itemId("node", node) : itemId("container", container, node);
+}

@@ -1,0 +1,99 @@
+import type { Flow, FlowEnd } from "../../api/index.ts";
+import { groupBy } from "../../core/index.ts";
+import { type Fabric, type Item, itemId, outsideClients, type Traffic } from "../fabric.ts";
+import type { CountedFlow } from "./flow-table.ts";
+import { plainItem } from "./items.ts";
+
+/** The page gets so many rows each second. */
+const mostTraffic = 2000;
+
+/** Returns the traffic between the items: denied first, and then by its rate. Adds the items that only the flows tell of. */
+export function trafficOf(
+  flows: readonly CountedFlow[],
+  known: readonly Item[],
+  seesAll: boolean,
+): Pick<Fabric, "traffic" | "items" | "gaps"> {
+  const items = new Map(known.map((item) => [item.id, item]));
+  const containers = groupBy(
+    known.filter(({ kind }) => kind === "container"),
+    ({ traceTo }) => traceTo,
+  );
+  const foldsTasks = flows.length > mostTraffic;
+  const strangers = new Map<string, Item>();
+
+  const itemAt = (end: FlowEnd, flow: Flow): Item => {
+    const container =
+      end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
+    if (container !== undefined && !(foldsTasks && end.Service !== undefined)) return container;
+    const item = end === flow.From && end.Kind === "outside" ? clientsItem : itemNamedBy(end);
+    // If the daemon sees all containers, then this one has ended.
+    if (!items.has(item.id) && (end.Kind === "outside" || !seesAll)) strangers.set(item.id, item);
+    return item;
+  };
+  const rows = flows.map(({ flow, count, bytesPerSecond }): Traffic => {
+    const [from, to] = [itemAt(flow.From, flow), itemAt(flow.To, flow)];
+    const port = flow.Port === undefined ? flow.Protocol : `${flow.Port}/${flow.Protocol}`;
+    return {
+      from: from.id,
+      to: to.id,
+      fromName: from.name,
+      toName: to.name,
+      port,
+      verdict: flow.Verdict,
+      reason: flow.Reason,
+      count,
+      bytesPerSecond,
+    };
+  });
+
+  const sums = Array.from(
+    groupBy(rows, ({ from, to, port, verdict }) => `${from} ${to} ${port} ${verdict}`).values(),
+    sumOf,
+  );
+  const traffic = sums
+    .sort(
+      (a, b) =>
+        Number(a.verdict === "allowed") - Number(b.verdict === "allowed") ||
+        b.bytesPerSecond - a.bytesPerSecond,
+    )
+    .slice(0, mostTraffic);
+  const ends = new Set(traffic.flatMap(({ from, to }) => [from, to]));
+  return {
+    traffic,
+    items: [...known, ...[...strangers.values()].filter(({ id }) => ends.has(id))],
+    gaps: [
+      ...(foldsTasks
+        ? [
+            `there are over ${mostTraffic} flows, so those of tasks are summed up by service, and have lines only by network`,
+          ]
+        : []),
+      ...(sums.length > mostTraffic ? ["the flows with the least traffic are left out: see weft flows"] : []),
+    ],
+  };
+}
+
+const clientsItem: Item = { ...plainItem("outside", "outside clients"), id: outsideClients };
+
+/** On local networks, several nodes may have the same name at the same address. */
+function findContainer(
+  namesakes: readonly Item[],
+  { Address, Network = "" }: FlowEnd,
+  reporter: string,
+): Item | undefined {
+  const networks = [itemId("network", Network), itemId("network", Network, reporter)];
+  const members = namesakes.filter((item) => item.networks.some((id) => networks.includes(id)));
+  return members.find(({ addresses }) => addresses.includes(Address)) ?? members[0];
+}
+
+function itemNamedBy({ Kind, Name, Service, Network, Address }: FlowEnd): Item {
+  const networks = Network === undefined ? [] : [itemId("network", Network)];
+  if (Service !== undefined) return { ...plainItem("service", Service), networks, traceTo: Service };
+  const addresses = Address === "" ? [] : [Address];
+  if (Kind === "node") return { ...plainItem(Kind, Name), node: Name, addresses, traceTo: Address };
+  return { ...plainItem(Kind, Name), networks, addresses, traceTo: Name };
+}
+
+function sumOf(rows: readonly [Traffic, ...Traffic[]]): Traffic {
+  const sum = (figure: "count" | "bytesPerSecond") => rows.reduce((total, row) => total + row[figure], 0);
+  return { ...rows[0], count: sum("count"), bytesPerSecond: sum("bytesPerSecond") };
+}

@@ -1,0 +1,170 @@
+// The page in Chromium, with a fake daemon behind the real command. The screenshots are in dist/screenshots, for people to look at.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { WeftError } from "../../../src/core/index.ts";
+import {
+  type AllOperations,
+  fakeService,
+  sampleEvent,
+  sampleFlow,
+  sampleNetwork,
+  sampleSummary,
+} from "../../api/fake-service.ts";
+import { withServer } from "../../api/http-fixture.ts";
+import { repositoryFolder } from "../../fixture-file.ts";
+import { startUi } from "../running-ui.ts";
+import { daemonOf, openStream, sampleCluster, withFaults } from "../sample-cluster.ts";
+import { type MapPage, withMap } from "./map-page.ts";
+
+function withMapOf(daemon: Partial<AllOperations>, work: (map: MapPage) => Promise<void>): Promise<void> {
+  return withServer(fakeService(daemon).service, async ({ socketPath }) => {
+    const ui = await startUi(["ui", "--no-open"], { WEFT_HOST: socketPath });
+    await withMap(ui.url, async (map) => {
+      await map.panel.getByText("have not arrived").first().waitFor({ state: "detached" });
+      await work(map);
+    }).finally(ui.stop);
+  });
+}
+
+const windows = { narrow: { width: 390, height: 844 }, wide: { width: 1440, height: 900 } };
+
+/** Looks at the page in both sizes and both colours. */
+async function assertReadable(map: MapPage, name: string): Promise<void> {
+  for (const [size, viewport] of Object.entries(windows)) {
+    await map.page.setViewportSize(viewport);
+    for (const colorScheme of ["light", "dark"] as const) {
+      await map.page.emulateMedia({ colorScheme });
+      await map.page.screenshot({
+        path: join(repositoryFolder(), `dist/screenshots/${name}-${size}-${colorScheme}.png`),
+      });
+    }
+    assert.deepEqual(await map.flaws(), [], `${name}, ${size}`);
+  }
+}
+
+for (const size of [
+  { nodes: 3, stacks: 1, replicas: 1 },
+  { nodes: 4, stacks: 2, replicas: 5 },
+  { nodes: 20, stacks: 10, replicas: 20 },
+]) {
+  const cluster = withFaults(sampleCluster(size));
+  const { length } = cluster.tasks;
+  test(`with ${length} containers, no label overlaps another or is cut off`, () =>
+    withMapOf(
+      daemonOf(() => cluster),
+      async (map) => {
+        await map.panel.getByText(`${length} containers`).waitFor();
+        assert.equal(
+          await map.page.locator(".card").count(),
+          Math.min(4, size.nodes) + cluster.services.length,
+        );
+        await map.card("shop_cache").getByRole("img", { name: "problem" }).waitFor();
+        await assertReadable(map, `${length}-by-network`);
+        await map.button("By node").click();
+        await map.card("shop_cache", ".problem").first().click();
+        await map.panel.getByText("see weft service ps shop_cache").waitFor();
+        assert.ok((await map.page.locator(".card").count()) < 170);
+        await assertReadable(map, `${length}-by-node`);
+      },
+    ));
+}
+
+const loneHost: Partial<AllOperations> = {
+  ...daemonOf(() => sampleCluster({ stacks: 0 })),
+  nodes: () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "this host is in no cluster")),
+  networks: () => [{ ...sampleNetwork, Name: "bridge" }],
+  sandboxes: () => [],
+};
+
+test("an empty host says what to do first", () =>
+  withMapOf(loneHost, async (map) => {
+    await map.page.getByText("weft network create app").waitFor();
+    await assertReadable(map, "empty");
+  }));
+
+test("1000 containers without services fold, and the search finds each", () => {
+  const sandboxes = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
+  return withMapOf({ ...loneHost, sandboxes: () => sandboxes }, async (map) => {
+    const places = await map.places();
+    assert.equal(places["job-777"], undefined);
+    await map.page.getByLabel("Search").fill("JOB-777");
+    assert.deepEqual(Object.keys(await map.places()), ["job-777"]);
+    await map.page.getByLabel("Search").fill("nobody");
+    await map.page.getByText("Nothing matches").waitFor();
+    await map.page.getByLabel("Search").fill("");
+    assert.deepEqual(await map.places(), places);
+    await map.card("881 more").click();
+    await map.card("job-777").waitFor();
+  });
+});
+
+test("the keyboard alone searches, selects, traces, and reaches the tables", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    const { keyboard } = map.page;
+    const press = async (keys: string) => {
+      for (const key of keys.split(" ")) await keyboard.press(key);
+      return map.page.locator(":focus").textContent();
+    };
+    await map.button("Tidy up").press("Enter");
+    await press("/");
+    await keyboard.type("report");
+    assert.deepEqual(Object.keys(await map.places()), ["shop_report", "shop_db"]);
+    assert.match((await press("Escape Tab Tab Tab Tab Tab Tab")) ?? "", /^node1/);
+    assert.equal(await press("ArrowDown"), "shop_front");
+    await press("ArrowDown Enter");
+    await map.panel.getByRole("heading", { name: "shop_proxy" }).waitFor();
+    await press("t ArrowRight Enter");
+    await map.card("node2", ".failed").getByText("ends here").waitFor();
+    const form = await Promise.all(
+      ["From", "To", "Port"].map((name) => map.panel.getByLabel(name, { exact: true }).inputValue()),
+    );
+    assert.deepEqual(form, ["shop_proxy", "shop_app", "8000"]);
+    await assertReadable(map, "trace");
+    assert.equal(await press("Escape Tab Tab Tab Enter"), "Node pairs");
+    await map.page.getByRole("cell", { name: "1500" }).first().waitFor();
+  }));
+
+test("a script as the name of anything stays a text", () => {
+  const script = `"><img src=x onerror=alert(1)></title></svg><script>alert(2)</script>`;
+  const daemon: Partial<AllOperations> = {
+    ...loneHost,
+    sandboxes: () => [
+      {
+        ...sampleSummary,
+        Name: script,
+        Image: script,
+        Networks: [script],
+        Labels: { [script]: `\u202e${script}` },
+      },
+    ],
+    doctor: async () => [{ Check: script, Level: "problem", Found: script, Advice: script }],
+    events: ({ signal }) =>
+      openStream([{ ...sampleEvent(1), Actor: { Id: "", Name: script, Attributes: { script } } }], signal),
+    flows: () =>
+      openStream(
+        [
+          {
+            ...sampleFlow,
+            Node: "node1",
+            Reason: script,
+            From: { Kind: "container", Name: script, Address: "", Network: script },
+            To: { Kind: "outside", Name: script, Address: "" },
+          },
+        ],
+        AbortSignal.abort(),
+      ),
+    trace: () => Promise.reject(new WeftError("SANDBOX_NOT_FOUND", script)),
+  };
+  return withMapOf(daemon, async (map) => {
+    await map.line("allowed", script, script).waitFor({ state: "attached" });
+    const cards = map.page.locator(".card", { hasText: "<img" });
+    await cards.filter({ hasText: "running" }).click();
+    await map.panel.getByText(`${script}=\ufffd${script}`).waitFor();
+    await (await map.rowsOf("Events")).getByText(script, { exact: true }).waitFor();
+    await map.button("Trace from here").click();
+    await cards.first().click();
+    await map.panel.getByRole("status").getByText(script).waitFor();
+    assert.equal(await map.page.locator("main img, main script").count(), 0);
+  });
+});

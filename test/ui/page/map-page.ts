@@ -1,0 +1,102 @@
+// The page of `weft ui` in Debian's Chromium.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
+
+/** Finds the parts of the page as a user names them. */
+export class MapPage {
+  readonly page: Page;
+  readonly panel: Locator;
+
+  constructor(page: Page) {
+    this.page = page;
+    this.panel = page.getByRole("complementary");
+  }
+
+  button(name: string): Locator {
+    return this.page.getByRole("button", { name, exact: true });
+  }
+
+  /** `look` is a selector, such as `.problem`. */
+  card(name: string, look = ""): Locator {
+    return this.page.locator(`.card${look}`, { has: this.page.getByText(name, { exact: true }) });
+  }
+
+  line(kind: string, from: string, to: string): Locator {
+    return this.page.locator(`.lines .${kind}`, { hasText: `${from} → ${to}:` });
+  }
+
+  /** Opens one of the tables. Returns its rows. */
+  async rowsOf(table: string): Promise<Locator> {
+    await this.button(table).click();
+    return this.page.getByRole("region", { name: table }).locator("tbody tr");
+  }
+
+  /** Returns the place of each card on the map, by its title. */
+  places(): Promise<Readonly<Record<string, string>>> {
+    return this.page.evaluate(`Object.fromEntries([...document.querySelectorAll(".card")].map((card) =>
+      [card.querySelector("strong").textContent, card.offsetLeft + " " + card.offsetTop]))`);
+  }
+
+  /** Returns the labels that overlap, that are cut off, or that leave the window sideways, as the browser has laid them out. */
+  flaws(): Promise<readonly string[]> {
+    return this.page.evaluate(`(() => {
+      const all = (selector) => [...document.querySelectorAll(selector)].map((element) => [element, element.getBoundingClientRect()]);
+      const overlaps = (labels) => labels.flatMap(([one, a], at) => labels.slice(0, at)
+        .filter(([, b]) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom)
+        .map(([other]) => one.textContent + " overlaps " + other.textContent));
+      const isCut = (one) => one.scrollWidth > one.clientWidth + 1 || (one.matches(".frame button, .card strong, .card:not(:has(mark))") && one.scrollHeight > one.clientHeight + 1);
+      return [
+        ...[".card, .frame h2", ".frame", ".card strong, .card small, .card i, .card mark, .frame h2", "header > *"].flatMap((labels) => overlaps(all(labels))),
+        ...all("html, aside, section, .card, .card strong, .card small, .dots, .frame h2, .frame button")
+          .filter(([one]) => isCut(one)).map(([one]) => one.tagName + " is cut off: " + one.textContent.slice(0, 50)),
+      ].slice(0, 5);
+    })()`);
+  }
+}
+
+/** Opens the map in a new browser. Fails if the page throws, opens a dialog, breaks its security policy, or asks another server. */
+export async function withMap(
+  url: string,
+  work: (map: MapPage) => Promise<void>,
+  options: BrowserContextOptions = {},
+): Promise<void> {
+  const executablePath = execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
+  // With these options, Chromium cannot reach its maker's servers.
+  const args = [
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP rebound.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+  ];
+  const browser = await chromium.launch({ executablePath, args });
+  try {
+    const page = await (
+      await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options })
+    ).newPage();
+    const faults: string[] = [];
+    page.setDefaultTimeout(90_000); // only what is broken takes so long
+    page.on("pageerror", (error) => faults.push(String(error.stack)));
+    page.on(
+      "dialog",
+      (dialog) => void dialog.dismiss().then(() => faults.push(`dialog: ${dialog.message()}`)),
+    );
+    page.on(
+      "console",
+      (message) => /Security Policy|Trusted/.test(message.text()) && faults.push(message.text()),
+    );
+    page.on(
+      "request",
+      (request) => request.url().startsWith(url) || faults.push(`request: ${request.url()}`),
+    );
+    try {
+      await page.goto(url);
+      await page.locator(".card").first().waitFor();
+      await work(new MapPage(page));
+    } catch (error) {
+      console.error(faults, (await page.locator("body").ariaSnapshot()).slice(0, 4000));
+      throw error;
+    }
+    assert.deepEqual(faults, []);
+  } finally {
+    await browser.close();
+  }
+}

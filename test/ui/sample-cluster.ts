@@ -1,0 +1,205 @@
+// What the daemon of a cluster of any size would answer.
+import { once } from "node:events";
+import type {
+  Flow,
+  FlowEnd,
+  FlowReport,
+  Network,
+  NodeList,
+  SandboxSummary,
+  Task,
+} from "../../src/api/index.ts";
+import { groupBy } from "../../src/core/index.ts";
+import { emptyFabric, type Fabric } from "../../src/ui/fabric.ts";
+import { itemsOf } from "../../src/ui/watch/items.ts";
+import { problemsOf } from "../../src/ui/watch/problems.ts";
+import type { Records } from "../../src/ui/watch/records.ts";
+import { trafficOf } from "../../src/ui/watch/traffic.ts";
+import {
+  type AllOperations,
+  sampleFlow,
+  sampleNetwork,
+  sampleNode,
+  sampleSummary,
+  sampleTask,
+  sampleWebService,
+} from "../api/fake-service.ts";
+
+/** A manager's records, and what its nodes report. */
+export interface SampleCluster extends Records {
+  readonly sandboxes: readonly NodeList<SandboxSummary>[];
+  readonly flows: readonly Flow[];
+}
+
+const stackNames = [
+  "shop",
+  "blog",
+  "billing",
+  "wiki",
+  "mail",
+  "search",
+  "chat",
+  "photos",
+  "monitoring",
+  "git",
+];
+/** The services of each stack, with their networks. */
+const roles = { proxy: ["front"], app: ["front", "back"], db: ["back"], cache: ["back"], report: ["back"] };
+/** The client, the server, its port, and the bytes. A policy denies the last one. */
+const talks = [
+  ["proxy", "app", 8000, 4e6],
+  ["app", "db", 5432, 1e5],
+  ["app", "cache", 6379, 900],
+  ["report", "db", 5432, 0],
+] as const;
+
+/** Returns a cluster whose stacks have five services each. The tasks take turns on the nodes, and the nodes take turns with the engines. */
+export function sampleCluster({
+  nodes: nodeCount = 3,
+  stacks: stackCount = 1,
+  replicas = 1,
+} = {}): SampleCluster {
+  const stacks = stackNames.slice(0, stackCount);
+  const nodes = Array.from({ length: nodeCount }, (_, at) => ({
+    ...sampleNode,
+    Hostname: `node${at + 1}`,
+    Address: `192.0.2.${at + 1}`,
+    Role: at === 0 ? sampleNode.Role : ("worker" as const),
+  }));
+  const tasks = stacks
+    .flatMap((stack) =>
+      Object.entries(roles).map(([role, networks]) => ({
+        Service: `${stack}_${role}`,
+        Networks: networks.map((name) => `${stack}_${name}`),
+      })),
+    )
+    .flatMap((service) => Array.from({ length: replicas }, (_, at) => ({ ...service, Slot: at + 1 })))
+    .map(
+      (task, at): Task => ({
+        ...sampleTask,
+        ...task,
+        Name: `${task.Service}.${task.Slot}.0123456789ab`,
+        Node: `node${(at % nodeCount) + 1}`,
+      }),
+    );
+  const ofService = groupBy(tasks, ({ Service }) => Service);
+  const addressOf = (task: Task) => `10.0.${tasks.indexOf(task) >> 8}.${tasks.indexOf(task) & 255}`;
+  const sandboxOf = (task: Task, node: number): SandboxSummary => ({
+    ...sampleSummary,
+    Name: task.Name,
+    Networks: task.Networks,
+    IPAddresses: [addressOf(task)],
+    Labels: { "weft.service": task.Service },
+    Engine: ([undefined, "docker", "podman"] as const)[node % 3],
+  });
+  const endsOf = (Service: string): readonly FlowEnd[] =>
+    (ofService.get(Service) ?? []).map((task) => ({
+      Kind: "container",
+      Name: task.Name,
+      Service,
+      Address: addressOf(task),
+      Network: task.Networks[0],
+    }));
+  const flowsOf = (stack: string) =>
+    talks.flatMap(([client, server, Port, Bytes]) =>
+      endsOf(`${stack}_${client}`).flatMap((From) =>
+        endsOf(`${stack}_${server}`).map(
+          (To): Flow => ({
+            ...sampleFlow,
+            From,
+            To,
+            Port,
+            Bytes,
+            Node: "node1",
+            ...(Bytes === 0 && { Verdict: "denied", Reason: "ingress denied by db" }),
+          }),
+        ),
+      ),
+    );
+  return {
+    info: { Name: "node1", StartedAt: sampleNode.Joined },
+    scope: "cluster",
+    policies: [],
+    nodes,
+    networks: [...new Set(tasks.flatMap(({ Networks }) => Networks))].map(
+      (Name): Network => ({ ...sampleNetwork, Name, Scope: "global", Driver: "overlay" }),
+    ),
+    services: [...ofService.keys()].map((Name) => ({
+      ...sampleWebService,
+      Spec: { ...sampleWebService.Spec, Name },
+      Running: replicas,
+      Desired: replicas,
+    })),
+    tasks,
+    sandboxes: nodes.map(({ Hostname }, at) => ({
+      Node: Hostname,
+      Items: tasks.filter(({ Node }) => Node === Hostname).map((task) => sandboxOf(task, at)),
+    })),
+    flows: stacks.flatMap(flowsOf),
+  };
+}
+
+/** Returns a cluster with a failing service, and with its last node silent. */
+export function withFaults(cluster: SampleCluster): SampleCluster {
+  const [failing] = cluster.tasks.filter(({ Service }) => Service === "shop_cache");
+  const Problems = [`task ${failing?.Name} does not run: it ended with status 1`];
+  return {
+    ...cluster,
+    nodes: cluster.nodes.map((node) =>
+      node === cluster.nodes.at(-1)
+        ? { ...node, Status: "disconnected", Message: "no manager hears it" }
+        : node,
+    ),
+    services: cluster.services.map((one) =>
+      one.Spec.Name === failing?.Service ? { ...one, Running: one.Running - 1, Problems } : one,
+    ),
+    tasks: cluster.tasks.map((task) => (task === failing ? { ...task, State: "failed" } : task)),
+  };
+}
+
+/** Returns the map's knowledge of a cluster, without a daemon between them. */
+export function fabricOf(cluster: SampleCluster): Fabric {
+  const flows = cluster.flows.map((flow) => ({ flow, count: flow.Count, bytesPerSecond: flow.Bytes ?? 0 }));
+  return {
+    ...emptyFabric,
+    host: cluster.info.Name,
+    problems: problemsOf(cluster, [], []),
+    ...trafficOf(flows, itemsOf(cluster, cluster.sandboxes), cluster.scope !== "node"),
+  };
+}
+
+/** Yields some items, and then stays open as a real daemon's stream does. */
+export async function* openStream<T>(items: readonly T[], signal: AbortSignal): AsyncGenerator<T> {
+  yield* items;
+  if (!signal.aborted) await once(signal, "abort");
+}
+
+/** Returns the operations of a fake daemon that manages whichever cluster `now` returns. */
+export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
+  return {
+    info: () => ({
+      ...now().info,
+      Pid: 1,
+      RootDir: "/",
+      RunDir: "/",
+      Networks: 0,
+      Sandboxes: 0,
+      SandboxesRunning: 0,
+      MemoryBytes: 0,
+      StoreRevision: 0,
+    }),
+    nodes: async () => now().nodes,
+    networks: () => now().networks,
+    services: async () => now().services,
+    policies: () => now().policies,
+    clusterTasks: async () => now().tasks,
+    clusterSandboxes: async () => now().sandboxes,
+    clusterDoctor: async () => [],
+    events: ({ signal }) => openStream([], signal),
+    flows: ({ follow, signal }) =>
+      openStream<FlowReport>(
+        [{ Type: "complete", Node: "node1" }, ...now().flows],
+        follow ? signal : AbortSignal.abort(),
+      ),
+  };
+}
