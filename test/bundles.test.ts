@@ -27,3 +27,12 @@ test("the command line, the client and the threads start without zod, which take
     ["daemon.js"],
   );
 });
+
+test("only ui and graph load the map, which needs no native module", () => {
+  const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.js", "ui.js"];
+  assert.deepEqual(
+    files.filter((file) => loadedBy(file).includes("digraph weft")),
+    ["ui.js"],
+  );
+  assert.doesNotMatch(loadedBy("ui.js"), /"(koffi|lmdb)"|dagre|preact/);
+});

@@ -23,7 +23,7 @@ export function matchesOf(
       : []),
   ]);
   const isInScope = ({ id, node = "", engine, networks }: Item) =>
-    ["", id, itemId("node", node), `engine:${engine}`, ...networks].some((one) => named.has(one));
+    named.has(id) || ["", itemId("node", node), `engine:${engine}`, ...networks].includes(scope);
   const hasWords = ({ name, traceTo, state, engine, addresses, networks, details }: Item) => {
     const ofNetworks = networks.map((id) => id.replace(/^network:|@.*/g, ""));
     const text = [

@@ -24,6 +24,12 @@ const answerHeaders = {
   "Cache-Control": "no-store",
 };
 
+/** Gives every answer the strict headers, also a refusal and an error. */
+export const addStrictHeaders: MiddlewareHandler = async (context, next) => {
+  await next();
+  for (const [name, value] of Object.entries(answerHeaders)) context.res.headers.set(name, value);
+};
+
 /** Any port will do, because `ssh -L` may lead here from another one. */
 const loopbackHost = /^(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?$/i;
 
@@ -35,7 +41,6 @@ export const refuseOtherSites: MiddlewareHandler = async (context, next) => {
     "sec-fetch-site": site = "none",
     "sec-fetch-dest": destination,
   } = context.req.header();
-  for (const [name, value] of Object.entries(answerHeaders)) context.header(name, value);
   if (!loopbackHost.test(host))
     return context.text("weft ui answers only as localhost, 127.0.0.1 or [::1]", 403);
   // A link may come from anywhere, such as from a terminal in a web page.

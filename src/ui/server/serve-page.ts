@@ -9,7 +9,7 @@ import type { WeftClient } from "../../api/client/index.ts";
 import { messageOf, unprintable } from "../../core/index.ts";
 import { askDaemon, type UiParts } from "../watch/ask-daemon.ts";
 import { FabricWatch } from "../watch/fabric-watch.ts";
-import { isSecret, refuseOtherSites } from "./guard.ts";
+import { addStrictHeaders, isSecret, refuseOtherSites } from "./guard.ts";
 import { isFromOwnUser } from "./socket-owner.ts";
 
 /** What answers the browser. */
@@ -28,7 +28,7 @@ export function servePage(parts: UiParts): PageServer {
   let isTicketUsed = false;
 
   const app = new Hono<{ Bindings: HttpBindings }>()
-    .use(refuseOtherSites)
+    .use(addStrictHeaders, refuseOtherSites)
     .use(async (context, next) => {
       const [, given = ""] = context.req.path.split("/");
       if (isSecret(given, token)) return next();
@@ -50,11 +50,15 @@ export function servePage(parts: UiParts): PageServer {
     .get("/:token/matrix", (context) =>
       relay(parts, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
     )
-    .post("/:token/trace", bodyLimit({ maxSize: 4096 }), async (context) => {
-      const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // no JSON is no form
-      if (data === undefined) return context.text("a trace needs a start and a target", 400);
-      return relay(parts, context, (client) => client.trace(data));
-    })
+    .post(
+      "/:token/trace",
+      bodyLimit({ maxSize: 4096, onError: (context) => context.text("the names are too long", 413) }),
+      async (context) => {
+        const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // no JSON is no form
+        if (data === undefined) return context.text("a trace needs a start and a target", 400);
+        return relay(parts, context, (client) => client.trace(data));
+      },
+    )
     .onError((error, context) => context.text(harmless(messageOf(error)), 502));
   return {
     listener: getRequestListener(app.fetch, { overrideGlobalObjects: false }),

@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
+import { WeftError } from "../../src/core/index.ts";
+import { fakeService } from "../api/fake-service.ts";
+import { withServer } from "../api/http-fixture.ts";
+import { until } from "../e2e/until.ts";
+import { type RunningUi, startUi } from "../ui/running-ui.ts";
+import { daemonOf, sampleCluster } from "../ui/sample-cluster.ts";
+import { weft, weftAt } from "./cli-fixture.ts";
+
+/** Runs the bundled command. Its xdg-open writes its argument into the file `opened`. */
+function withUi(
+  options: readonly string[],
+  env: NodeJS.ProcessEnv,
+  work: (ui: RunningUi, opened: string) => Promise<void>,
+): Promise<void> {
+  return withServer(fakeService().service, async ({ socketPath }) => {
+    const [PATH, opened] = [dirname(socketPath), join(dirname(socketPath), "opened")];
+    writeFileSync(join(PATH, "xdg-open"), `#!/bin/sh\necho "$1" > ${opened}\n`, { mode: 0o755 });
+    const ui = await startUi(["ui", ...options], { WEFT_HOST: socketPath, PATH, ...env });
+    await work(ui, opened).finally(ui.stop);
+  });
+}
+
+test("the browser's command line lacks the token, and leads to the page with its files", () =>
+  withUi([], { DISPLAY: ":0" }, async ({ url }, opened) => {
+    await until("the browser has started", () => existsSync(opened) && readFileSync(opened).length > 0);
+    const address = readFileSync(opened, "utf8").trim();
+    assert.match(url, /^http:\/\/127\.0\.0\.1:/);
+    assert.ok(!address.includes(url.slice(-33, -1)));
+    assert.match(await (await fetch(address)).text(), /src="page.js"/);
+    for (const [file, type] of [
+      ["page.js", "text/javascript"],
+      ["page.css", "text/css"],
+      ["page.svg", "image/svg+xml"],
+    ] as const) {
+      const answer = await fetch(url + file);
+      assert.equal(answer.headers.get("content-type"), `${type}; charset=utf-8`);
+      assert.doesNotMatch(await answer.text(), /(from|import) ?"node:/);
+    }
+  }));
+
+for (const [env, warning] of [
+  [{}, /no display.*ssh -L (\d+):127.0.0.1:\1/],
+  [{ BROWSER: "missing" }, /missing does not start/],
+  [{ BROWSER: "/bin/false" }, /status 1/],
+] as const)
+  test(`without a browser, ui says ${warning}`, () =>
+    withUi([], env, ({ errors }) => until("it warns", () => warning.test(errors()), errors)));
+
+test("--listen chooses the address, a taken port is named, and --no-open tries no browser", () =>
+  withUi(["--no-open", "--listen", "127.0.0.2:0"], {}, async ({ url, errors }) => {
+    const { stderr } = await weft(["ui", "--listen", new URL(url).host]);
+    assert.match(stderr, /cannot listen on port \d+ of 127.0.0.2: another program uses it/);
+    assert.equal(errors(), "");
+  }));
+
+test("ui listens only on the loopback, and graph watches only for a while", async () => {
+  const wrong = [
+    ..."0.0.0.0:80 [::]:80 192.0.2.1:80 127.example.org:80 :80 127.0.0.1 65536"
+      .split(" ")
+      .map((address) => ["ui", "--listen", address]),
+    ["graph", "--for", "3m"],
+    ["graph", "--for", "soon"],
+  ];
+  for (const words of wrong) assert.equal((await weftAt("/not/there", words)).status, 2, words.join(" "));
+});
+
+test("without a daemon, ui and graph print only why", async () => {
+  for (const command of ["ui", "graph"]) {
+    const { status, stdout, stderr } = await weftAt("/not/there", [command]);
+    assert.deepEqual([status, stdout, stderr.includes("weft up")], [1, "", true]);
+  }
+});
+
+test("graph prints the whole map, warns of what it lacks, and prints none after an error", async () => {
+  const service = daemonOf(sampleCluster);
+  const refuse = () => Promise.reject(new WeftError("NODE_SILENT", "not now"));
+  assert.match(
+    (await weft(["graph", "--for", "0s"], { service })).stdout,
+    /^digraph.*label="shop_back".*podman.*5432\/tcp denied/s,
+  );
+  const lacking = await weft("graph --for 0s --format mermaid --by node".split(" "), {
+    service: { ...service, pingNodes: refuse },
+  });
+  assert.match(lacking.stdout, /^flowchart LR\n {2}subgraph g0 \["node1"\]/);
+  assert.equal(lacking.stderr, "weft: warning: cannot read the probes: not now\n");
+  const failed = await weft(["graph", "--for", "0s"], { service: { ...service, nodes: refuse } });
+  assert.deepEqual([failed.status, failed.stdout, failed.stderr], [1, "", "weft: not now\n"]);
+});

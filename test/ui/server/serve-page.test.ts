@@ -1,0 +1,177 @@
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import http from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { listenOn, placeOf } from "../../../src/cli/foreground/local-server.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import { type PageServer, servePage } from "../../../src/ui/server/serve-page.ts";
+import type { AllOperations } from "../../api/fake-service.ts";
+import { daemonOf, openStream, sampleCluster } from "../sample-cluster.ts";
+import { type TestParts, withParts } from "../test-parts.ts";
+
+interface Scene extends TestParts, PageServer {
+  readonly origin: string;
+  /** `line` is the method and the path. */
+  readonly send: (
+    line: string,
+    headers?: http.OutgoingHttpHeaders,
+    body?: string,
+  ) => Promise<http.IncomingMessage>;
+}
+
+function withPage(operations: Partial<AllOperations>, work: (scene: Scene) => Promise<void>): Promise<void> {
+  return withParts({ ...daemonOf(sampleCluster), ...operations }, async (parts) => {
+    const page = servePage(parts);
+    const server = http.createServer(page.listener);
+    const origin = `http://${placeOf(await listenOn(server, "127.0.0.1", 0))}`;
+    const send: Scene["send"] = async (line, headers = {}, body = "") => {
+      const [method, path] = line.split(" ");
+      const [answer] = await once(
+        http.request(origin, { method, path, headers, agent: false }).end(body),
+        "response",
+      );
+      return answer.on("error", () => {}); // the test's end cuts it
+    };
+    await work({ ...parts, ...page, origin, send }).finally(() => server.close().closeAllConnections());
+  });
+}
+
+const form = { From: "web", To: "db", Port: 80, Protocol: "tcp" };
+
+test("without the token, no path answers, and the daemon hears nothing", () =>
+  withPage({}, async ({ send, path, origin, calls }) => {
+    assert.match(path, /^\/[0-9a-f]{32}\/$/);
+    for (const wrong of [
+      "/",
+      "//",
+      `${path.slice(0, -2)}/`,
+      `${path.slice(0, -1)}0/`,
+      `/x${path}`,
+      `${path}../x/`,
+      "/:token/",
+    ])
+      for (const line of ["GET ~", "GET ~page.js", "GET ~fabric", "GET ~matrix?network=app", "POST ~trace"])
+        assert.equal((await send(line.replace("~", wrong), { origin })).statusCode, 403, `${line} ${wrong}`);
+    assert.deepEqual(calls, []);
+  }));
+
+test("with the token, only the page itself and a link get an answer", () =>
+  withPage({}, async ({ send, path, origin }) => {
+    const link = { "sec-fetch-site": "cross-site", "sec-fetch-dest": "document" };
+    for (const [headers, get, post] of [
+      [{}, 200, 403],
+      [{ origin, "sec-fetch-site": "same-origin" }, 200, 200],
+      [{ host: "localhost:9", origin: "http://localhost:9" }, 200, 200],
+      [{ host: "[::1]", origin: "http://[::1]" }, 200, 200],
+      [{ ...link, origin }, 200, 403],
+      [{ ...link, "sec-fetch-dest": "iframe" }, 403, 403],
+      [{ origin, "sec-fetch-site": "same-site" }, 403, 403],
+      [{ origin: "null" }, 403, 403],
+      [{ origin: "http://127.0.0.1:1" }, 403, 403],
+      ...["evil.example", "127.0.0.1.evil.example", "evil-localhost", "localhost.evil.example"].map(
+        (host) => [{ host, origin: `http://${host}` }, 403, 403] as const,
+      ),
+    ] as const) {
+      const answers = [
+        await send(`GET ${path}matrix?network=app`, headers),
+        await send(`POST ${path}trace`, headers, JSON.stringify(form)),
+      ];
+      assert.deepEqual(
+        answers.map(({ statusCode }) => statusCode),
+        [get, post],
+        JSON.stringify(headers),
+      );
+    }
+  }));
+
+test("each answer has the strict headers", () =>
+  withPage({}, async ({ send, path }) => {
+    for (const target of ["/", `${path}fabric`, `${path}matrix?network=app`, `${path}nothing`]) {
+      const { headers } = await send(`GET ${target}`);
+      assert.equal(
+        headers["content-security-policy"],
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+      );
+      for (const name of ["cross-origin-opener-policy", "cross-origin-resource-policy", "referrer-policy"])
+        assert.equal(headers[name], "same-origin");
+      assert.deepEqual(
+        [headers["x-content-type-options"], headers["cache-control"]],
+        ["nosniff", "no-store"],
+      );
+    }
+  }));
+
+test("the token leads to a trace and a matrix, and to nothing else of the API", () =>
+  withPage({}, async ({ send, path, origin, calls }) => {
+    const status = async (line: string, body?: string) =>
+      (await send(line.replace(" ", ` ${path}`), { origin }, body)).statusCode;
+    for (const line of [
+      "GET v1/secrets",
+      "POST v1/sandboxes",
+      "DELETE fabric",
+      "GET main.cjs",
+      "GET ..%2fpage.js",
+    ])
+      assert.equal(await status(line), 404, line);
+    for (const body of ["{", JSON.stringify({ ...form, Size: 65_000 })])
+      assert.equal(await status("POST trace", body), 400);
+    assert.equal(await status("POST trace", " ".repeat(5000)), 413);
+    await status("GET matrix?network=../secrets%3F");
+    await status("POST trace", JSON.stringify(form));
+    assert.deepEqual(calls, [
+      ["matrix", "../secrets?"],
+      ["trace", { ...form, IPv6: false, Verbose: false }],
+    ]);
+  }));
+
+test("the daemon's refusal reaches the page, without marks that turn the text", () =>
+  withPage(
+    { trace: () => Promise.reject(new WeftError("SANDBOX_NOT_FOUND", "no \u202ebew")) },
+    async ({ send, path, origin }) => {
+      const answer = await send(`POST ${path}trace`, { origin }, JSON.stringify(form));
+      assert.deepEqual([answer.statusCode, await text(answer)], [502, "no \ufffdbew"]);
+    },
+  ));
+
+test("the ticket works once, and not for another user", () =>
+  withPage({}, async ({ send, path, ticketPath, origin }) => {
+    await assert.rejects(
+      promisify(execFile)("busybox", ["wget", "-Y", "off", "-qO-", origin + ticketPath], {
+        uid: 65_534,
+        cwd: "/",
+      }),
+      /403/,
+    );
+    assert.equal((await send(`GET ${ticketPath}`)).headers.location, path);
+    assert.equal((await send(`GET ${ticketPath}`)).statusCode, 403);
+  }));
+
+test("a page gets the whole fabric and then what changes, and the watch ends with the page", () => {
+  let cluster = { ...sampleCluster(), flows: [] };
+  const streams: AbortSignal[] = [];
+  const events: AllOperations["events"] = ({ signal }) => {
+    streams.push(signal);
+    return openStream([], signal);
+  };
+  return withPage({ ...daemonOf(() => cluster), events }, async ({ send, path, clock }) => {
+    let received = "";
+    const answer = (await send(`GET ${path}fabric`)).setEncoding("utf8").on("data", (chunk) => {
+      received += chunk;
+    });
+    for (const Name of ["node1", "turned\u202e", "node1"]) {
+      const { length } = received;
+      cluster = { ...cluster, info: { ...cluster.info, Name } };
+      await clock.until(
+        Name,
+        () => streams.length > 0 && received.includes(`"host":"${Name.replace("\u202e", "\ufffd")}"`, length),
+        5000,
+      );
+    }
+    assert.equal(received.match(/"policies":/g)?.length, 1);
+    answer.destroy();
+    await clock.until("the streams have ended", () => streams.every(({ aborted }) => aborted));
+  });
+});

@@ -1,0 +1,44 @@
+import { type Clock, systemRandom, unlessAborted } from "../../src/core/index.ts";
+import type { UiParts } from "../../src/ui/watch/ask-daemon.ts";
+import { type AllOperations, type Call, fakeService } from "../api/fake-service.ts";
+import { withServer } from "../api/http-fixture.ts";
+import { until } from "../e2e/until.ts";
+
+/** A clock whose sleeps end only when the test names their length. So a test can tell an event's effect from that of a regular reading. */
+class StillClock implements Clock {
+  #time = 0;
+  readonly #sleepers = new Map<() => void, number>();
+  readonly now = () => this.#time++;
+  readonly monotonic = this.now;
+
+  sleep(ms: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
+    return unlessAborted(signal, new Promise((resolve) => this.#sleepers.set(resolve, ms)));
+  }
+
+  /** Ends the sleeps of up to 2 s, and those with one of the `longer` lengths, until something is so. */
+  until(what: string, isSo: () => boolean, ...longer: readonly number[]): Promise<void> {
+    return until(what, () => {
+      if (isSo()) return true;
+      for (const [wake, ms] of this.#sleepers)
+        if ((ms <= 2000 || longer.includes(ms)) && this.#sleepers.delete(wake)) wake();
+      return false;
+    });
+  }
+}
+
+/** The parts of `weft ui`, with a fake daemon behind a real socket. */
+export interface TestParts extends UiParts {
+  readonly clock: StillClock;
+  readonly calls: readonly Call[];
+}
+
+/** Runs `work` while the daemon listens. */
+export function withParts(
+  operations: Partial<AllOperations>,
+  work: (parts: TestParts) => Promise<void>,
+): Promise<void> {
+  const { service, calls } = fakeService(operations);
+  return withServer(service, ({ socketPath }) =>
+    work({ daemon: () => ({ socketPath }), clock: new StillClock(), random: systemRandom, calls }),
+  );
+}

@@ -1,0 +1,154 @@
+import assert from "node:assert/strict";
+import { EventEmitter, on } from "node:events";
+import { test } from "node:test";
+import type { Event, FlowReport } from "../../../src/api/index.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import type { Fabric } from "../../../src/ui/fabric.ts";
+import { FabricWatch } from "../../../src/ui/watch/fabric-watch.ts";
+import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../api/fake-service.ts";
+import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
+import { type TestParts, withParts } from "../test-parts.ts";
+
+interface Scene extends TestParts {
+  readonly watch: FabricWatch;
+  /** Changes the cluster, and tells of it by an event. */
+  readonly change: (type: Event["Type"], fields?: Partial<SampleCluster>) => void;
+  /** Waits until a field of the fabric matches, as JSON. */
+  readonly shows: (field: keyof Fabric, pattern: RegExp, ...longerSleeps: readonly number[]) => Promise<void>;
+}
+
+function withWatch(own: Partial<AllOperations>, work: (scene: Scene) => Promise<void>): Promise<void> {
+  let cluster = sampleCluster();
+  const emitter = new EventEmitter();
+  const events: AllOperations["events"] = async function* ({ signal }) {
+    for await (const [event] of on(emitter, "event", { signal })) yield event;
+  };
+  return withParts({ ...daemonOf(() => cluster), events, ...own }, async (parts) => {
+    const done = new AbortController();
+    const watch = new FabricWatch(parts, done.signal);
+    const change: Scene["change"] = (Type, fields) => {
+      cluster = { ...cluster, ...fields };
+      emitter.emit("event", { ...sampleEvent(1), Type });
+    };
+    const shows: Scene["shows"] = (field, pattern, ...longer) =>
+      parts.clock.until(
+        `${field} has ${pattern}`,
+        () => pattern.test(JSON.stringify(watch.snapshot()[field])),
+        ...longer,
+      );
+    try {
+      await parts.clock.until("the watch follows the events", () => emitter.listenerCount("event") === 1);
+      await work({ ...parts, watch, change, shows });
+    } finally {
+      done.abort();
+    }
+    await parts.clock.until("no stream is left", () => emitter.listenerCount("event") === 0);
+  });
+}
+
+const none = /^(\[\]|"")$/;
+const never = () => new Promise<never>(() => {});
+
+test("the watch only reads, and an event brings its change at once", () =>
+  withWatch({}, async ({ watch, change, shows, calls }) => {
+    await watch.untilComplete();
+    assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings.length], [[], 2]);
+    await shows("traffic", /"bytesPerSecond":4000000/);
+    change("sandbox", { sandboxes: [{ Node: "node2", Items: [sampleSummary] }] });
+    await shows("items", /container:db@node2/);
+    change("policy", {
+      flows: [],
+      policies: [true, false].map((HasNetwork) => ({
+        Name: `${HasNetwork}`,
+        Scope: "swarm",
+        HasNetwork,
+        Spec: { name: "", network: "app", select: {} },
+      })),
+    });
+    await shows("traffic", none);
+    await shows("policies", /^\[{"network":"app","names":\["true"\]}\]$/);
+    await shows("events", /policy.*sandbox/);
+    assert.equal(
+      [...new Set(calls.map(([name]) => name))].sort().join(" "),
+      "clusterDoctor clusterSandboxes clusterTasks events flows info networks nodes pingNodes policies services",
+    );
+    assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
+  }));
+
+test("a node's event brings the probes and the checks forward", () =>
+  withWatch({}, async ({ change, clock, calls }) => {
+    change("node");
+    for (const wanted of ["pingNodes", "clusterDoctor"])
+      await clock.until(wanted, () => calls.filter(([name]) => name === wanted).length > 1, 5000);
+  }));
+
+test("a node that hangs does not hold up a scaled service, and the map says what it waits for", () =>
+  withWatch({ clusterSandboxes: never }, async ({ change, shows }) => {
+    change("service", sampleCluster({ replicas: 2 }));
+    await shows("items", /shop_db\.2/);
+    await shows("gaps", /^\["the containers have not arrived yet"\]$/);
+    await shows("gaps", /^\["cannot read the containers: the daemon has not answered for 45 s/, 45_000);
+  }));
+
+test("a silent node keeps its containers", () =>
+  withWatch({}, async ({ watch, change, shows }) => {
+    await watch.untilComplete();
+    change("node", { sandboxes: [{ Node: "node2", Items: [], Failure: "it is away" }] });
+    await shows("gaps", /node2 has not told its containers: it is away/);
+    await shows("items", /"state":"its node is silent"/);
+  }));
+
+test("in an outage the last map stays, and after a restart the streams begin anew", () => {
+  let [isDown, hasRestarted] = [false, false];
+  const policies = () => {
+    if (isDown) throw new WeftError("DAEMON_UNREACHABLE", "it is gone");
+    return [];
+  };
+  return withWatch(
+    { policies, clusterSandboxes: async () => (hasRestarted ? never() : sampleCluster().sandboxes) },
+    async ({ watch, change, shows, clock, calls }) => {
+      await watch.untilComplete();
+      const { items } = watch.snapshot();
+      isDown = true;
+      change("daemon", { info: { Name: "node1", StartedAt: "2027-01-01T00:00:00Z" } });
+      await shows("outage", /it is gone/);
+      assert.deepEqual(watch.snapshot().items, items);
+      [isDown, hasRestarted] = [false, true];
+      await shows("outage", none);
+      await clock.until(
+        "the events begin anew",
+        () => calls.filter(([name]) => name === "events").length === 2,
+      );
+      assert.deepEqual(watch.snapshot().items, items);
+    },
+  );
+});
+
+for (const [code, gaps, pings] of [
+  ["NOT_IN_CLUSTER", none, 0],
+  ["NOT_A_MANAGER", /one node's view/, 2],
+  ["NO_QUORUM", /one node's view/, 2],
+] as const)
+  test(`a daemon that says ${code} shows its own host`, () =>
+    withWatch({ nodes: () => Promise.reject(new WeftError(code, "no")) }, async ({ watch, shows, calls }) => {
+      await watch.untilComplete();
+      await shows("items", /container:db@node1/);
+      await shows("gaps", gaps);
+      assert.equal(watch.snapshot().pings.length, pings);
+      assert.ok(calls.some(([name]) => name === "doctor"));
+    }));
+
+test("missing flows are named for as long as they are missing, and earlier bytes make no rate", () => {
+  let reports: FlowReport[] = [
+    { Type: "missing", Node: "node2", Reason: "it is down" },
+    { Type: "lost", Node: "node1", Source: "scanner", Count: 9 },
+  ];
+  const flows: AllOperations["flows"] = ({ follow, signal }) =>
+    follow ? openStream([sampleFlow], signal) : openStream(reports, AbortSignal.abort());
+  return withWatch({ flows }, async ({ shows }) => {
+    await shows("gaps", /flows of node2 are missing: it is down.*scanner has too many/);
+    await shows("traffic", /"bytesPerSecond":0/);
+    reports = [];
+    await shows("gaps", none, 30_000);
+  });
+});

@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Flow, outdatedDenial } from "../../../src/api/index.ts";
+import { FlowTable } from "../../../src/ui/watch/flow-table.ts";
+import { sampleFlow } from "../../api/fake-service.ts";
+
+function newTable() {
+  const time = { ms: 0 };
+  const table = new FlowTable({ monotonic: () => time.ms });
+  const add = (fields: Partial<Flow> = {}, figures: "news" | "total" = "news") =>
+    table.add({ ...sampleFlow, Count: 1, Bytes: 1000, ...fields }, figures);
+  const rows = () =>
+    table.list().map(({ flow, count, bytesPerSecond }) => `${flow.Verdict} ${count} ${bytesPerSecond}`);
+  return { time, table, add, rows };
+}
+
+test("the rate is the mean of the last ten seconds, and a total adds nothing to it", () => {
+  const { time, add, rows } = newTable();
+  add({ Count: 5, Bytes: 1e9 }, "total");
+  add();
+  add();
+  assert.deepEqual(rows(), ["allowed 7 2000"]);
+  time.ms = 3000;
+  add();
+  add({ Count: 99 }, "total");
+  assert.deepEqual(rows(), ["allowed 8 1000"]);
+  time.ms = 12_000;
+  assert.deepEqual(rows(), ["allowed 8 100"]);
+  time.ms = 13_000;
+  assert.deepEqual(rows(), ["allowed 8 0"]);
+});
+
+test("the newest verdict counts, and a denial goes with its policy", () => {
+  const { add, rows } = newTable();
+  const outdated = { Verdict: "denied", Reason: outdatedDenial } as const;
+  add();
+  add(outdated);
+  assert.deepEqual(rows(), ["allowed 1 1000"]);
+  add({ Verdict: "denied", Bytes: undefined });
+  assert.deepEqual(rows(), ["denied 1 0"]);
+  add(outdated);
+  assert.deepEqual(rows(), []);
+});
+
+test("no node overwrites another's report, and all outside clients are one", () => {
+  const { add, rows } = newTable();
+  for (const fields of [{}, { Node: "west" }, { Port: 1 }, { Protocol: "udp" }, { To: sampleFlow.From }])
+    add(fields);
+  for (const Name of ["192.0.2.8", "192.0.2.9"]) add({ From: { Kind: "outside", Name, Address: Name } });
+  assert.deepEqual(rows().slice(4), ["allowed 1 1000", "allowed 2 2000"]);
+});
+
+test("a scan fills only its client's share, and forgotten flows make room", () => {
+  const { time, table, add } = newTable();
+  const scan = (Name: string) =>
+    Array.from({ length: 1001 }, (_, Port) => add({ Port, From: { ...sampleFlow.From, Name } })).filter(
+      Boolean,
+    ).length;
+  assert.deepEqual(Array.from({ length: 51 }, (_, at) => scan(`${at}`)).slice(48), [1000, 1000, 0]);
+  time.ms = 1;
+  assert.equal(scan("0"), 1000);
+  table.forgetBefore(1);
+  assert.deepEqual([table.list().length, scan("new")], [1000, 1000]);
+});

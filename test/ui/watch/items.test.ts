@@ -1,0 +1,143 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type SandboxSummary, ServiceSpec, type Task } from "../../../src/api/index.ts";
+import { itemsOf } from "../../../src/ui/watch/items.ts";
+import {
+  sampleNetwork,
+  sampleNode,
+  sampleSummary,
+  sampleTask,
+  sampleWebService,
+} from "../../api/fake-service.ts";
+import { type SampleCluster, sampleCluster } from "../sample-cluster.ts";
+
+const empty = sampleCluster({ nodes: 0, stacks: 0 });
+const itemsIn = (parts: Partial<SampleCluster>) => itemsOf({ ...empty, ...parts }, parts.sandboxes ?? []);
+const ofTask: SandboxSummary = {
+  ...sampleSummary,
+  Name: sampleTask.Name,
+  Labels: { "weft.service": "web", "weft.task": sampleTask.Id },
+};
+
+const cases: readonly (readonly [
+  what: string,
+  task: Partial<Task> | undefined,
+  sandbox: SandboxSummary | undefined,
+  failure: string | undefined,
+  shown: string,
+])[] = [
+  ["a task that its node lists", {}, ofTask, undefined, "web.1 running weft"],
+  ["a task that is not healthy yet", { State: "starting" }, ofTask, undefined, "web.1 starting weft waiting"],
+  ["a task that no node has", { State: "pending", Node: "" }, undefined, undefined, "web.1 pending waiting"],
+  ["a failed task", { State: "failed" }, ofTask, undefined, "web.1 failed waiting"],
+  ["a task that has done its work", { State: "complete" }, undefined, undefined, ""],
+  [
+    "a stopped task that its node still lists",
+    { State: "shutdown", DesiredState: "shutdown" },
+    ofTask,
+    undefined,
+    "",
+  ],
+  ["a forgotten task of a silent node", undefined, ofTask, "it is down", ""],
+  ["a container of a silent node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
+  [
+    "a container of Docker",
+    undefined,
+    { ...sampleSummary, Engine: "docker", State: "created" },
+    undefined,
+    "db running docker",
+  ],
+  [
+    "a sandbox without a command",
+    undefined,
+    { ...sampleSummary, State: "created" },
+    undefined,
+    "db created weft",
+  ],
+  [
+    "a container that restarts",
+    undefined,
+    { ...sampleSummary, State: "restarting" },
+    undefined,
+    "db restarting weft waiting",
+  ],
+];
+for (const [what, task, sandbox, Failure, shown] of cases)
+  test(`${what} is shown as "${shown}"`, () => {
+    const items = itemsIn({
+      tasks: task ? [{ ...sampleTask, ...task }] : [],
+      sandboxes: [{ Node: "east", Items: sandbox ? [sandbox] : [], Failure }],
+    });
+    const words = items
+      .filter(({ kind }) => kind === "container")
+      .flatMap(({ name, state, engine, isWaiting }) => [name, state, engine, isWaiting && "waiting"]);
+    assert.equal(words.filter(Boolean).join(" "), shown);
+  });
+
+test("containers and local networks of one name stay apart, and a network of the cluster is one", () => {
+  const items = itemsIn({
+    networks: [
+      sampleNetwork,
+      { ...sampleNetwork, Name: "app", Scope: "global", Internal: true },
+      { ...sampleNetwork, Name: "settings", ConfigOnly: true },
+    ],
+    sandboxes: ["node1", "node2"].map((Node) => ({
+      Node,
+      Items: [{ ...sampleSummary, Networks: ["web", "app"] }],
+    })),
+  });
+  assert.deepEqual(
+    items.map(({ id, state, networks, traceFrom }) =>
+      [id, state, traceFrom, ...networks].filter(Boolean).join(" "),
+    ),
+    [
+      "node:node1 this host node1",
+      "network:web@node1 bridge",
+      "network:app bridge, internal",
+      "container:db@node1 running db@node1 network:web@node1 network:app",
+      "container:db@node2 running db@node2 network:web@node2 network:app",
+      "network:web@node2",
+    ],
+  );
+});
+
+test("a node with another's name has its own item, and a drained node says so", () => {
+  const items = itemsIn({
+    nodes: [
+      { ...sampleNode, Availability: "drain" },
+      { ...sampleNode, Id: "ab".repeat(32), Status: "down", Availability: "drain" },
+    ],
+  });
+  assert.deepEqual(
+    items.map(({ name, state, traceTo }) => `${name} ${state} ${traceTo}`),
+    ["east manager, drain 192.0.2.1", "east.abababababab manager, down 192.0.2.1"],
+  );
+});
+
+test("a worker knows a service by its tasks", () => {
+  const items = itemsIn({ scope: "node", sandboxes: [{ Node: "node1", Items: [ofTask] }] });
+  assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
+});
+
+test("no item has a command or a variable, and a long label is cut", () => {
+  const Spec = ServiceSpec.parse({
+    Name: "web",
+    Labels: { long: "x".repeat(9000) },
+    Ports: [{ Published: 8080, Target: 80 }],
+    Sandbox: { Command: { Image: "nginx:1@sha256:ab", Args: ["s3cret"], Env: ["KEY=s3cret"] } },
+  });
+  const items = itemsIn({
+    services: [{ ...sampleWebService, Spec }],
+    sandboxes: [{ Node: "east", Items: [{ ...sampleSummary, Command: "s3cret" }] }],
+  });
+  assert.doesNotMatch(JSON.stringify(items), /s3cret/);
+  const { state, networks, addresses, details } =
+    items.find(({ kind }) => kind === "service") ?? assert.fail();
+  assert.deepEqual([state, networks, addresses], ["2/3 tasks", ["network:app"], ["10.0.0.2"]]);
+  assert.deepEqual(Object.fromEntries(details), {
+    Image: "nginx:1",
+    Mode: "replicated",
+    Ports: "8080->80/tcp",
+    Labels: `long=${"x".repeat(1995)}…`,
+  });
+});

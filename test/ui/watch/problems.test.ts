@@ -1,0 +1,98 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Finding, NodePing } from "../../../src/api/index.ts";
+import { problemsOf } from "../../../src/ui/watch/problems.ts";
+import { sampleCluster, withFaults } from "../sample-cluster.ts";
+
+const [sound, faulty] = [sampleCluster(), withFaults(sampleCluster())];
+const finding = (Check: string, Level: Finding["Level"] = "problem", Found = "bad"): Finding => ({
+  Check,
+  Level,
+  Found,
+  Advice: "mend it",
+});
+const silent = (from: number, to: number, ...Problems: string[]): NodePing => ({
+  From: `node${from}`,
+  To: `node${to}`,
+  Problems,
+});
+const answered = (from: number, to: number): NodePing => ({ ...silent(from, to), RoundTripMs: 1 });
+
+test("a silent node and a failing service have the doctor's reason and remedy, before the doctor has run", () => {
+  assert.deepEqual(problemsOf(sound, [], []), []);
+  const [node = "", service = ""] = problemsOf(faulty, [], []).map(
+    ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
+  );
+  assert.match(node, /^node:node3 it is disconnected.*no manager hears it see whether/);
+  assert.match(service, /^service:shop_cache task .* does not run.*weft service logs shop_cache$/);
+});
+
+for (const [what, pings, lost] of [
+  [
+    "a lost port",
+    [silent(2, 1, "4789/udp is lost"), silent(1, 2, "4789/udp is lost")],
+    ["node:node1,node:node2 4789/udp is lost"],
+  ],
+  [
+    "a ready node that does not answer",
+    [silent(1, 2, "node2 does not answer")],
+    ["node:node1,node:node2 node2 does not answer"],
+  ],
+  ["one probe without an answer", [silent(1, 2), answered(3, 2)], []],
+  [
+    "a dead node",
+    [silent(1, 3, "node3 does not answer"), silent(2, 3), silent(3, 1, "node3 was not asked: it is down")],
+    [],
+  ],
+  [
+    "a node that only the manager has lost",
+    [silent(1, 3), answered(2, 3)],
+    ["node:node1,node:node3 node3 does not answer node1, although it answers other nodes"],
+  ],
+  [
+    "a node that lacks the managers' port",
+    [silent(1, 3, "2377/tcp is lost")],
+    ["node:node1,node:node3 2377/tcp is lost"],
+  ],
+] as const)
+  test(`${what} makes ${lost.length} losses`, () => {
+    assert.deepEqual(
+      problemsOf(faulty, pings, [])
+        .filter(({ isLoss }) => isLoss)
+        .map(({ about, Found }) => `${about} ${Found}`),
+      lost,
+    );
+  });
+
+test("a loss gets the doctor's advice as soon as there is one", () => {
+  const adviceWith = (...Items: Finding[]) =>
+    problemsOf(sound, [silent(1, 2, "ESP is lost")], [{ Node: "node1", Items }])
+      .map(({ Advice }) => Advice)
+      .join();
+  assert.match(adviceWith(), /^see whether the two hosts/);
+  assert.equal(adviceWith(finding("cluster: probes", "problem", "ESP is lost")), "mend it");
+});
+
+test("a check marks its own node or container, once, and an old check does not outlive its cause", () => {
+  const old = [
+    finding("service shop_db"),
+    finding("cluster"),
+    finding("cluster: probes"),
+    finding("cluster: node node3", "problem", "it is down and gets no tasks"),
+  ];
+  const checks = [
+    { Node: "node1", Items: [finding("disk", "warning"), finding("kernel", "note"), ...old] },
+    {
+      Node: "node2",
+      Items: [finding("disk", "warning"), finding("container web"), finding("cluster: node node1")],
+    },
+  ];
+  assert.deepEqual(
+    problemsOf(sound, [], checks).map(({ Check, about }) => `${Check} - ${about}`),
+    [
+      "container web - container:web@node2",
+      "cluster: node node1 - node:node2",
+      "disk - node:node1,node:node2",
+    ],
+  );
+});

@@ -1,0 +1,114 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Flow, FlowEnd } from "../../../src/api/index.ts";
+import { sampleFlow, sampleSummary } from "../../api/fake-service.ts";
+import { fabricOf, sampleCluster } from "../sample-cluster.ts";
+
+const sandboxes = [1, 2].map((number) => ({
+  Node: `node${number}`,
+  Items: [
+    { ...sampleSummary, Networks: ["web", "shop_back"], IPAddresses: ["172.18.0.2", `10.0.0.${number}`] },
+  ],
+}));
+const cluster = { ...sampleCluster(), sandboxes };
+const container = (Name: string, Network: string, Address: string): FlowEnd => ({
+  Kind: "container",
+  Name,
+  Network,
+  Address,
+});
+
+for (const [what, scope, To, id, exists] of [
+  [
+    "a namesake on a local network",
+    "cluster",
+    container("db", "web", "172.18.0.2"),
+    "container:db@node2",
+    true,
+  ],
+  [
+    "a namesake on an overlay",
+    "cluster",
+    container("db", "shop_back", "10.0.0.2"),
+    "container:db@node2",
+    true,
+  ],
+  [
+    "a container that has ended",
+    "cluster",
+    container("gone", "shop_back", "10.0.0.9"),
+    "container:gone",
+    false,
+  ],
+  [
+    "another node's container, on a worker",
+    "node",
+    container("far", "shop_back", "10.0.0.9"),
+    "container:far",
+    true,
+  ],
+  [
+    "a task that has ended",
+    "cluster",
+    { ...container("shop_db.7.ab", "shop_back", ""), Service: "shop_db" },
+    "service:shop_db",
+    true,
+  ],
+  ["a node", "cluster", { Kind: "node", Name: "node3", Address: "" }, "node:node3", true],
+  [
+    "an outside server with a container's name",
+    "cluster",
+    { Kind: "outside", Name: "db", Address: "" },
+    "outside:db",
+    true,
+  ],
+] as const)
+  test(`a flow to ${what} ends at ${id}`, () => {
+    const flow: Flow = {
+      ...sampleFlow,
+      Node: "node2",
+      From: { Kind: "outside", Name: "192.0.2.9", Address: "192.0.2.9" },
+      To,
+    };
+    const { traffic, items } = fabricOf({ ...cluster, scope, flows: [flow] });
+    assert.deepEqual(
+      traffic.map(({ from, to }) => [from, to]),
+      [["outside:outside clients", id]],
+    );
+    assert.equal(items.filter((item) => item.id === id).length, Number(exists));
+  });
+
+test("the flows of many tasks are summed up by service, and the map says so", () => {
+  const { traffic, gaps } = fabricOf(sampleCluster({ replicas: 25 }));
+  assert.deepEqual(
+    traffic.map(
+      ({ fromName, toName, count, bytesPerSecond }) =>
+        `${fromName} ${toName} ${count} ${bytesPerSecond / 625}`,
+    ),
+    [
+      "shop_report shop_db 1250 0",
+      "shop_proxy shop_app 1250 4000000",
+      "shop_app shop_db 1250 100000",
+      "shop_app shop_cache 1250 900",
+    ],
+  );
+  assert.match(gaps.join(), /summed up by service/);
+  assert.deepEqual(fabricOf(cluster).gaps, []);
+});
+
+test("of too many flows, the weakest go with their servers, and the map says so", () => {
+  const flows = Array.from(
+    { length: 2001 },
+    (_, Bytes): Flow => ({
+      ...sampleFlow,
+      Bytes,
+      To: { Kind: "outside", Name: `server${Bytes}`, Address: "" },
+    }),
+  );
+  const { traffic, items, gaps } = fabricOf({ ...cluster, flows });
+  assert.deepEqual(
+    [traffic.at(-1)?.toName, items.filter(({ kind }) => kind === "outside").length],
+    ["server1", 2000],
+  );
+  assert.match(gaps.join(), /left out/);
+});
