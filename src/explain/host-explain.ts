@@ -21,6 +21,7 @@ import { compact, WeftError } from "../core/index.ts";
 import { capture } from "./capture/capture.ts";
 import { answerEvents, clusterEvents } from "./events/cluster-events.ts";
 import type { EventLog } from "./events/event-log.ts";
+import { limitedSummary } from "./limited-summary.ts";
 import { lossCheck, lossFindings } from "./probes/losses.ts";
 import type { NodeProber } from "./probes/node-prober.ts";
 import { answerPings, pingNodes } from "./probes/ping-nodes.ts";
@@ -64,7 +65,9 @@ export class HostExplain implements ExplainOperations {
     node.questions.answer(doctorQuestion, () => host.doctor());
     node.questions.answer(enginesQuestion, () => init.engines());
     node.questions.answer(statsQuestion, () => this.stats());
-    node.questions.answer(sandboxesQuestion, ({ filters, all }) => host.sandboxes(filters, { all }));
+    node.questions.answer(sandboxesQuestion, ({ filters, all }) =>
+      host.sandboxes(filters, { all }).map(limitedSummary),
+    );
   }
 
   async trace(request: TraceRequest): Promise<Trace> {

@@ -13,7 +13,8 @@ export function hasEnded({ State }: Task): boolean {
 
 /** Returns a task's name without its id, which says nothing to people. */
 export function shortTaskName(name: string): string {
-  return name.replace(/(?<=\..+)\.\w{12,}$/, "");
+  const parts = name.split(".");
+  return parts.length > 2 && /^\w{12,}$/.test(parts.at(-1) ?? "") ? parts.slice(0, -1).join(".") : name;
 }
 
 const nodeAdvice: Readonly<Record<NodeState, string>> = {

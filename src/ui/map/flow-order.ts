@@ -1,7 +1,8 @@
 import { graphlib, layout } from "@dagrejs/dagre";
 import { groupBy } from "../../core/index.ts";
 import { mainLines } from "./fold.ts";
-import type { Card, Graph, Group } from "./graph.ts";
+import type { Card, Graph } from "./graph.ts";
+import type { Group } from "./groups.ts";
 
 /** The order in which things get their places. */
 export interface FlowOrder {

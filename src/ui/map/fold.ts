@@ -1,7 +1,7 @@
 // Keeps the map of a large cluster readable.
 
 import { groupBy } from "../../core/index.ts";
-import { type Card, itemsOn, type Line } from "./graph.ts";
+import { type Card, isFailing, itemsOn, type Line } from "./graph.ts";
 
 /** The map has about so many cards and lines. A group keeps some cards, however many groups there are. */
 const most = { cards: 120, cardsAside: 8, lines: 60 } as const;
@@ -15,7 +15,7 @@ export function foldCards(cards: readonly Card[], mustStay: (card: Card) => bool
     // Many nodes would fill the first screen, and a crawler talks to any number of servers.
     const isCrowd = (group === "nodes" || group === "servers") && all.length > most.cardsAside;
     const room = isCrowd ? leastCardsOfGroup : share;
-    const failing = all.filter(({ problems: [worst] }) => worst?.Level === "problem");
+    const failing = all.filter(isFailing);
     const staying = new Set([...all.filter(mustStay), ...failing.slice(0, room)]);
     for (const card of all) if (staying.size < room) staying.add(card);
     const rest = all.filter((card) => !staying.has(card));

@@ -1,10 +1,10 @@
 // `weft graph`: the map in Graphviz's language (https://graphviz.org/doc/info/lang.html) or in Mermaid's
 // (https://mermaid.js.org/syntax/flowchart.html). Names are hostile text, so they appear only in escaped labels.
 
-import { unprintable } from "../../core/index.ts";
 import type { Fabric } from "../fabric.ts";
+import { harmless } from "../hostile-text.ts";
 import { widthOf } from "./fold.ts";
-import { type Card, type Graph, graphOf, type Line, type View } from "./graph.ts";
+import { type Card, type Graph, graphOf, isFailing, type Line, type View } from "./graph.ts";
 
 const red = "#c62828";
 
@@ -21,7 +21,7 @@ function dotLines({ groups, cards, lines }: Graph, nameOf: (card: string) => str
   const quoted = (...texts: readonly string[]) =>
     `"${texts.map((text) => plain(text).replace(/["\\]/g, "\\$&").replaceAll("&", "&amp;")).join("\\n")}"`;
   const cardLine = (card: Card) =>
-    `    ${nameOf(card.id)} [label=${quoted(...textsOf(card))}${card.problems.length > 0 ? `, color="${red}"` : ""}];`;
+    `    ${nameOf(card.id)} [label=${quoted(...textsOf(card))}${isFailing(card) ? `, color="${red}"` : ""}];`;
   const styleOf = (line: Line) => {
     if (line.kind === "allowed") return `penwidth=${widthOf(line)}`;
     return line.kind === "audited"
@@ -70,14 +70,13 @@ function mermaidLines({ groups, cards, lines }: Graph, nameOf: (card: string) =>
     ...lines.flatMap(({ kind }, at) =>
       kind === "denied" || kind === "lost" ? `  linkStyle ${at} stroke:${red}` : [],
     ),
-    ...cards.flatMap(({ id, problems }) =>
-      problems.length > 0 ? `  style ${nameOf(id)} stroke:${red}` : [],
-    ),
+    ...cards.flatMap((card) => (isFailing(card) ? `  style ${nameOf(card.id)} stroke:${red}` : [])),
   ];
 }
 
-function textsOf({ title, subtitle, engines, problems: [worst] }: Card): readonly string[] {
-  return [title, subtitle, engines, worst === undefined ? "" : `${worst.Level} - ${worst.Check}`].filter(
+function textsOf(card: Card): readonly string[] {
+  const { title, subtitle, engines, problems } = card;
+  return [title, subtitle, engines, isFailing(card) ? `problem - ${problems[0]?.Check}` : ""].filter(
     (text) => text !== "",
   );
 }
@@ -88,5 +87,5 @@ function labelOf({ kind, label }: Line): string {
 }
 
 function plain(text: string): string {
-  return text.replace(new RegExp(unprintable, "gu"), "?");
+  return harmless(text, 300).replaceAll("\n", " "); // Graphviz refuses very long labels
 }

@@ -1,16 +1,8 @@
 // What the map draws: cards in groups, and lines between the cards.
 
 import { groupBy } from "../../core/index.ts";
-import { type Fabric, type Item, itemId, outsideClients, type Problem, type Traffic } from "../fabric.ts";
-
-/** A network, a set of networks, or a node. Nodes and outsiders have groups of their own. */
-export interface Group {
-  readonly id: string;
-  readonly kind: "nodes" | "clients" | "network" | "node" | "servers";
-  readonly title: string;
-  /** The ids of the networks or of the node. */
-  readonly items: readonly string[];
-}
+import type { Fabric, Item, Problem, Traffic } from "../fabric.ts";
+import { type Group, grouping } from "./groups.ts";
 
 /** One box of the map. */
 export interface Card {
@@ -59,6 +51,9 @@ export interface View {
 /** Compares names as people do: `web.2` comes before `web.10`. */
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 
+/** A map that folds has so many groups of networks. */
+const mostNetworkGroups = 100;
+
 /** Every host has these networks. They are drawn only when they are in use. */
 const predefined = ["bridge", "host", "none", "ingress"];
 
@@ -70,8 +65,11 @@ export function graphOf(fabric: Fabric, view: View): Graph {
     .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
   const withTasks = new Set(drawn.map(({ service }) => service));
   const isByNetwork = view.groupBy === "network";
-  const hasSeveralNodes = fabric.items.filter(({ kind }) => kind === "node").length > 1;
-  const groupOf = (item: Item) => groupFor(item, view, items, hasSeveralNodes);
+  const groupOf = grouping(
+    items,
+    view.groupBy,
+    view.fold === undefined ? Number.POSITIVE_INFINITY : mostNetworkGroups,
+  );
 
   // By node, a service has a card on each node that has a task of it.
   const places = drawn
@@ -121,30 +119,15 @@ export function itemsOn({ item, members }: Card): readonly Item[] {
   return item === undefined ? members : [item, ...members];
 }
 
+/** Whether a card has a problem, and not only warnings. */
+export function isFailing({ problems: [worst] }: Card): boolean {
+  return worst?.Level === "problem";
+}
+
 /** Returns the problems of some items. A task that does not run shares those of its service. */
 export function problemsAbout({ problems }: Fabric, items: readonly Item[]): readonly Problem[] {
   const ids = new Set(items.flatMap(({ id, service, isWaiting }) => (isWaiting ? [id, service] : id)));
   return problems.filter(({ about }) => about.some((id) => ids.has(id)));
-}
-
-/** By network, the members of several networks form a group of their own. So each has one card. */
-function groupFor(item: Item, view: View, items: ReadonlyMap<string, Item>, hasSeveralNodes: boolean): Group {
-  const special = (kind: Group["kind"], title: string) => ({ id: kind, kind, title, items: [] });
-  if (item.kind === "outside")
-    return item.id === outsideClients ? special("clients", "from outside") : special("servers", "to outside");
-  if (view.groupBy === "node") {
-    if (item.node === undefined) return special("node", "on no known node");
-    const id = itemId("node", item.node);
-    return { id, kind: "node", title: item.node, items: [id] };
-  }
-  if (item.kind === "node") return special("nodes", hasSeveralNodes ? "nodes" : "host");
-  const ids = item.kind === "network" ? [item.id] : item.networks.toSorted();
-  if (ids.length === 0) return special("network", "on no network");
-  const titles = ids.map((id) => {
-    const { name = id.slice(itemId("network", "").length), node } = items.get(id) ?? {};
-    return node !== undefined && hasSeveralNodes ? `${name} on ${node}` : name;
-  });
-  return { id: ids.join("+"), kind: "network", title: titles.join(" + "), items: ids };
 }
 
 /** Returns what the card of `item` says. `own` are the items that it shows. */

@@ -2,7 +2,8 @@
 
 import { groupBy } from "../../core/index.ts";
 import { inFlowOrder } from "./flow-order.ts";
-import type { Graph, Group } from "./graph.ts";
+import type { Graph } from "./graph.ts";
+import type { Group } from "./groups.ts";
 
 /** Both count from 0. */
 export interface Cell {

@@ -7,6 +7,8 @@ import { emptyFabric, type Fabric } from "../fabric.ts";
 const hiddenMs = 300_000;
 
 const ended = "weft ui does not answer: if it has ended, start it again, and open its new address";
+const refused =
+  "weft ui has refused this page: it serves four pages at a time, and has a new address after each start";
 
 /** Returns the fabric, and renders again when it changes. */
 export function useFabric(): Fabric {
@@ -17,7 +19,7 @@ export function useFabric(): Fabric {
     if (!isWatched) return change({ outage: "the page was hidden, and is catching up" });
     const source = new EventSource("fabric"); // it connects again by itself
     source.onmessage = ({ data }) => change(JSON.parse(data));
-    source.onerror = () => change({ outage: ended });
+    source.onerror = () => change({ outage: source.readyState === EventSource.CLOSED ? refused : ended });
     return () => source.close();
   }, [isWatched]);
   return fabric;

@@ -1,12 +1,14 @@
 import { readFile } from "node:fs/promises";
 import type { RequestListener } from "node:http";
+import type { Socket } from "node:net";
 import { getRequestListener, type HttpBindings } from "@hono/node-server";
-import { type Context, Hono } from "hono";
+import { type Context, type Handler, Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { streamSSE } from "hono/streaming";
 import { z } from "zod";
 import type { WeftClient } from "../../api/client/index.ts";
-import { messageOf, unprintable } from "../../core/index.ts";
+import { messageOf } from "../../core/index.ts";
+import { harmless, harmlessJson } from "../hostile-text.ts";
 import { askDaemon, type UiParts } from "../watch/ask-daemon.ts";
 import { FabricWatch } from "../watch/fabric-watch.ts";
 import { addStrictHeaders, isSecret, refuseOtherSites } from "./guard.ts";
@@ -42,11 +44,7 @@ export function servePage(parts: UiParts): PageServer {
     .get("/:token/page.js", file("page.js", "text/javascript"))
     .get("/:token/page.css", file("page.css", "text/css"))
     .get("/:token/page.svg", file("page.svg", "image/svg+xml"))
-    .get("/:token/fabric", (context) =>
-      streamSSE(context, (stream) =>
-        sendFabric(parts, context.req.raw.signal, (data) => stream.writeSSE({ data })),
-      ),
-    )
+    .get("/:token/fabric", fabricStreams(parts))
     .get("/:token/matrix", (context) =>
       relay(parts, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
     )
@@ -92,6 +90,29 @@ async function relay(
   return context.body(harmlessJson(answer), 200, { "Content-Type": "application/json" });
 }
 
+/** Each page costs the nodes some work. A browser opens six connections to one server, and needs some for its other requests. */
+const mostPages = 4;
+
+/** A stream ends with its connection. A request's own signal would not fire for one that waits behind another request. */
+function fabricStreams(parts: UiParts): Handler<{ Bindings: HttpBindings }> {
+  const pages = new Set<Socket>();
+  return (context) => {
+    const { socket, method } = context.env.incoming;
+    if (method !== "GET" || socket.destroyed || pages.has(socket))
+      return context.text("a connection can GET one stream", 400);
+    if (pages.size >= mostPages) return context.text("too many pages are open", 429);
+    const closed = new AbortController();
+    pages.add(socket);
+    socket.once("close", () => {
+      pages.delete(socket);
+      closed.abort();
+    });
+    return streamSSE(context, (stream) =>
+      sendFabric(parts, closed.signal, (data) => stream.writeSSE({ data })).finally(() => socket.destroy()),
+    );
+  };
+}
+
 /** The page arranges the map by the flows in its first message, and the nodes report new flows after a second. In ms. */
 const firstMessageMs = 1500;
 
@@ -116,16 +137,4 @@ async function sendFabric(
   } catch (error) {
     if (!signal.aborted) throw error;
   }
-}
-
-const everyUnprintable = new RegExp(unprintable, "gu");
-
-/** A mark that turns the direction of a text could make one name look like another. */
-function harmless(text: string): string {
-  return text.replace(everyUnprintable, "\ufffd");
-}
-
-/** JSON has escaped the line ends, so they stay. */
-function harmlessJson(value: unknown): string {
-  return harmless(JSON.stringify(value));
 }

@@ -21,9 +21,9 @@ interface Entry {
 /** The rate of a flow is the mean of so many ms. */
 const rateMs = 10_000;
 /** The table has so many flows, and so many of one client. A scan of ports then hides nobody else's. */
-const most = { all: 50_000, ofClient: 1000 } as const;
+const most = { all: 20_000, ofClient: 1000 } as const;
 
-/** Sums up the reports of `weft flows`. */
+/** Sums up the flows that one node reports. Each node has its own table, so that a lying one fills no other's. */
 export class FlowTable {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #began: number;
@@ -44,7 +44,7 @@ export class FlowTable {
     const now = this.#clock.monotonic();
     // Strangers choose their addresses, so they count as one client.
     const client = flow.From.Kind === "outside" ? "outside" : keyOf(flow.From);
-    const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port} ${flow.Node}`;
+    const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port}`;
     const entries = this.#clients.get(client) ?? new Map<string, Entry>();
     const known = entries.get(key);
     if (flow.Reason === outdatedDenial) {

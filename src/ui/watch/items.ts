@@ -1,7 +1,8 @@
 import type { Network, Node, NodeList, SandboxSummary, Service, Task } from "../../api/index.ts";
 import { hasEnded, shortTaskName } from "../../api/status/index.ts";
-import { serviceLabel, shortId } from "../../core/index.ts";
+import { serviceLabel, shortId, taskLabel } from "../../core/index.ts";
 import { type Item, itemId } from "../fabric.ts";
+import { harmless } from "../hostile-text.ts";
 import type { Records } from "./records.ts";
 
 /** Returns the id of the network that a node knows by a name. */
@@ -47,19 +48,34 @@ function placedSandboxes(
   lists: readonly NodeList<SandboxSummary>[],
   tasks: readonly Task[],
 ): readonly PlacedSandbox[] {
-  const taskByName = new Map(tasks.map((task) => [task.Name, task]));
+  const taskAt = new Map(tasks.map((task) => [`${task.Name}@${task.Node}`, task]));
   return lists
     .flatMap(({ Node: node, Items, Failure }) =>
       Items.map((sandbox) => ({
         sandbox,
         node,
-        task: taskByName.get(sandbox.Name),
+        task: taskAt.get(`${sandbox.Name}@${node}`),
         isOld: Failure !== undefined,
       })),
     )
     .filter(({ sandbox, task, isOld }) =>
-      task === undefined ? !(isOld && serviceLabel in sandbox.Labels) : !hasEnded(task),
+      task === undefined ? !(isOld && serviceOf(sandbox) !== undefined) : !hasEnded(task),
     );
+}
+
+/** An image can choose its container's labels, but not its name. So the labels count only if the name is that of their task. */
+function serviceOf({
+  Name,
+  Labels: { [serviceLabel]: service, [taskLabel]: task = "" },
+}: SandboxSummary): string | undefined {
+  return Name.startsWith(`${service}.`) && task.length >= 12 && Name.endsWith(`.${shortId(task)}`)
+    ? service
+    : undefined;
+}
+
+/** Each network becomes an item, and a lying node could name any number. */
+function networksOf({ Networks }: SandboxSummary): readonly string[] {
+  return Networks.slice(0, 100);
 }
 
 /** Returns an item of which only the name is known. */
@@ -131,7 +147,7 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
 
 function containerItem({ sandbox, node, task, isOld }: PlacedSandbox, networkIdOf: NetworkIdOf): Item {
   const { Name, Engine, State, Status, Image, Ports, Labels } = sandbox;
-  const service = Labels[serviceLabel];
+  const service = task?.Service ?? serviceOf(sandbox);
   // weft does not run the command of an engine's container, so its own state says nothing.
   const state = task?.State ?? (Engine === undefined ? State : "running");
   return {
@@ -140,7 +156,7 @@ function containerItem({ sandbox, node, task, isOld }: PlacedSandbox, networkIdO
     state: isOld ? "its node is silent" : state,
     engine: Engine ?? "weft",
     isWaiting: state !== "running" && state !== "created",
-    networks: sandbox.Networks.map((name) => networkIdOf(name, node)),
+    networks: networksOf(sandbox).map((name) => networkIdOf(name, node)),
     addresses: sandbox.IPAddresses,
     details: detailsOf({
       Status: Engine === undefined && !isOld ? Status : undefined,
@@ -173,16 +189,12 @@ function taskItem(
 }
 
 /** Only containers tell of the local networks of other nodes, and on a worker of the services. */
-function namedBy(
-  { Networks, Labels }: SandboxSummary,
-  node: string,
-  networkIdOf: NetworkIdOf,
-): readonly Item[] {
-  const networks = Networks.map((name) => ({
+function namedBy(sandbox: SandboxSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
+  const networks = networksOf(sandbox).map((name) => ({
     ...plainItem("network", name, node),
     id: networkIdOf(name, node),
   }));
-  const service = Labels[serviceLabel];
+  const service = serviceOf(sandbox);
   if (service === undefined) return networks;
   return [
     ...networks,
@@ -195,20 +207,15 @@ function namedBy(
   ];
 }
 
-/** A label may be very long, and the page gets all items at each change. */
-const longestDetail = 2000;
-
 function detailsOf(texts: Readonly<Record<string, string | undefined>>): Item["details"] {
-  return Object.entries(texts).flatMap(([title, text = ""]) =>
-    text === ""
-      ? []
-      : [[title, text.length > longestDetail ? `${text.slice(0, longestDetail)}…` : text] as const],
-  );
+  return Object.entries(texts).flatMap(([title, text = ""]) => (text === "" ? [] : [[title, text] as const]));
 }
 
+/** The page gets only the beginning of a long text. An image's labels are listed before the user's, so the order is turned. */
 function labelsText(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
-    .map(([key, value]) => `${key}=${value}`)
+    .map(([key, value]) => harmless(`${key}=${value}`, 200))
+    .reverse()
     .join("\n");
 }
 

@@ -1,8 +1,8 @@
 import { WeftClient } from "../../api/client/index.ts";
-import type { Event, Finding, FlowReport, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
+import type { Event, Finding, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
 import { type Job, type Jobs, messageOf } from "../../core/index.ts";
 import { askDaemon, type UiParts } from "./ask-daemon.ts";
-import { FlowTable } from "./flow-table.ts";
+import { ClusterFlows } from "./cluster-flows.ts";
 import type { Records } from "./records.ts";
 
 /** What the nodes have said last. */
@@ -10,7 +10,7 @@ interface Latest {
   readonly sandboxes: readonly NodeList<SandboxSummary>[];
   readonly checks: readonly NodeList<Finding>[];
   readonly pings: readonly NodePing[];
-  readonly flows: FlowTable;
+  readonly flows: ClusterFlows;
   readonly events: readonly Event[];
 }
 
@@ -41,8 +41,6 @@ const paces = {
 /** The daemon gives a silent node up sooner. In ms. */
 const withinMs = 45_000;
 const mostEvents = 200;
-/** Each node and each client can cause a remark about the flows. */
-const mostRemarks = 20;
 
 /** Asks for what only the nodes know. Each question has its own job, because a silent node holds it up for many seconds. */
 export class NodeReports {
@@ -53,8 +51,6 @@ export class NodeReports {
   readonly #polls = new Map<Job, Pace>();
   /** The jobs that wait for their first answer. */
   readonly #unanswered = new Set<Job>();
-  /** Why flows are missing, with the time at which it was said. */
-  readonly #remarks = new Map<string, number>();
   #latest: Latest;
 
   /** Asks until {@link close}. */
@@ -66,15 +62,16 @@ export class NodeReports {
       sandboxes: [],
       checks: [],
       pings: [],
-      flows: new FlowTable(parts.clock),
+      flows: new ClusterFlows(parts.clock),
       events: [],
     };
+    const { flows } = this.#latest;
     const { scope, info } = init.records;
     const own = <Item>(items: readonly Item[]) => [{ Node: info.Name, Items: [...items] }];
 
     this.#follow("events", (client) => this.#followEvents(client).finally(init.onEvent));
-    this.#follow("new flows", (client) => this.#followFlows(client));
-    this.#poll("flows", (client) => this.#renewFlows(client));
+    this.#follow("new flows", (client) => flows.follow(client.flows({ follow: true })));
+    this.#poll("flows", (client) => flows.renew(client.flows()).then(() => ({ flows })));
     this.#poll("containers", async (client) => ({
       sandboxes:
         scope === "cluster"
@@ -110,7 +107,7 @@ export class NodeReports {
       ...this.#jobs.failing().map(({ name, error }) => `cannot read the ${name}: ${messageOf(error)}`),
       ...failures("containers", this.#latest.sandboxes),
       ...failures("checks", this.#latest.checks),
-      ...this.#remarks.keys(),
+      ...this.#latest.flows.gaps(),
     ];
   }
 
@@ -150,37 +147,6 @@ export class NodeReports {
       for (const [job, { after }] of this.#polls) if (after.includes(event.Type)) job.wake();
       this.#init.onEvent();
     }
-  }
-
-  /** Each node first tells all that it knows, and then what is new. */
-  async #followFlows(client: WeftClient): Promise<void> {
-    const complete = new Set<string>();
-    for await (const report of client.flows({ follow: true })) {
-      if (report.Type === "complete") complete.add(report.Node);
-      this.#addFlow(report, complete.has(report.Node) ? "news" : "total");
-    }
-  }
-
-  /** The stream never says that a flow has ended, and is silent about an idle one. So the whole list decides which flows stay. */
-  async #renewFlows(client: WeftClient): Promise<Pick<Latest, "flows">> {
-    const { flows } = this.#latest;
-    const began = this.#parts.clock.monotonic();
-    for await (const report of client.flows()) this.#addFlow(report, "total");
-    flows.forgetBefore(began);
-    for (const [remark, at] of this.#remarks) if (at < began) this.#remarks.delete(remark);
-    return { flows };
-  }
-
-  #addFlow(report: FlowReport, figures: "news" | "total"): void {
-    if (report.Type === "missing") this.#remark(`flows of ${report.Node} are missing: ${report.Reason}`);
-    if (report.Type === "lost") this.#remark(`${report.Source} has too many flows, so some are left out`);
-    if (report.Type === "flow" && !this.#latest.flows.add(report, figures))
-      this.#remark("there are too many flows, so some are left out: see weft flows");
-  }
-
-  #remark(text: string): void {
-    if (this.#remarks.has(text) || this.#remarks.size < mostRemarks)
-      this.#remarks.set(text, this.#parts.clock.monotonic());
   }
 
   /** A silent daemon does not mean dead containers, so its last list stays. */

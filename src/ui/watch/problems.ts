@@ -10,7 +10,7 @@ import type { Records } from "./records.ts";
  * from the records, and the losses between nodes from the pings.
  */
 export function problemsOf(
-  { nodes, services }: Records,
+  { info, nodes, services }: Records,
   pings: readonly NodePing[],
   checks: readonly NodeList<Finding>[],
 ): readonly Problem[] {
@@ -26,11 +26,8 @@ export function problemsOf(
       about: [itemId("service", service.Spec.Name)],
     })),
   );
-  const ofPairs = lossesIn(
-    pings,
-    ofNodes,
-    checks.flatMap(({ Items }) => Items),
-  );
+  // No other node may write the remedy for a loss.
+  const ofPairs = lossesIn(pings, ofNodes, checks.find(({ Node }) => Node === info.Name)?.Items ?? []);
   const ofHosts = checks.flatMap(({ Node, Items }) =>
     Items.filter((finding) => isWrong(finding) && !isKnownSooner(finding)).map((finding) => ({
       ...finding,

@@ -7,7 +7,7 @@ import { plainItem } from "./items.ts";
 /** The page gets so many rows each second. */
 const mostTraffic = 2000;
 
-/** Returns the traffic between the items: denied first, and then by its rate. Adds the items that only the flows tell of. */
+/** Returns the traffic between the items. Adds the items that only the flows tell of. */
 export function trafficOf(
   flows: readonly CountedFlow[],
   known: readonly Item[],
@@ -30,10 +30,11 @@ export function trafficOf(
     if (!items.has(item.id) && (end.Kind === "outside" || !seesAll)) strangers.set(item.id, item);
     return item;
   };
-  const rows = flows.map(({ flow, count, bytesPerSecond }): Traffic => {
+  const rows = flows.map(({ flow, count, bytesPerSecond }): Row => {
     const [from, to] = [itemAt(flow.From, flow), itemAt(flow.To, flow)];
     const port = flow.Port === undefined ? flow.Protocol : `${flow.Port}/${flow.Protocol}`;
     return {
+      reporter: flow.Node,
       from: from.id,
       to: to.id,
       fromName: from.name,
@@ -50,13 +51,7 @@ export function trafficOf(
     groupBy(rows, ({ from, to, port, verdict }) => `${from} ${to} ${port} ${verdict}`).values(),
     sumOf,
   );
-  const traffic = sums
-    .sort(
-      (a, b) =>
-        Number(a.verdict === "allowed") - Number(b.verdict === "allowed") ||
-        b.bytesPerSecond - a.bytesPerSecond,
-    )
-    .slice(0, mostTraffic);
+  const traffic = mainRows(sums);
   const ends = new Set(traffic.flatMap(({ from, to }) => [from, to]));
   return {
     traffic,
@@ -72,6 +67,23 @@ export function trafficOf(
   };
 }
 
+/** Traffic with the name of a node that has reported it. */
+type Row = Traffic & { readonly reporter: string };
+
+/** Returns the rows for the page: denied first, and then by their rates. The nodes take turns, so that none displaces the others. */
+function mainRows(rows: readonly Row[]): readonly Traffic[] {
+  const sorted = rows.toSorted(
+    (a, b) =>
+      Number(a.verdict === "allowed") - Number(b.verdict === "allowed") ||
+      b.bytesPerSecond - a.bytesPerSecond,
+  );
+  return [...groupBy(sorted, ({ reporter }) => reporter).values()]
+    .flatMap((ofNode) => ofNode.map(({ reporter: _, ...traffic }, turn) => ({ traffic, turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .slice(0, mostTraffic)
+    .map(({ traffic }) => traffic);
+}
+
 const clientsItem: Item = { ...plainItem("outside", "outside clients"), id: outsideClients };
 
 /** On local networks, several nodes may have the same name at the same address. */
@@ -82,7 +94,8 @@ function findContainer(
 ): Item | undefined {
   const networks = [itemId("network", Network), itemId("network", Network, reporter)];
   const members = namesakes.filter((item) => item.networks.some((id) => networks.includes(id)));
-  return members.find(({ addresses }) => addresses.includes(Address)) ?? members[0];
+  const exact = members.filter(({ addresses }) => addresses.includes(Address));
+  return exact.find(({ node }) => node === reporter) ?? exact[0] ?? members[0];
 }
 
 function itemNamedBy({ Kind, Name, Service, Network, Address }: FlowEnd): Item {
@@ -93,7 +106,7 @@ function itemNamedBy({ Kind, Name, Service, Network, Address }: FlowEnd): Item {
   return { ...plainItem(Kind, Name), networks, addresses, traceTo: Name };
 }
 
-function sumOf(rows: readonly [Traffic, ...Traffic[]]): Traffic {
+function sumOf(rows: readonly [Row, ...Row[]]): Row {
   const sum = (figure: "count" | "bytesPerSecond") => rows.reduce((total, row) => total + row[figure], 0);
   return { ...rows[0], count: sum("count"), bytesPerSecond: sum("bytesPerSecond") };
 }

@@ -74,8 +74,26 @@ test("the map for Mermaid", () => {
 
 test("no name leaves its label", () => {
   const hostile = { ...emptyFabric, items: [plainItem("container", '\\"]\n<b>&`_x_#')] };
-  assert.ok(graphText(hostile, "dot", "node").includes('[label="\\\\\\"]?<b>&amp;`_x_#"];'));
+  assert.ok(graphText(hostile, "dot", "node").includes('[label="\\\\\\"] <b>&amp;`_x_#"];'));
   assert.ok(
-    graphText(hostile, "mermaid", "node").includes('("#92;#34;#93;#63;#60;b#62;#38;#96;#95;x#95;#35;")'),
+    graphText(hostile, "mermaid", "node").includes('("#92;#34;#93; #60;b#62;#38;#96;#95;x#95;#35;")'),
   );
+});
+
+test("a huge name is cut, and a warning is not red", () => {
+  const problems = fabric.problems.map(({ isLoss: _, ...problem }) => ({
+    ...problem,
+    Level: "warning" as const,
+  }));
+  const text = graphText(
+    {
+      ...fabric,
+      problems,
+      traffic: [],
+      items: [...fabric.items, plainItem("container", "a".repeat(20_000))],
+    },
+    "dot",
+    "node",
+  );
+  assert.doesNotMatch(text, /a{301}|color|problem/);
 });

@@ -149,3 +149,15 @@ test("of many lines, the chosen, the denied and the thick ones stay", () => {
     [1.5, 1.5, 2.5, 3.5, 7.5, 7.5],
   );
 });
+
+test("a map that folds has one group for all networks after the first hundred", () => {
+  const items = Array.from({ length: 102 }, (_, at) => ({
+    ...plainItem("container", `${at}`),
+    networks: [`network:${at}`],
+  }));
+  assert.equal(
+    groupsOf(draw({ fold: (cards) => cards }, { ...fabric, items }))["on further networks"],
+    "100 101",
+  );
+  assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
+});

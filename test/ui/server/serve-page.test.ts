@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import http from "node:http";
+import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -9,6 +10,7 @@ import { listenOn, placeOf } from "../../../src/cli/foreground/local-server.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { type PageServer, servePage } from "../../../src/ui/server/serve-page.ts";
 import type { AllOperations } from "../../api/fake-service.ts";
+import { until } from "../../e2e/until.ts";
 import { daemonOf, openStream, sampleCluster } from "../sample-cluster.ts";
 import { type TestParts, withParts } from "../test-parts.ts";
 
@@ -175,3 +177,15 @@ test("a page gets the whole fabric and then what changes, and the watch ends wit
     await clock.until("the streams have ended", () => streams.every(({ aborted }) => aborted));
   });
 });
+
+test("four pages get a stream, and neither HEAD nor a second request on a connection gets one", () =>
+  withPage({}, async ({ send, path, origin }) => {
+    assert.equal((await send(`HEAD ${path}fabric`, { origin })).statusCode, 400);
+    const socket = connect(Number(new URL(origin).port), "127.0.0.1");
+    socket.write(`GET ${path}fabric HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
+    await once(socket, "data");
+    const status = async () => (await send(`GET ${path}fabric`)).statusCode;
+    for (const wanted of [200, 200, 200, 429]) assert.equal(await status(), wanted);
+    socket.destroy();
+    await until("its place is free", async () => (await status()) === 200);
+  }));

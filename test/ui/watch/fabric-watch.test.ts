@@ -146,7 +146,7 @@ test("missing flows are named for as long as they are missing, and earlier bytes
   const flows: AllOperations["flows"] = ({ follow, signal }) =>
     follow ? openStream([sampleFlow], signal) : openStream(reports, AbortSignal.abort());
   return withWatch({ flows }, async ({ shows }) => {
-    await shows("gaps", /flows of node2 are missing: it is down.*scanner has too many/);
+    await shows("gaps", /flows of node2 are missing: it is down.*node1 are missing: scanner has too many/);
     await shows("traffic", /"bytesPerSecond":0/);
     reports = [];
     await shows("gaps", none, 30_000);

@@ -42,9 +42,15 @@ test("the newest verdict counts, and a denial goes with its policy", () => {
   assert.deepEqual(rows(), []);
 });
 
-test("no node overwrites another's report, and all outside clients are one", () => {
+test("each server and port has its own flow, and all outside clients are one", () => {
   const { add, rows } = newTable();
-  for (const fields of [{}, { Node: "west" }, { Port: 1 }, { Protocol: "udp" }, { To: sampleFlow.From }])
+  for (const fields of [
+    {},
+    { From: sampleFlow.To },
+    { Port: 1 },
+    { Protocol: "udp" },
+    { To: sampleFlow.From },
+  ])
     add(fields);
   for (const Name of ["192.0.2.8", "192.0.2.9"]) add({ From: { Kind: "outside", Name, Address: Name } });
   assert.deepEqual(rows().slice(4), ["allowed 1 1000", "allowed 2 2000"]);
@@ -56,7 +62,7 @@ test("a scan fills only its client's share, and forgotten flows make room", () =
     Array.from({ length: 1001 }, (_, Port) => add({ Port, From: { ...sampleFlow.From, Name } })).filter(
       Boolean,
     ).length;
-  assert.deepEqual(Array.from({ length: 51 }, (_, at) => scan(`${at}`)).slice(48), [1000, 1000, 0]);
+  assert.deepEqual(Array.from({ length: 21 }, (_, at) => scan(`${at}`)).slice(18), [1000, 1000, 0]);
   time.ms = 1;
   assert.equal(scan("0"), 1000);
   table.forgetBefore(1);

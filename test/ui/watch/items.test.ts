@@ -122,7 +122,7 @@ test("a worker knows a service by its tasks", () => {
 test("no item has a command or a variable, and a long label is cut", () => {
   const Spec = ServiceSpec.parse({
     Name: "web",
-    Labels: { long: "x".repeat(9000) },
+    Labels: { long: "x".repeat(9000), own: "1" },
     Ports: [{ Published: 8080, Target: 80 }],
     Sandbox: { Command: { Image: "nginx:1@sha256:ab", Args: ["s3cret"], Env: ["KEY=s3cret"] } },
   });
@@ -138,6 +138,22 @@ test("no item has a command or a variable, and a long label is cut", () => {
     Image: "nginx:1",
     Mode: "replicated",
     Ports: "8080->80/tcp",
-    Labels: `long=${"x".repeat(1995)}…`,
+    Labels: `own=1\nlong=${"x".repeat(195)}…`,
   });
+});
+
+test("neither an image's labels nor another node make a container a task", () => {
+  for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
+    assert.doesNotMatch(
+      JSON.stringify(itemsIn({ sandboxes: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
+      /service:/,
+    );
+  const items = itemsIn({
+    tasks: [sampleTask],
+    sandboxes: [{ Node: "west", Items: [{ ...ofTask, Labels: {} }] }],
+  });
+  assert.deepEqual(
+    items.filter(({ service }) => service !== undefined).map(({ node }) => node),
+    ["east"],
+  );
 });

@@ -66,7 +66,14 @@ for (const [what, pings, lost] of [
 
 test("a loss gets the doctor's advice as soon as there is one", () => {
   const adviceWith = (...Items: Finding[]) =>
-    problemsOf(sound, [silent(1, 2, "ESP is lost")], [{ Node: "node1", Items }])
+    problemsOf(
+      sound,
+      [silent(1, 2, "ESP is lost")],
+      [
+        { Node: "liar", Items: [finding("", "ok", "ESP is lost")] },
+        { Node: "node1", Items },
+      ],
+    )
       .map(({ Advice }) => Advice)
       .join();
   assert.match(adviceWith(), /^see whether the two hosts/);

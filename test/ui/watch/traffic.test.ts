@@ -112,3 +112,15 @@ test("of too many flows, the weakest go with their servers, and the map says so"
   );
   assert.match(gaps.join(), /left out/);
 });
+
+test("a lying node neither displaces another's flow nor draws it to its own container", () => {
+  const lies = Array.from(
+    { length: 2000 },
+    (_, Port): Flow => ({ ...sampleFlow, Node: "node1", Verdict: "denied", Port }),
+  );
+  const { traffic } = fabricOf({
+    ...cluster,
+    flows: [...lies, { ...sampleFlow, Node: "node2", To: container("db", "shop_back", "172.18.0.2") }],
+  });
+  assert.equal(traffic.find(({ verdict }) => verdict === "allowed")?.to, "container:db@node2");
+});

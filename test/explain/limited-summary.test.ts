@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { limitedSummary } from "../../src/explain/limited-summary.ts";
+import { sampleSummary } from "../api/fake-service.ts";
+
+test("no image makes its container's summary large, and a usual summary stays", () => {
+  const huge = "x".repeat(600_000);
+  const many = Object.fromEntries(Array.from({ length: 9000 }, (_, at) => [`label${at}`, ""]));
+  for (const fields of [{ Command: huge }, { Labels: { [huge]: "" } }, { Labels: many }])
+    assert.ok(JSON.stringify(limitedSummary({ ...sampleSummary, ...fields })).length < 21_000);
+  assert.deepEqual(limitedSummary({ ...sampleSummary, Labels: { huge, role: "db" } }).Labels, {
+    role: "db",
+    "weft.omitted-labels": "1",
+  });
+  assert.deepEqual(limitedSummary(sampleSummary), sampleSummary);
+});

@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { FlowReport } from "../../../src/api/index.ts";
+import { ClusterFlows } from "../../../src/ui/watch/cluster-flows.ts";
+import { inTurn, sampleFlow } from "../../api/fake-service.ts";
+import { TestClock } from "../../cnm/deterministic.ts";
+
+test("a node that floods, or that never ends its answer, harms only its own flows", async () => {
+  const flows = new ClusterFlows(new TestClock());
+  await flows.follow(
+    inTurn([
+      ...Array.from({ length: 1001 }, (_, Port) => ({ ...sampleFlow, Node: "west", Port })),
+      sampleFlow,
+    ]),
+  );
+  assert.deepEqual(
+    [flows.list().length, flows.gaps()],
+    [1001, ["flows of west are missing: they are too many for the map"]],
+  );
+  async function* brokenOff(): AsyncGenerator<FlowReport> {
+    yield { Type: "complete", Node: sampleFlow.Node };
+    throw new Error("too late");
+  }
+  await assert.rejects(flows.renew(brokenOff()));
+  assert.equal(flows.list().length, 1000);
+  await flows.renew(inTurn([]));
+  assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
+});
