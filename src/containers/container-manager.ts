@@ -295,7 +295,11 @@ export class ContainerManager implements ContainerOperations {
 
   /** Gives an engine's container its name, labels and aliases. Throws SANDBOX_EXISTS and INVALID_NAME. */
   describe(reference: string, description: Description): Promise<void> {
-    return this.#locked(reference, (record) => this.#networks.describe(record, description));
+    return this.#locked(reference, async (record) => {
+      const { name = record.name } = description;
+      await this.#networks.describe(record, description);
+      if (name !== record.name) this.#emit("rename", { ...record, name }, { oldName: record.name });
+    });
   }
 
   /**

@@ -11,6 +11,8 @@ import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./ope
 export interface Description {
   /** Default: the present name. */
   readonly name?: string;
+  /** The name of its image. Default: the present one. */
+  readonly image?: string | undefined;
   /** Default: the present ones. */
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of those `labels` that the image has chosen. */
@@ -95,6 +97,7 @@ export class ContainerNetworks {
     record: ContainerRecord,
     {
       name = record.name,
+      image,
       labels,
       imageLabels = [],
       engineBindings,
@@ -111,6 +114,7 @@ export class ContainerNetworks {
     const described: ContainerRecord = {
       ...(labels === undefined ? record : { ...told, imageLabels }),
       name,
+      ...(image !== undefined && { engineImage: image }),
       config: {
         ...record.config,
         Labels: { ...(labels ?? record.config.Labels) },

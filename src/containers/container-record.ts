@@ -45,6 +45,8 @@ export const ContainerRecord = recordOf({
   config: withoutLimits(SandboxCreate),
   /** The id of its image. `config` has the image's defaults already. */
   image: IdText.optional(),
+  /** What an engine calls the image of its container. It is only for people. */
+  engineImage: z.string().optional(),
   /** The keys of the labels that its image has chosen. Policies trust only the other labels. */
   imageLabels: arrayOf(z.string()).optional(),
   /** Set while the container's engine has not told its labels. */

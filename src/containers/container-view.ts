@@ -113,7 +113,7 @@ function portsView(bindings: readonly PortBinding[]): Sandbox["Ports"] {
 export function summaryView(details: ContainerDetails, now: number): SandboxSummary {
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
-  const { Image, Entrypoint = [], Args = [] } = record.config.Command ?? {};
+  const { Image = record.engineImage, Entrypoint = [], Args = [] } = record.config.Command ?? {};
   const Engine = engineOf(record.config, model?.info().handover === true);
   return {
     Id: record.id,
@@ -123,7 +123,7 @@ export function summaryView(details: ContainerDetails, now: number): SandboxSumm
     Created: timeText(record.created),
     State: statusOf(record),
     Status: statusText(details, now),
-    Ports: portsText(model?.ports() ?? []),
+    Ports: portsText([...(model?.ports() ?? []), ...(model?.info().engineBindings ?? [])]),
     Labels: record.config.Labels,
     Networks:
       endpoints.length > 0

@@ -2,8 +2,11 @@ import { z } from "zod";
 import { serviceLabel, taskLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
-/** The part of an engine's description of a container or an image that has the labels. */
-export const LabelledConfig = z.object({ Labels: z.record(z.string(), z.string()).nullish() });
+/** The part of an engine's description of a container or an image that has the labels. A container's also names its image. */
+export const LabelledConfig = z.object({
+  Labels: z.record(z.string(), z.string()).nullish(),
+  Image: z.string().optional(),
+});
 
 const InspectedImage = z.object({ Config: LabelledConfig.nullish() });
 

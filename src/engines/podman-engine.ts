@@ -49,6 +49,7 @@ export async function describePodmanContainer(
   const labels = inspected.Config.Labels ?? {};
   const dns = inspected.HostConfig.Dns ?? [];
   return {
+    ...(inspected.Config.Image !== undefined && { image: inspected.Config.Image }),
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(inspected.NetworkSettings?.Networks ?? {}),

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { suite } from "node:test";
-import { statusOf } from "../../src/containers/container-view.ts";
-import { WeftError } from "../../src/core/index.ts";
+import { statusOf, summaryView } from "../../src/containers/container-view.ts";
+import { parseAddress, WeftError } from "../../src/core/index.ts";
 import { type ContainerFixture, containerTest, request, withCommand } from "./container-fixture.ts";
 
 const forever = new AbortController().signal;
@@ -680,5 +680,25 @@ containerTest(
       "sandbox beside is not connected to network bridge",
     );
     assert.deepEqual([registry.find("web"), registry.find("beside")], before);
+  },
+);
+
+containerTest(
+  "what an engine tells of its container shows in the list, and a new name is an event",
+  async (fixture) => {
+    const { manager } = fixture;
+    const { Id } = await manager.createSandbox(request({ Name: "docker-1f" }), { start: false });
+    const engineBindings = [
+      { protocol: "tcp", port: 80, hostAddress: parseAddress("0.0.0.0"), hostPort: 8080 },
+    ] as const;
+    await manager.describe(Id, { name: "web", image: "nginx", labels: {}, engineBindings });
+    await manager.describe(Id, {});
+    const record = fixture.record("web");
+    const { Image, Ports } = summaryView(
+      { record, model: manager.openSandboxes.get(record.id), hasNamespace: true, networkName: String },
+      0,
+    );
+    assert.deepEqual([Image, Ports], ["nginx", "0.0.0.0:8080->80/tcp"]);
+    assert.match(fixture.events.join(), /^create docker-1f,rename web[^,]*$/);
   },
 );

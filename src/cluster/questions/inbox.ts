@@ -77,8 +77,9 @@ export class Inbox<Item> {
   async *read(silenceMs: number, signal: AbortSignal): AsyncIterable<AnswerPart<Item>> {
     while (!signal.aborted) {
       const part = this.#parts.shift();
+      const awaitsFirstNode = this.#rules.isOpen && this.#ended.size === 0;
       if (part !== undefined) yield part;
-      else if (this.#awaited.size === 0) return;
+      else if (this.#awaited.size === 0 && !awaitsFirstNode) return;
       else await this.#wait(silenceMs, signal);
     }
   }

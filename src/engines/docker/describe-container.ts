@@ -42,6 +42,7 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
   ]);
   await attachments.describe(containerOf(SandboxKey), {
     ...(isName(name) && { name }),
+    image: inspected.Config.Image,
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(Networks ?? {}),

@@ -215,6 +215,9 @@ export class HostPolicies implements PolicyOperations {
         ...all
           .filter(({ mode }) => mode === "audit")
           .map((policy) => `policy ${policy.name} is only audited, so the matrix leaves it out`),
+        ...(record.internal
+          ? [`network ${name} is internal, so nothing passes to or from outside, whatever the policies allow`]
+          : []),
         ...[optionObstacleOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
         ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
         ...silent.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),

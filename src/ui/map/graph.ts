@@ -138,7 +138,7 @@ function contentOf(item: Item, own: readonly Item[], view: View): Omit<Card, "id
   return {
     item,
     title: item.name,
-    subtitle: countsOwn ? `${running.length}/${members.length} tasks` : item.state,
+    subtitle: countsOwn ? `${running.length}/${members.length} here` : item.state,
     engines: [...new Set(own.flatMap(({ engine }) => engine ?? []))].sort().join(", "),
     members,
   };

@@ -14,8 +14,8 @@ const sizes = {
   largestColumn: 340,
   card: 72,
   columnGutter: 64,
-  rowGutter: 24,
-  title: 28,
+  rowGutter: 22,
+  title: 31,
   padding: 9,
   margin: 20,
 } as const;

@@ -42,7 +42,7 @@ function groupFor(
     const id = itemId("node", item.node);
     return { id, kind: "node", title: item.node, items: [id] };
   }
-  if (item.kind === "node") return special("nodes", hasSeveralNodes ? "nodes" : "host");
+  if (item.kind === "node") return special("nodes", hasSeveralNodes ? "nodes" : "this host");
   const ids = item.kind === "network" ? [item.id] : item.networks.toSorted();
   if (ids.length === 0) return special("network", "on no network");
   const titles = ids.map((id) => {

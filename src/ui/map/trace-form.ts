@@ -1,5 +1,5 @@
 import type { TraceRequest } from "../../api/index.ts";
-import type { Fabric, Item } from "../fabric.ts";
+import { type Fabric, type Item, itemId } from "../fabric.ts";
 
 /** A trace as the user writes it. */
 export interface TraceForm {
@@ -23,6 +23,43 @@ export function traceRequestOf({
   if (Port < 1 || Port > 65_535)
     return "The port should look like 5432 or 53/udp. Without a port, the probe is a ping.";
   return { From, To, Port, Protocol: protocol === "udp" ? "udp" : "tcp" };
+}
+
+/** Returns the name or the address by which a probe from `client` reaches just this `server`, or why there is none. */
+export function targetOf(
+  { items }: Fabric,
+  client: Item | undefined,
+  server: Item,
+): { readonly to: string } | { readonly reason: string } {
+  const target = (to: string | undefined) =>
+    to ? { to } : { reason: `The map knows no fitting address of ${server.name}. Type one as the target.` };
+  if (client === undefined || (server.kind !== "container" && server.kind !== "service"))
+    return target(server.traceTo);
+  const containerOf = (item: Item) =>
+    items.find(({ service, isWaiting }) => service === item.id && !isWaiting) ?? item;
+  const [start, end] = [containerOf(client), containerOf(server)];
+  const isOnHost = ({ kind, networks, node }: Item) =>
+    kind === "node" || networks.includes(itemId("network", "host", node));
+  if (isOnHost(end))
+    return target(
+      isOnHost(start) && start.node === end.node
+        ? "127.0.0.1"
+        : items.find(({ id }) => id === itemId("node", end.node ?? ""))?.traceTo,
+    );
+
+  // A name tests the lookup too. But hosts know no names, and another container may have this one.
+  const isShared = (network: string) => start.networks.includes(network);
+  const hasNamesake = items.some(
+    (other) => other !== server && other.traceTo === server.traceTo && other.networks.some(isShared),
+  );
+  if (!isOnHost(start) && !hasNamesake) return target(server.traceTo);
+  const isForeign = (network: string) => start.node !== end.node && network.endsWith(`@${end.node}`);
+  if (end.networks.length > 0 && end.networks.every(isForeign))
+    return {
+      reason: `${server.name} is only on local networks of ${end.node}. From other nodes, trace to a published port of ${end.node}.`,
+    };
+  const [first = ""] = end.networks; // the first address belongs to it
+  return target(!isForeign(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);
 }
 
 /** Returns a port that `client` has used at `server`, or else one that others use there. Empty if no flow tells of one. */

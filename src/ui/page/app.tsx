@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import type { Fabric } from "../fabric.ts";
 import { matchesOf } from "../map/filter.ts";
 import { Details } from "./details.tsx";
-import { useShortcuts } from "./keyboard.ts";
+import { focusMap, useShortcuts } from "./keyboard.ts";
 import { FabricMap } from "./map.tsx";
 import { Overview } from "./problems.tsx";
 import { useFabric } from "./requests.ts";
@@ -34,7 +34,11 @@ export function App() {
   useShortcuts({
     "/": () => document.getElementById("search")?.focus(),
     t: startTrace,
-    Escape: () => (tracer.isOpen ? tracer.close() : change({ selected: [] })),
+    Escape: () => {
+      if (document.activeElement?.closest("aside")) focusMap(); // the panel's fields are about to go
+      if (tracer.isOpen) tracer.close();
+      else change({ selected: [] });
+    },
   });
   useEffect(() => {
     document.title = fabric.host === "" ? "weft" : `weft on ${fabric.host}`;

@@ -25,7 +25,8 @@ export function useArrangement({ fabric, settings, matches, pinned, columns }: W
   const whole = useMemo(() => new Map<string, Layout>(), [arrangement]);
   const filtered = useMemo(() => new Map<string, Layout>(), [arrangement, search, scope]);
   const layouts = matches === undefined ? whole : filtered;
-  const key = [groupBy, columns, ...unfolded].join(" "); // what is unfolded needs room where it is
+  // The rest of a group needs room where the group is, so unfolding it arranges the map anew.
+  const key = [groupBy, columns, ...[...unfolded].filter((id) => !id.startsWith("service:"))].join(" ");
   const before = layouts.get(key);
 
   // A search also shows whom the matches talk to.

@@ -20,7 +20,7 @@ export function traceMarkOf({ id }: Card, way: TraceWay, result: Trace | undefin
   if (id !== way.last) return { text: `${number}`, look: "passed" };
   if (result === undefined) return { text: `${number}`, look: "last" };
   return result.Reachable
-    ? { text: `${number} · reached`, look: "last" }
+    ? { text: `${number} · reachable`, look: "last" }
     : { text: `${number} · ends here`, look: "last failed" };
 }
 
@@ -67,7 +67,7 @@ export function CardButton({
     >
       <span class="row">
         <Icon name={item?.kind ?? "more"} />
-        <strong>{shortened(title)}</strong>
+        <strong class={title.length > most.largeName ? "long" : ""}>{shortened(title, most.name)}</strong>
         {worst !== undefined && <Icon name={worst.Level === "problem" ? "problem" : "warning"} />}
       </span>
       <span class="row">
@@ -80,14 +80,12 @@ export function CardButton({
   );
 }
 
-/** A card has room for so many characters, and so many dots. */
-const most = { characters: 32, dots: 5 } as const;
+/** There is room for so many characters, and so many dots. A longer name gets smaller letters before it is cut. */
+const most = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5 } as const;
 
 /** Long names often differ only at their ends. */
-function shortened(name: string): string {
-  return name.length <= most.characters
-    ? name
-    : `${name.slice(0, most.characters / 2)}…${name.slice(2 - most.characters / 2)}`;
+function shortened(name: string, length: number): string {
+  return name.length <= length ? name : `${name.slice(0, length / 2)}…${name.slice(2 - length / 2)}`;
 }
 
 /** A task that does not run is hollow, and comes first. */
@@ -124,13 +122,13 @@ export function Frames({
           class={`frame of-${kind}`}
           style={styleOf(grid.frame(frame))}
         >
-          <h2 title={title}>
+          <h2 title={title} class={title.length > most.largeTitle ? "long" : ""}>
             {kind === "network" && items.length > 0 ? (
               <button type="button" tabIndex={-1} onClick={() => onChoose(...items)}>
-                {title}
+                {shortened(title, most.title)}
               </button>
             ) : (
-              <span>{title}</span>
+              <span>{shortened(title, most.title)}</span>
             )}
           </h2>
           {!graph.cards.some(({ group }) => group === id) && <small>no containers</small>}

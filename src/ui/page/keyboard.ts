@@ -48,3 +48,9 @@ export function focusByArrow(event: KeyboardEvent): void {
   event.preventDefault();
   nearest?.button.focus();
 }
+
+/** Moves the focus to the map's card that had it last, or else to the first one that matches the search. */
+export function focusMap(): void {
+  const card = (selector: string) => document.querySelector<HTMLElement>(`.card:not(.peer)${selector}`);
+  (card('[tabindex="0"]') ?? card(""))?.focus();
+}

@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Fabric } from "../fabric.ts";
+import type { Fabric, Item } from "../fabric.ts";
 import { mainLines } from "../map/fold.ts";
 import { type Card, itemsOn } from "../map/graph.ts";
 import { columnsIn, Grid } from "../map/grid.ts";
@@ -30,10 +30,8 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   const chosen = [...settings.selected, ...tracer.chosen];
   const pinned = [...chosen, ...tracer.hops.flatMap(itemsAt)];
   const { graph, layout } = useArrangement({ fabric, settings, matches, pinned, columns: columnsIn(width) });
-  const has = (card: Card, isMeant: (id: string) => boolean) => itemsOn(card).some(({ id }) => isMeant(id));
-  const selected = new Set(
-    graph.cards.filter((card) => has(card, (id) => chosen.includes(id))).map(({ id }) => id),
-  );
+  const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
+  const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
   // The way of a probe that was answered ends at its target, and not back at its start.
   const way = wayOf(
     tracer.hops.filter(({ Way }) => Way === "there" || !tracer.result?.Reachable),
@@ -64,7 +62,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
               card={card}
               box={grid.card(layout.cells.get(card.id) ?? { column: 0, row: 0 })}
               isSelected={selected.has(card.id)}
-              isPeer={!has(card, (id) => matches?.has(id) ?? true)}
+              isPeer={matches !== undefined && !itemsOn(card).some(({ id }) => matches.has(id))}
               isTabStop={card.id === tabStop}
               traceMark={traceMarkOf(card, way, tracer.result)}
               onFocus={() => setFocused(card.id)}
@@ -113,7 +111,8 @@ function Hint({
       <pre>weft run -d --name client --network app busybox watch wget -qO- web</pre>
       <p>
         For the containers of Docker or Podman, run <code>weft engine add docker</code> or{" "}
-        <code>weft engine add podman</code> first.
+        <code>weft engine add podman</code> first. Without the Internet, as in a lab, <code>--rootfs /</code>{" "}
+        runs a program of the host.
       </p>
     </div>
   );

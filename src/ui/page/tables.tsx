@@ -26,25 +26,26 @@ const tables = [
 
 /** The tables beside the map, one at a time. */
 export function Tables(props: TablesProps) {
-  const [[shownName, Shown], show] = useState<(typeof tables)[number]>(tables[0]);
+  const [shown, show] = useState<string | undefined>("Flows");
+  const [, Shown] = tables.find(([name]) => name === shown) ?? [];
   return (
     <div class="tables">
       <nav aria-label="Tables">
-        {tables.map((table) => (
-          <button
-            key={table[0]}
-            type="button"
-            aria-pressed={table[0] === shownName}
-            onClick={() => show(table)}
-          >
-            {table[0]}
+        {tables.map(([name]) => (
+          <button key={name} type="button" aria-pressed={name === shown} onClick={() => show(name)}>
+            {name}
           </button>
         ))}
+        <button type="button" onClick={() => show(Shown ? undefined : "Flows")}>
+          {Shown ? "Hide" : "Show"}
+        </button>
       </nav>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard has to scroll it */}
-      <section key={shownName} aria-label={shownName} tabIndex={0}>
-        <Shown {...props} />
-      </section>
+      {Shown && (
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard has to scroll it
+        <section key={shown} aria-label={shown} tabIndex={0}>
+          <Shown {...props} />
+        </section>
+      )}
     </div>
   );
 }

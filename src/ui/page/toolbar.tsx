@@ -1,5 +1,6 @@
 import type { Fabric, Item } from "../fabric.ts";
 import { byName } from "../map/graph.ts";
+import { focusMap } from "./keyboard.ts";
 import type { Settings } from "./settings.ts";
 
 interface ToolbarProps {
@@ -22,6 +23,7 @@ export function Toolbar({ fabric, settings, isTracing, onChange, onTrace }: Tool
         type="search"
         aria-label="Search"
         placeholder="Search"
+        onKeyUp={({ key }) => key === "Enter" && focusMap()}
         value={settings.search}
         onInput={({ currentTarget }) => onChange({ search: currentTarget.value })}
       />

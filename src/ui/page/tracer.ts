@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import type { Trace, TraceHop } from "../../api/index.ts";
 import type { Fabric, Item } from "../fabric.ts";
-import { likelyPort, type TraceForm, traceRequestOf } from "../map/trace-form.ts";
+import { likelyPort, type TraceForm, targetOf, traceRequestOf } from "../map/trace-form.ts";
 import { type Answer, request } from "./requests.ts";
 
 interface TraceState {
@@ -64,16 +64,11 @@ export function useTracer(fabric: Fabric): Tracer {
     });
   };
   const chooseTarget = (item: Item) => {
-    if (item.traceTo === undefined)
-      return refuse(`The map knows no address of ${item.name}. Type one as the target.`);
-    const port = isPortTyped
-      ? form.port
-      : likelyPort(
-          fabric,
-          fabric.items.find(({ id }) => id === chosen[0]),
-          item,
-        );
-    void send({ ...state, form: { ...form, to: item.traceTo, port }, chosen: [...chosen, item.id] });
+    const start = fabric.items.find(({ id }) => id === chosen[0]);
+    const target = targetOf(fabric, start, item);
+    if ("reason" in target) return refuse(target.reason);
+    const port = isPortTyped ? form.port : likelyPort(fabric, start, item);
+    void send({ ...state, form: { ...form, to: target.to, port }, chosen: [...chosen, item.id] });
   };
   return {
     ...state,

@@ -21,14 +21,14 @@ export class FabricWatch {
   readonly #jobs: Jobs;
   readonly #reading: Job;
   readonly #changes = new Events<void>();
-  #known: { readonly records: Records; readonly reports: NodeReports } | undefined;
+  #reports: NodeReports | undefined;
 
   /** Watches until `signal` fires. */
   constructor(parts: UiParts, signal: AbortSignal) {
     this.#parts = parts;
     this.#jobs = new Jobs({ ...parts, log }).group(signal);
     this.#reading = this.#jobs.add("records");
-    signal.addEventListener("abort", () => this.#known?.reports.close());
+    signal.addEventListener("abort", () => this.#reports?.close());
     void this.#reading.repeat({ pauseMs: recordsMs.usual, longestPauseMs: recordsMs.failed }, async () => {
       await this.#read();
       this.#reading.succeed();
@@ -40,8 +40,9 @@ export class FabricWatch {
   /** Returns what is known now. */
   snapshot(): Fabric {
     const outage = this.#reading.failure === undefined ? "" : messageOf(this.#reading.failure);
-    if (this.#known === undefined) return { ...emptyFabric, outage };
-    const { records, reports } = this.#known;
+    const reports = this.#reports;
+    if (reports === undefined) return { ...emptyFabric, outage };
+    const { records } = reports;
     const { sandboxes, flows, pings, checks, events } = reports.latest;
     const { items, traffic, gaps } = trafficOf(
       flows.list(),
@@ -56,9 +57,9 @@ export class FabricWatch {
       host: records.info.Name,
       items,
       traffic,
-      problems: problemsOf(records, pings, checks),
+      problems: problemsOf(records, pings, checks, sandboxes),
       pings,
-      events,
+      events: events.toSorted((a, b) => Date.parse(b.Time) - Date.parse(a.Time)),
       policies: Array.from(policies, ([network, all]) => ({ network, names: all.map(({ Name }) => Name) })),
       gaps: outage === "" ? [...reports.gaps(), ...gaps] : [],
       outage,
@@ -67,7 +68,7 @@ export class FabricWatch {
 
   /** Resolves when each request has been answered once, or has failed. Rejects when the watch ends. */
   async untilComplete(): Promise<void> {
-    while (this.#reading.failure === undefined && this.#known?.reports.isComplete !== true)
+    while (this.#reading.failure === undefined && this.#reports?.isComplete !== true)
       await this.untilChanged();
   }
 
@@ -80,23 +81,22 @@ export class FabricWatch {
     const { signal } = this.#jobs;
     const records = await askDaemon(this.#parts, { withinMs: recordsMs.answer, signal }, readRecords);
     signal.throwIfAborted();
-    const before = this.#known;
+    const before = this.#reports;
     if (before !== undefined && sessionOf(before.records) === sessionOf(records)) {
-      this.#known = { ...before, records };
+      before.records = records;
       return;
     }
-    before?.reports.close();
-    const reports = new NodeReports(this.#parts, this.#jobs, {
+    before?.close();
+    this.#reports = new NodeReports(this.#parts, this.#jobs, {
       records,
-      earlier: before?.reports.latest,
+      earlier: before?.latest,
       onChange: () => this.#changes.emit(),
       onEvent: () => this.#reading.wake(),
     });
-    this.#known = { records, reports };
   }
 }
 
-/** A daemon decides at the start of a stream which nodes it covers. So the streams begin anew when one of these changes. */
-function sessionOf({ scope, info }: Records): string {
-  return `${scope} ${info.Name} ${info.StartedAt}`;
+/** A daemon decides at the start of a stream which nodes it covers, and what they are called. So the streams begin anew when one of these changes. */
+function sessionOf({ scope, info, nodes }: Records): string {
+  return [scope, info.Name, info.StartedAt, ...nodes.map(({ Hostname }) => Hostname)].join(" ");
 }

@@ -1,8 +1,9 @@
 import { WeftClient } from "../../api/client/index.ts";
-import type { Event, Finding, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
+import type { Event, Finding, FlowReport, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
 import { type Job, type Jobs, messageOf } from "../../core/index.ts";
 import { askDaemon, type UiParts } from "./ask-daemon.ts";
 import { ClusterFlows } from "./cluster-flows.ts";
+import { withKnownEnds } from "./flow-ends.ts";
 import type { Records } from "./records.ts";
 
 /** What the nodes have said last. */
@@ -44,6 +45,8 @@ const mostEvents = 200;
 
 /** Asks for what only the nodes know. Each question has its own job, because a silent node holds it up for many seconds. */
 export class NodeReports {
+  /** The watch renews them for as long as they have the same scope and the same nodes. */
+  records: Records;
   readonly #parts: UiParts;
   readonly #init: NodeReportsInit;
   readonly #closed = new AbortController();
@@ -51,10 +54,12 @@ export class NodeReports {
   readonly #polls = new Map<Job, Pace>();
   /** The jobs that wait for their first answer. */
   readonly #unanswered = new Set<Job>();
+  #recheck = { problems: "", pauseMs: 0 };
   #latest: Latest;
 
   /** Asks until {@link close}. */
   constructor(parts: UiParts, jobs: Jobs, init: NodeReportsInit) {
+    this.records = init.records;
     this.#parts = parts;
     this.#init = init;
     this.#jobs = jobs.group(this.#closed.signal);
@@ -70,8 +75,8 @@ export class NodeReports {
     const own = <Item>(items: readonly Item[]) => [{ Node: info.Name, Items: [...items] }];
 
     this.#follow("events", (client) => this.#followEvents(client).finally(init.onEvent));
-    this.#follow("new flows", (client) => flows.follow(client.flows({ follow: true })));
-    this.#poll("flows", (client) => flows.renew(client.flows()).then(() => ({ flows })));
+    this.#follow("new flows", (client) => flows.follow(this.#flows(client, true)));
+    this.#poll("flows", (client) => flows.renew(this.#flows(client, false)).then(() => ({ flows })));
     this.#poll("containers", async (client) => ({
       sandboxes:
         scope === "cluster"
@@ -100,7 +105,7 @@ export class NodeReports {
         Failure === undefined ? [] : `${Node} has not told its ${what}: ${Failure}`,
       );
     return [
-      ...(this.#init.records.scope === "node"
+      ...(this.records.scope === "node"
         ? ["this is one node's view: a manager with a quorum shows the whole cluster"]
         : []),
       ...Array.from(this.#unanswered, ({ name }) => `the ${name} have not arrived yet`),
@@ -125,10 +130,25 @@ export class NodeReports {
         this.#unanswered.delete(job),
       );
       this.#latest = { ...this.#latest, ...answer };
+      if (answer.checks !== undefined) job.runAgainIn(this.#pauseAfter(answer.checks));
       job.succeed();
       this.#init.onChange();
       await this.#parts.clock.sleep(pace.leastMs, signal);
     });
+  }
+
+  /** Many problems pass by themselves, such as those during a promotion. So a new one is checked again soon, and then less often. */
+  #pauseAfter(checks: Latest["checks"]): number {
+    const problems = checks
+      .flatMap(({ Node, Items }) =>
+        Items.flatMap(({ Level, Check }) => (Level === "problem" ? `${Node} ${Check}` : [])),
+      )
+      .join();
+    this.#recheck = {
+      problems,
+      pauseMs: problems === this.#recheck.problems ? 2 * this.#recheck.pauseMs : 2000,
+    };
+    return problems === "" ? Number.POSITIVE_INFINITY : this.#recheck.pauseMs;
   }
 
   #follow(name: string, read: (client: WeftClient) => Promise<void>): void {
@@ -147,6 +167,10 @@ export class NodeReports {
       for (const [job, { after }] of this.#polls) if (after.includes(event.Type)) job.wake();
       this.#init.onEvent();
     }
+  }
+
+  async *#flows(client: WeftClient, follow: boolean): AsyncIterable<FlowReport> {
+    for await (const report of client.flows({ follow })) yield withKnownEnds(report, this.records);
   }
 
   /** A silent daemon does not mean dead containers, so its last list stays. */

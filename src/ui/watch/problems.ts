@@ -1,4 +1,4 @@
-import type { Finding, NodeList, NodePing } from "../../api/index.ts";
+import type { Finding, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
 import { nodeFinding, serviceFindings } from "../../api/status/index.ts";
 import { groupBy } from "../../core/index.ts";
 import { itemId, type Problem } from "../fabric.ts";
@@ -13,6 +13,7 @@ export function problemsOf(
   { info, nodes, services }: Records,
   pings: readonly NodePing[],
   checks: readonly NodeList<Finding>[],
+  sandboxes: readonly NodeList<SandboxSummary>[] = [],
 ): readonly Problem[] {
   const ofNodes = nodes
     .filter(({ Status }) => Status !== "ready")
@@ -34,13 +35,32 @@ export function problemsOf(
       about: [subjectOf(finding, Node)],
     })),
   );
-  const same = groupBy([...ofNodes, ...ofPairs, ...ofServices, ...ofHosts], ({ Check, Found, Advice }) =>
-    JSON.stringify([Check, Found, Advice]),
+  const same = groupBy(
+    [...ofNodes, ...ofPairs, ...ofServices, ...sandboxes.flatMap(sickContainers), ...ofHosts],
+    ({ Check, Found, Advice }) => JSON.stringify([Check, Found, Advice]),
   );
   return Array.from(same.values(), (all) => ({
     ...all[0],
     about: [...new Set(all.flatMap(({ about }) => about))],
-  })).sort((a, b) => Number(b.Level === "problem") - Number(a.Level === "problem"));
+  })).sort((a, b) => urgencyOf(b) - urgencyOf(a));
+}
+
+/** Without a quorum, the remedies of the other problems do not work. */
+function urgencyOf({ Level, Check }: Finding): number {
+  return Level === "problem" ? 1 + Number(Check === "cluster: managers") : 0;
+}
+
+function sickContainers({ Node, Items, Failure }: NodeList<SandboxSummary>): readonly Problem[] {
+  return Items.filter(
+    ({ State, Status }) =>
+      Failure === undefined && (State === "restarting" || Status.includes("(unhealthy)")),
+  ).map(({ Name, State }) => ({
+    Check: `container ${Name}`,
+    Level: "problem",
+    Found: State === "restarting" ? "it has ended, and waits for its restart" : "its health check fails",
+    Advice: `on ${Node}, see its output by weft logs, and its state by weft inspect`,
+    about: [itemId("container", Name, Node)],
+  }));
 }
 
 /** Returns one problem for each pair of nodes that loses probes. */

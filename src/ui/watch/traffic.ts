@@ -27,9 +27,14 @@ export function trafficOf(
     if (container !== undefined && !(foldsTasks && end.Service !== undefined)) return container;
     const item = end === flow.From && end.Kind === "outside" ? clientsItem : itemNamedBy(end);
     // If the daemon sees all containers, then this one has ended.
-    if (!items.has(item.id) && (end.Kind === "outside" || !seesAll)) strangers.set(item.id, item);
+    if (!items.has(item.id) && (end.Kind === "outside" || (!seesAll && end.Name !== end.Address)))
+      strangers.set(item.id, item);
     return item;
   };
+  const nameOf = ({ name, node, kind }: Item) =>
+    kind === "container" && node !== undefined && containers.get(name)?.[1] !== undefined
+      ? `${name}@${node}`
+      : name;
   const rows = flows.map(({ flow, count, bytesPerSecond }): Row => {
     const [from, to] = [itemAt(flow.From, flow), itemAt(flow.To, flow)];
     const port = flow.Port === undefined ? flow.Protocol : `${flow.Port}/${flow.Protocol}`;
@@ -37,8 +42,8 @@ export function trafficOf(
       reporter: flow.Node,
       from: from.id,
       to: to.id,
-      fromName: from.name,
-      toName: to.name,
+      fromName: from === clientsItem ? `outside, last ${flow.From.Name}` : nameOf(from),
+      toName: nameOf(to),
       port,
       verdict: flow.Verdict,
       reason: flow.Reason,
@@ -84,7 +89,11 @@ function mainRows(rows: readonly Row[]): readonly Traffic[] {
     .map(({ traffic }) => traffic);
 }
 
-const clientsItem: Item = { ...plainItem("outside", "outside clients"), id: outsideClients };
+const clientsItem: Item = {
+  ...plainItem("outside", "outside clients"),
+  id: outsideClients,
+  details: [["Addresses", "The table of flows names the last client of each port. weft flows lists all."]],
+};
 
 /** On local networks, several nodes may have the same name at the same address. */
 function findContainer(

@@ -34,9 +34,15 @@ export const lifeTests: DockerTests = {
         /^root:/,
       );
     assert.match(await three.exec("busybox", "wget", "-qO-", `http://${one.ipv4}:8080/passwd`), /^root:/);
-    assert.equal(
-      await one.ok("ps", "--filter", "label=tier=front", "--format", "{{.Names}} {{.Engine}}"),
-      "web docker",
+    assert.match(
+      await one.ok(
+        "ps",
+        "--filter",
+        "label=tier=front",
+        "--format",
+        "{{.Names}} {{.Engine}} {{.Image}} {{.Ports}}",
+      ),
+      /^web docker \S+ 0.0.0.0:8080->80\/tcp/,
     );
     // A program's first question comes before Docker has told weft anything about its container.
     for (let turn = 0; turn < 5; turn++)

@@ -48,4 +48,6 @@ test("apply and a stack refuse a policy for a lan network, and its matrix and it
   ];
   assert.deepEqual(await said("ha"), [[reason], withAdvice]);
   assert.deepEqual(await said("front"), [[], undefined]);
+  await during(controller.createNetwork("bridge", "closed", { internal: true }));
+  assert.match(String(await said("closed")), /^network closed is internal/);
 });

@@ -61,7 +61,7 @@ test("by node, a service stands out only where its task fails", () => {
   });
   assert.deepEqual(
     graph.cards.filter(({ title }) => title === "shop_cache").map(({ subtitle }) => subtitle),
-    ["0/1 tasks", "1/1 tasks"],
+    ["0/1 here", "1/1 here"],
   );
   assert.equal(graph.cardOf.get("service:shop_db"), undefined);
 });
@@ -82,7 +82,7 @@ test("an empty network has a frame, unless every host has it; outsiders have the
     plainItem("outside", "example.org"),
   ];
   assert.deepEqual(groupsOf(draw({}, { ...fabric, items })), {
-    host: "a",
+    "this host": "a",
     new: "",
     "on no network": "alone",
     "from outside": "outside clients",

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TraceHop } from "../../../src/api/index.ts";
-import { likelyPort, traceRequestOf } from "../../../src/ui/map/trace-form.ts";
+import { likelyPort, targetOf, traceRequestOf } from "../../../src/ui/map/trace-form.ts";
 import { wayOf } from "../../../src/ui/map/trace-way.ts";
+import { sampleSummary } from "../../api/fake-service.ts";
 import { fabricOf, sampleCluster } from "../sample-cluster.ts";
 
 test("a form becomes a request, or says what is wrong", () => {
@@ -56,4 +57,51 @@ test("a way visits the card of each hop, or that of its node, and the answer add
     [cards, lines.map(({ from, to }) => `${from}>${to}`), last],
     [["web", "a", "b"], ["web>a", "a>b"], "a"],
   );
+});
+
+test("a probe goes to the card that was chosen, or the page says why it cannot", () => {
+  const cluster = sampleCluster();
+  const networks = {
+    local: ["loc"],
+    client: ["loc"],
+    twin: ["shop_back"],
+    both: ["loc", "shop_back"],
+    agent: ["host"],
+  };
+  const sandboxes = cluster.sandboxes.map(({ Node, Items }, at) => ({
+    Node,
+    Items: [
+      ...Items,
+      ...Object.entries(networks).map(([Name, Networks]) => ({
+        ...sampleSummary,
+        Name,
+        Networks,
+        IPAddresses: [`10.9.9.${at + 1}`],
+      })),
+    ],
+  }));
+  const fabric = fabricOf({ ...cluster, sandboxes });
+  const item = (name: string) => fabric.items.find(({ id }) => id.endsWith(`:${name}`));
+  for (const [client, server, expected] of [
+    ["shop_app", "shop_db", /^shop_db$/],
+    ["typed", "shop_db", /^shop_db$/],
+    ["node1", "node2", /^192.0.2.2$/],
+    ["node1", "shop_db", /^10.0.0.2$/],
+    ["agent@node1", "local@node1", /^10.9.9.1$/],
+    ["node1", "local@node2", /only on local networks of node2/],
+    ["node1", "both@node2", /no fitting address/],
+    ["client@node1", "local@node1", /^local$/],
+    ["client@node1", "local@node2", /only on local networks of node2/],
+    ["shop_app", "twin@node3", /^10.9.9.3$/],
+    ["shop_app", "both@node2", /no fitting address/],
+    ["shop_app", "agent@node2", /^192.0.2.2$/],
+    ["node1", "agent@node2", /^192.0.2.2$/],
+    ["node2", "agent@node2", /^127.0.0.1$/],
+    ["shop_app", "shop_back", /no fitting address/],
+  ] as const)
+    assert.match(
+      Object.values(targetOf(fabric, item(client), item(server) ?? assert.fail())).join(),
+      expected,
+      `${client} ${server}`,
+    );
 });

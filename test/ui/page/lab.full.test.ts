@@ -122,7 +122,7 @@ async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterScene): 
     );
   await map.button("Send a probe").click();
   await map.panel.getByRole("status").getByText("thief reaches").waitFor();
-  assert.deepEqual(await marks(), ["1", "2", "3", "4 · reached"]);
+  assert.deepEqual(await marks(), ["1", "2", "3", "4 · reachable"]);
 
   await two.exec(
     "nft",

@@ -12,6 +12,7 @@ import {
   sampleSummary,
 } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
+import { until } from "../../e2e/until.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 import { startUi } from "../running-ui.ts";
 import { daemonOf, openStream, sampleCluster, withFaults } from "../sample-cluster.ts";
@@ -166,5 +167,55 @@ test("a script as the name of anything stays a text", () => {
     await cards.first().click();
     await map.panel.getByRole("status").getByText(script).waitFor();
     assert.equal(await map.page.locator("main img, main script").count(), 0);
+  });
+});
+
+test("long names stay apart and readable, and the tables can make room", () => {
+  const names = ["payment", "invoice"].map(
+    (word) => `customer-portal-production-${word}-worker-eu-central-1`,
+  );
+  const sandboxes = [...names, "monitoring_node-exporter", names.join()].map((Name) => ({
+    ...sampleSummary,
+    Name,
+    Networks: [`${Name}_backend`],
+  }));
+  return withMapOf({ ...loneHost, sandboxes: () => sandboxes }, async (map) => {
+    await map.button("Hide").click();
+    await map.page.getByRole("region", { name: "Flows" }).waitFor({ state: "detached" });
+    for (const name of names) await map.card(name).click();
+    await assertReadable(map, "long-names");
+  });
+});
+
+test("the tasks of a service unfold beside the other cards, and the menu filters them", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    const places = await map.places();
+    await map.card("shop_db").click();
+    await map.button("Unfold the tasks").click();
+    const { "shop_db.1": task, ...others } = await map.places();
+    assert.deepEqual([typeof task, others], ["string", places]);
+    await map.button("Close").click();
+    await map.page.getByLabel("Filter").selectOption("engine podman");
+    assert.deepEqual(Object.keys(await map.places()), ["shop_db.1"]);
+  }));
+
+test("a page that has been hidden for five minutes lets the daemon rest, and goes on when it is shown", () => {
+  const streams: AbortSignal[] = [];
+  const events: AllOperations["events"] = ({ signal }) => {
+    streams.push(signal);
+    return openStream([], signal);
+  };
+  return withMapOf({ ...loneHost, events }, async ({ page }) => {
+    const hide = (value: boolean) =>
+      page.evaluate(
+        `Object.defineProperty(document, "hidden", { value: ${value}, configurable: true }).dispatchEvent(new Event("visibilitychange"))`,
+      );
+    await page.clock.install();
+    await hide(true);
+    await page.clock.fastForward("05:00");
+    await until("the stream has ended", () => streams[0]?.aborted === true);
+    await hide(false);
+    await page.getByRole("alert").waitFor({ state: "detached" });
+    assert.equal(streams.length, 2);
   });
 });

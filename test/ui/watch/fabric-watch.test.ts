@@ -152,3 +152,32 @@ test("missing flows are named for as long as they are missing, and earlier bytes
     await shows("gaps", none, 30_000);
   });
 });
+
+test("after a node is renamed, the streams begin anew, and its address has the new name", () =>
+  withWatch({}, async ({ change, shows }) => {
+    const nodes = sampleCluster().nodes.map((node) => ({
+      ...node,
+      Hostname: node.Hostname.replace("node2", "renamed"),
+    }));
+    change("node", {
+      nodes,
+      flows: [{ ...sampleFlow, Node: "node1", To: { Kind: "outside", Name: "", Address: "192.0.2.2" } }],
+    });
+    await shows("traffic", /"to":"node:renamed"[^}]*"bytesPerSecond":2048/);
+  }));
+
+test("a new problem is checked again soon, and then less often", () => {
+  let runs = 0;
+  const clusterDoctor = async () => [
+    {
+      Node: "node1",
+      Items: [
+        { Check: "etcd", Level: ++runs < 3 ? "problem" : "ok", Found: `run ${runs}`, Advice: "" } as const,
+      ],
+    },
+  ];
+  return withWatch({ clusterDoctor }, async ({ shows }) => {
+    await shows("problems", /run 2/, 5000);
+    await shows("problems", none, 5000, 4000);
+  });
+});

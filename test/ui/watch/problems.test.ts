@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Finding, NodePing } from "../../../src/api/index.ts";
 import { problemsOf } from "../../../src/ui/watch/problems.ts";
+import { sampleSummary } from "../../api/fake-service.ts";
 import { sampleCluster, withFaults } from "../sample-cluster.ts";
 
 const [sound, faulty] = [sampleCluster(), withFaults(sampleCluster())];
@@ -100,6 +101,31 @@ test("a check marks its own node or container, once, and an old check does not o
       "container web - container:web@node2",
       "cluster: node node1 - node:node2",
       "disk - node:node1,node:node2",
+    ],
+  );
+});
+
+test("a container that restarts or is unhealthy is a problem, and a lost quorum comes first", () => {
+  const Items = [
+    sampleSummary,
+    { ...sampleSummary, Name: "loop", State: "restarting" as const },
+    { ...sampleSummary, Name: "sick", Status: "Up 1 second (unhealthy)" },
+  ];
+  const problems = problemsOf(
+    sound,
+    [],
+    [{ Node: "node1", Items: [finding("cluster: managers")] }],
+    [
+      { Node: "node2", Items },
+      { Node: "node3", Items, Failure: "it is down" },
+    ],
+  );
+  assert.deepEqual(
+    problems.map(({ about, Found }) => `${about} ${Found}`),
+    [
+      "node:node1 bad",
+      "container:loop@node2 it has ended, and waits for its restart",
+      "container:sick@node2 its health check fails",
     ],
   );
 });

@@ -1,0 +1,24 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { withKnownEnds } from "../../../src/ui/watch/flow-ends.ts";
+import { sampleFlow } from "../../api/fake-service.ts";
+import { sampleCluster } from "../sample-cluster.ts";
+
+test("a node's address and one of the overlay's own are not outside, at either end", () => {
+  for (const [Address, Network, known] of [
+    ["192.0.2.3", "shop_back", { Kind: "node", Name: "node3" }],
+    ["172.18.0.9", "shop_back", { Kind: "container", Network: "shop_back" }],
+    ["172.18.0.9", "other", {}],
+    ["198.51.100.1", "shop_back", {}],
+    ["2001:db8::1", "shop_back", {}],
+    ["", "shop_back", {}],
+  ] as const)
+    for (const side of ["From", "To"]) {
+      const [inside, outside] = [
+        { ...sampleFlow.To, Address: "172.18.0.2", Network },
+        { Kind: "outside", Name: Address, Address },
+      ];
+      const flow = { ...sampleFlow, From: inside, To: inside, [side]: outside };
+      assert.deepEqual(withKnownEnds(flow, sampleCluster()), { ...flow, [side]: { ...outside, ...known } });
+    }
+});
