@@ -15,6 +15,11 @@ class StillClock implements Clock {
     return unlessAborted(signal, new Promise((resolve) => this.#sleepers.set(resolve, ms)));
   }
 
+  /** Whether a sleep of this length has begun, and the test has not ended it. */
+  hasSleep(ms: number): boolean {
+    return [...this.#sleepers.values()].includes(ms);
+  }
+
   /** Ends the sleeps of up to 2 s, and those with one of the `longer` lengths, until something is so. */
   until(what: string, isSo: () => boolean, ...longer: readonly number[]): Promise<void> {
     return until(what, () => {

@@ -161,3 +161,17 @@ test("a map that folds has one group for all networks after the first hundred", 
   );
   assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
 });
+
+test("outside servers fold in their own group, however many networks there are", () => {
+  const items = Array.from({ length: 100 }, (_, at) => [
+    { ...plainItem("container", `${at}`), networks: [`network:${at}`] },
+    plainItem("outside", `s${at}`),
+  ]).flat();
+  const fold: View["fold"] = (cards) => foldCards(cards, () => false);
+  assert.equal(groupsOf(draw({ fold }, { ...fabric, items }))["to outside"], "s0 s1 s2 97 more");
+});
+
+test("a service that a worker knows only by its tasks counts them", () => {
+  const items = [plainItem("service", "web"), { ...plainItem("container", "web.1"), service: "service:web" }];
+  assert.equal(draw({}, { ...fabric, items }).cards[0]?.subtitle, "1/1 here");
+});

@@ -4,7 +4,7 @@ import type { TraceHop } from "../../../src/api/index.ts";
 import { likelyPort, targetOf, traceRequestOf } from "../../../src/ui/map/trace-form.ts";
 import { wayOf } from "../../../src/ui/map/trace-way.ts";
 import { sampleSummary } from "../../api/fake-service.ts";
-import { fabricOf, sampleCluster } from "../sample-cluster.ts";
+import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
 
 test("a form becomes a request, or says what is wrong", () => {
   const withPort = (port: string) => traceRequestOf({ from: " a", to: "b ", port });
@@ -104,4 +104,11 @@ test("a probe goes to the card that was chosen, or the page says why it cannot",
       expected,
       `${client} ${server}`,
     );
+});
+
+test("a node's probe to a service goes to a task that runs", () => {
+  const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
+  const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
+  for (const items of [fabric.items, fabric.items.toReversed()])
+    assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
 });

@@ -2,13 +2,14 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import http from "node:http";
-import { connect } from "node:net";
+import { connect, Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { listenOn, placeOf } from "../../../src/cli/foreground/local-server.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { type PageServer, servePage } from "../../../src/ui/server/serve-page.ts";
+import { isFromOwnUser } from "../../../src/ui/server/socket-owner.ts";
 import type { AllOperations } from "../../api/fake-service.ts";
 import { until } from "../../e2e/until.ts";
 import { daemonOf, openStream, sampleCluster } from "../sample-cluster.ts";
@@ -189,3 +190,26 @@ test("four pages get a stream, and neither HEAD nor a second request on a connec
     socket.destroy();
     await until("its place is free", async () => (await status()) === 200);
   }));
+
+test("many requests on one connection start one watch", (context) =>
+  withPage({}, async ({ path, origin, clock }) => {
+    const sleep = context.mock.method(clock, "sleep");
+    const socket = connect(Number(new URL(origin).port), "127.0.0.1");
+    socket.write(`GET ${path}fabric HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
+    await once(socket, "data");
+    socket.destroy();
+    // Each watch waits so long before its first message.
+    assert.equal(sleep.mock.calls.filter(({ arguments: [ms] }) => ms === 1500).length, 1);
+  }));
+
+test("the daemon's answer reaches the page without marks that turn the text", () =>
+  withPage(
+    { matrix: async () => ({ Network: "app", Groups: [], Ports: [], Warnings: ["\u202ebew"] }) },
+    async ({ send, path }) => {
+      assert.match(await text(await send(`GET ${path}matrix?network=app`)), /"\ufffdbew"/);
+    },
+  ));
+
+test("a connection that the kernel does not list is not the user's", () => {
+  assert.equal(isFromOwnUser(new Socket()), false);
+});

@@ -26,3 +26,14 @@ test("a node that floods, or that never ends its answer, harms only its own flow
   await flows.renew(inTurn([]));
   assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
 });
+
+test("a node's earlier bytes make no rate, and its rate counts from its own first report", async () => {
+  const flows = new ClusterFlows({ monotonic: () => 60_000 });
+  await flows.follow(
+    inTurn<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),
+  );
+  assert.deepEqual(
+    flows.list().map(({ bytesPerSecond }) => bytesPerSecond),
+    [2048, 0],
+  );
+});

@@ -127,6 +127,7 @@ test("in an outage the last map stays, and after a restart the streams begin ane
 for (const [code, gaps, pings] of [
   ["NOT_IN_CLUSTER", none, 0],
   ["NOT_A_MANAGER", /one node's view/, 2],
+  ["NODE_CLONED", /one node's view/, 2],
   ["NO_QUORUM", /one node's view/, 2],
 ] as const)
   test(`a daemon that says ${code} shows its own host`, () =>
@@ -134,6 +135,10 @@ for (const [code, gaps, pings] of [
       await watch.untilComplete();
       await shows("items", /container:db@node1/);
       await shows("gaps", gaps);
+      assert.equal(
+        watch.snapshot().items.some(({ id }) => id === "service:shop_db"),
+        code !== "NOT_IN_CLUSTER",
+      );
       assert.equal(watch.snapshot().pings.length, pings);
       assert.ok(calls.some(([name]) => name === "doctor"));
     }));
@@ -176,8 +181,72 @@ test("a new problem is checked again soon, and then less often", () => {
       ],
     },
   ];
-  return withWatch({ clusterDoctor }, async ({ shows }) => {
+  return withWatch({ clusterDoctor }, async ({ shows, clock }) => {
     await shows("problems", /run 2/, 5000);
+    await clock.until("the pause has doubled", () => clock.hasSleep(4000), 5000);
     await shows("problems", none, 5000, 4000);
+    await clock.until("the pause is the usual one", () => clock.hasSleep(60_000), 5000);
+    assert.equal(runs, 3);
+  });
+});
+
+test("a sick container, missing checks and too many flows reach the map", () =>
+  withWatch(
+    { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
+    async ({ change, shows }) => {
+      change("node", {
+        sandboxes: [{ Node: "node2", Items: [{ ...sampleSummary, State: "restarting" }] }],
+        flows: sampleCluster({ replicas: 23 }).flows,
+      });
+      await shows("problems", /container:db@node2/);
+      await shows("gaps", /node2 has not told its checks: it is away.*summed up by service/);
+    },
+  ));
+
+test("a host that joins a cluster as a worker begins to probe", () => {
+  let error = new WeftError("NOT_IN_CLUSTER", "no");
+  return withWatch({ nodes: () => Promise.reject(error) }, async ({ change, shows }) => {
+    error = new WeftError("NOT_A_MANAGER", "no");
+    change("node");
+    await shows("pings", /From/);
+  });
+});
+
+test("a node's new address is known without a new stream", () =>
+  withWatch({}, async ({ change, shows }) => {
+    const Address = "198.51.100.7";
+    change("service", {
+      nodes: sampleCluster().nodes.map((node) => (node.Hostname === "node2" ? { ...node, Address } : node)),
+    });
+    await shows("items", /198\.51\.100\.7/);
+    change("policy", { flows: [{ ...sampleFlow, To: { Kind: "outside", Name: Address, Address } }] });
+    await shows("traffic", /"to":"node:node2"/);
+  }));
+
+test("the last 200 events stay in the order of their times, and the stream's end brings a reading forward", () => {
+  const all = Array.from({ length: 201 }, (_, at) => ({
+    ...sampleEvent(at),
+    Time: new Date(1000 - at).toISOString(),
+  }));
+  const waiting: Event[] = [];
+  const events = () => openStream(waiting.splice(0), AbortSignal.abort());
+  return withParts({ ...daemonOf(sampleCluster), events }, async (parts) => {
+    const done = new AbortController();
+    const watch = new FabricWatch(parts, done.signal);
+    const ids = () => watch.snapshot().events.map(({ Id }) => Id);
+    try {
+      await parts.clock.until(
+        "it reads again",
+        () => parts.calls.filter(([name]) => name === "info").length > 1,
+      );
+      waiting.push(...all);
+      await parts.clock.until("all events have come", () => ids().includes("200"));
+      assert.deepEqual(
+        ids(),
+        all.slice(1).map(({ Id }) => Id),
+      );
+    } finally {
+      done.abort();
+    }
   });
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withKnownEnds } from "../../../src/ui/watch/flow-ends.ts";
-import { sampleFlow } from "../../api/fake-service.ts";
+import { sampleFlow, sampleNetwork, sampleNode } from "../../api/fake-service.ts";
 import { sampleCluster } from "../sample-cluster.ts";
 
 test("a node's address and one of the overlay's own are not outside, at either end", () => {
@@ -21,4 +21,23 @@ test("a node's address and one of the overlay's own are not outside, at either e
       const flow = { ...sampleFlow, From: inside, To: inside, [side]: outside };
       assert.deepEqual(withKnownEnds(flow, sampleCluster()), { ...flow, [side]: { ...outside, ...known } });
     }
+});
+
+test("a data address names its node, and a known end and a neighbour on a LAN stay as they are", () => {
+  const records = {
+    ...sampleCluster(),
+    nodes: [sampleNode, { ...sampleNode, DataAddress: "10.9.0.2" }],
+    networks: [{ ...sampleNetwork, Name: "app", Driver: "macvlan" }],
+  };
+  for (const [Kind, Address, known] of [
+    ["outside", "10.9.0.2", { Kind: "node", Name: "east.1f1f1f1f1f1f" }],
+    ["container", "10.9.0.2", {}],
+    ["outside", "172.18.0.9", {}],
+  ] as const) {
+    const To = { Kind, Name: "db", Address };
+    assert.deepEqual(withKnownEnds({ ...sampleFlow, To }, records), {
+      ...sampleFlow,
+      To: { ...To, ...known },
+    });
+  }
 });

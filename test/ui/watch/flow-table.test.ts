@@ -68,3 +68,9 @@ test("a scan fills only its client's share, and forgotten flows make room", () =
   table.forgetBefore(1);
   assert.deepEqual([table.list().length, scan("new")], [1000, 1000]);
 });
+
+test("clients of one name have their own flows", () => {
+  const { add, rows } = newTable();
+  for (const Address of ["10.0.0.8", "10.0.0.9"]) add({ From: { ...sampleFlow.From, Address } });
+  assert.equal(rows().length, 2);
+});

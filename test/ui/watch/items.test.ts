@@ -38,6 +38,14 @@ const cases: readonly (readonly [
     undefined,
     "",
   ],
+  ["a task on a worker", undefined, ofTask, undefined, "web.1 running weft"],
+  [
+    "a container with a task's labels on a silent node",
+    undefined,
+    { ...ofTask, Name: "miner" },
+    "it is down",
+    "miner its node is silent weft",
+  ],
   ["a forgotten task of a silent node", undefined, ofTask, "it is down", ""],
   ["a container of a silent node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
   [
@@ -148,6 +156,11 @@ test("neither an image's labels nor another node make a container a task", () =>
       JSON.stringify(itemsIn({ sandboxes: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
       /service:/,
     );
+  const fitted = { ...ofTask, Name: "web.miner", Labels: { ...ofTask.Labels, "weft.task": "miner" } };
+  assert.doesNotMatch(
+    JSON.stringify(itemsIn({ sandboxes: [{ Node: "east", Items: [fitted] }] })),
+    /service:/,
+  );
   const items = itemsIn({
     tasks: [sampleTask],
     sandboxes: [{ Node: "west", Items: [{ ...ofTask, Labels: {} }] }],
@@ -156,4 +169,26 @@ test("neither an image's labels nor another node make a container a task", () =>
     items.filter(({ service }) => service !== undefined).map(({ node }) => node),
     ["east"],
   );
+});
+
+test("a container names its image, and has a status only if weft runs it and its node answers", () => {
+  for (const [Engine, Failure, status] of [
+    [undefined, undefined, { Status: "Up 3 minutes" }],
+    ["docker", undefined, {}],
+    [undefined, "it is down", {}],
+  ] as const) {
+    const Items = [{ ...sampleSummary, Engine, Image: "nginx" }];
+    const [, container] = itemsIn({ sandboxes: [{ Node: "east", Items, Failure }] });
+    assert.deepEqual(Object.fromEntries(container?.details ?? []), { ...status, Image: "nginx" });
+  }
+});
+
+test("a task that no node has is on none", () => {
+  assert.equal(itemsIn({ tasks: [{ ...sampleTask, Node: "" }] }).at(-1)?.id, `container:${sampleTask.Name}`);
+});
+
+test("one container adds at most 100 networks", () => {
+  const Networks = Array.from({ length: 101 }, (_, at) => `${at}`);
+  const items = itemsIn({ sandboxes: [{ Node: "east", Items: [{ ...sampleSummary, Networks }] }] });
+  assert.equal(items.filter(({ kind }) => kind === "network").length, 100);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Finding, NodePing } from "../../../src/api/index.ts";
 import { problemsOf } from "../../../src/ui/watch/problems.ts";
-import { sampleSummary } from "../../api/fake-service.ts";
+import { sampleNode, sampleSummary } from "../../api/fake-service.ts";
 import { sampleCluster, withFaults } from "../sample-cluster.ts";
 
 const [sound, faulty] = [sampleCluster(), withFaults(sampleCluster())];
@@ -127,5 +127,13 @@ test("a container that restarts or is unhealthy is a problem, and a lost quorum 
       "container:loop@node2 it has ended, and waits for its restart",
       "container:sick@node2 its health check fails",
     ],
+  );
+});
+
+test("nodes of one name have their own problems", () => {
+  const nodes = (["down", "away"] as const).map((Status) => ({ ...sampleNode, Status }));
+  assert.deepEqual(
+    problemsOf({ ...sound, nodes }, [], []).map(({ about }) => about),
+    [["node:east"], ["node:east.1f1f1f1f1f1f"]],
   );
 });

@@ -54,6 +54,20 @@ for (const [what, scope, To, id, exists] of [
     "service:shop_db",
     true,
   ],
+  [
+    "a container that has ended, on a worker",
+    "node",
+    container("10.0.0.9", "shop_back", "10.0.0.9"),
+    "container:10.0.0.9",
+    false,
+  ],
+  [
+    "a task that its node has not listed yet",
+    "cluster",
+    container("shop_db.1.0123456789ab", "shop_back", "10.0.0.9"),
+    "container:shop_db.1.0123456789ab@node3",
+    true,
+  ],
   ["a node", "cluster", { Kind: "node", Name: "node3", Address: "" }, "node:node3", true],
   [
     "an outside server with a container's name",
@@ -123,4 +137,21 @@ test("a lying node neither displaces another's flow nor draws it to its own cont
     flows: [...lies, { ...sampleFlow, Node: "node2", To: container("db", "shop_back", "172.18.0.2") }],
   });
   assert.equal(traffic.find(({ verdict }) => verdict === "allowed")?.to, "container:db@node2");
+});
+
+test("each port and verdict has a row, which names an outside client's address and a namesake's node", () => {
+  const flow: Flow = {
+    ...sampleFlow,
+    From: { Kind: "outside", Name: "192.0.2.9", Address: "192.0.2.9" },
+    To: container("db", "shop_back", "10.0.0.2"),
+  };
+  const { traffic } = fabricOf({
+    ...cluster,
+    flows: [flow, { ...flow, Port: 80 }, { ...flow, Verdict: "denied" }],
+  });
+  assert.deepEqual(
+    traffic.map(({ port, verdict }) => `${port} ${verdict}`),
+    ["5432/tcp denied", "5432/tcp allowed", "80/tcp allowed"],
+  );
+  assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["outside, last 192.0.2.9", "db@node2"]);
 });
