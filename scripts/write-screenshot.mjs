@@ -10,6 +10,10 @@ import { startUi } from "../dist/test/ui/running-ui.js";
 async function photograph(map) {
   await map.line("denied", "report", "db").waitFor();
   await map.panel.getByText("What the map lacks").waitFor({ state: "detached" });
+  await (await map.rowsOf("Flows"))
+    .filter({ hasText: /db\.1.*B\/s/ })
+    .nth(2)
+    .waitFor();
   await map.button("Tidy up").click();
   await map.card("db").click();
   await map.page.screenshot({ path: "docs/images/map.png" });
@@ -23,7 +27,7 @@ try {
   try {
     const ui = await startUi(["lab", "ui", "--no-open"], env);
     await withMap(ui.url, photograph, {
-      viewport: { width: 1240, height: 850 },
+      viewport: { width: 1240, height: 830 },
       deviceScaleFactor: 1.5,
     }).finally(ui.stop);
   } finally {

@@ -57,61 +57,63 @@ const mostNetworkGroups = 100;
 /** Every host has these networks. They are drawn only when they are in use. */
 const predefined = ["bridge", "host", "none", "ingress"];
 
+/** An item with the group in which it is drawn, and with the item on whose card. */
+interface Place {
+  readonly item: Item;
+  readonly owner: Item;
+  readonly group: Group;
+}
+
 /** Returns what to draw. */
 export function graphOf(fabric: Fabric, view: View): Graph {
   const items = new Map(fabric.items.map((item) => [item.id, item]));
   const drawn = fabric.items
     .filter(({ id }) => view.only?.has(id) ?? true)
     .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
-  const withTasks = new Set(drawn.map(({ service }) => service));
   const isByNetwork = view.groupBy === "network";
-  const groupOf = grouping(
-    items,
-    view.groupBy,
-    view.fold === undefined ? Number.POSITIVE_INFINITY : mostNetworkGroups,
-  );
+  const mostGroups = view.fold === undefined ? Number.POSITIVE_INFINITY : mostNetworkGroups;
+  const groupOf = grouping(items, view.groupBy, mostGroups);
 
-  // By node, a service has a card on each node that has a task of it.
-  const places = drawn
-    .filter(({ kind, id }) => kind !== "network" && (isByNetwork || !withTasks.has(id)))
-    .map((item) => {
-      const service = items.get(item.service ?? "");
-      const owner = service === undefined || view.unfolded.has(service.id) ? item : service;
-      return { item, owner, group: groupOf(isByNetwork ? (service ?? item) : item) };
-    });
-  const withWaitingTasks = new Set(drawn.filter(({ isWaiting }) => isWaiting).map(({ service }) => service));
-  const all = Array.from(
-    groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`),
-    ([id, same]): Card => {
-      const [{ owner, group }] = same;
-      const own = same.map(({ item }) => item);
-      // A service that lacks tasks stands out only where they are.
-      const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
-      return { id, group: group.id, problems, ...contentOf(owner, own, view) };
-    },
-  );
+  // By node, a service has a card on each node that has a task of it, and so no place of its own.
+  const withTasks = new Set(drawn.map(({ service }) => service));
+  const hasPlace = ({ kind, id }: Item) => kind !== "network" && (isByNetwork || !withTasks.has(id));
+  const places = drawn.filter(hasPlace).map((item): Place => {
+    const service = items.get(item.service ?? "");
+    const owner = service === undefined || view.unfolded.has(service.id) ? item : service;
+    return { item, owner, group: groupOf(isByNetwork ? (service ?? item) : item) };
+  });
 
-  const used = new Set(places.flatMap(({ item }) => item.networks));
-  const unused = drawn.filter(
-    ({ kind, id, name }) => isByNetwork && kind === "network" && !used.has(id) && !predefined.includes(name),
-  );
-  const groups = new Map(
-    [...places.map(({ group }) => group), ...unused.map(groupOf)].map((group) => [group.id, group]),
-  );
+  const empty = isByNetwork ? unusedNetworks(drawn).map(groupOf) : [];
+  const groups = new Map([...places.map(({ group }) => group), ...empty].map((one) => [one.id, one]));
+  const all = cardsOf(places, fabric, view);
   const cards = view.fold?.(all) ?? all;
-  const cardOf = new Map(
-    cards.flatMap((card) =>
-      itemsOn(card)
-        .filter(({ id }) => isByNetwork || !withTasks.has(id))
-        .map(({ id }) => [id, card.id]),
-    ),
-  );
+  const cardOf = new Map<string, string>();
+  for (const card of cards) for (const { id } of itemsOn(card).filter(hasPlace)) cardOf.set(id, card.id);
   return {
     groups: [...groups.values()].sort((a, b) => byName(a.title, b.title)),
     cards,
     lines: linesOf(fabric, cardOf),
     cardOf,
   };
+}
+
+function unusedNetworks(items: readonly Item[]): readonly Item[] {
+  const used = new Set(items.flatMap(({ networks }) => networks));
+  return items.filter(
+    ({ kind, id, name }) => kind === "network" && !used.has(id) && !predefined.includes(name),
+  );
+}
+
+function cardsOf(places: readonly Place[], fabric: Fabric, view: View): readonly Card[] {
+  const withWaitingTasks = new Set(places.flatMap(({ item }) => (item.isWaiting ? item.service : [])));
+  const byCard = groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`);
+  return Array.from(byCard, ([id, same]): Card => {
+    const [{ owner, group }] = same;
+    const own = same.map(({ item }) => item);
+    // A service that lacks tasks stands out only where they are.
+    const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
+    return { id, group: group.id, problems, ...contentOf(owner, own, view) };
+  });
 }
 
 /** Returns a card's own item, and those that are folded into it. */
