@@ -28,6 +28,7 @@ export {
   type NodeRecord,
   networkTable,
   nodeTable,
+  uniqueNameOf,
   votersAmong,
   weightOf,
 } from "./manager/records.ts";

@@ -7,27 +7,25 @@ const most = { command: 4000, labels: 16_000 } as const;
 const omittedLabel = "weft.omitted-labels";
 
 /**
- * Cuts a huge command, and leaves out the longest labels. An image chooses both, and a manager refuses a node's whole answer if one item
+ * Cuts a huge command, and leaves out the labels that find no room. An image chooses both, and a manager refuses a node's whole answer if one item
  * is too large.
  */
 export function limitedSummary(summary: SandboxSummary): SandboxSummary {
   const { Command, Labels } = summary;
-  const labels = Object.entries(Labels).map((label) => ({ label, size: JSON.stringify(label).length }));
-  const kept = new Set<(typeof labels)[number]>();
+  const labels = Object.entries(Labels);
+  const kept: typeof labels = [];
   let room: number = most.labels;
-  for (const one of labels.toSorted((a, b) => a.size - b.size)) {
-    room -= one.size;
-    if (room >= 0) kept.add(one);
+  // The user's labels follow the image's.
+  for (const label of labels.toReversed()) {
+    const size = JSON.stringify(label).length;
+    if (size > room) continue;
+    room -= size;
+    kept.unshift(label);
   }
+  if (kept.length < labels.length) kept.push([omittedLabel, String(labels.length - kept.length)]);
   return {
     ...summary,
     Command: Command.length > most.command ? `${Command.slice(0, most.command)}…` : Command,
-    Labels:
-      room >= 0
-        ? Labels
-        : {
-            ...Object.fromEntries(Array.from(kept, ({ label }) => label)),
-            [omittedLabel]: String(labels.length - kept.size),
-          },
+    Labels: Object.fromEntries(kept),
   };
 }

@@ -8,7 +8,7 @@ import {
   TaskState,
   wordKey,
 } from "../api/index.ts";
-import { type ClusterNode, findNode, nodeTable } from "../cluster/index.ts";
+import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { templateFor } from "./manager/task-index.ts";
@@ -99,8 +99,11 @@ function taskViews(
   tasks: readonly TaskRecord[],
   known?: ReadonlyMap<string, TaskTemplate>,
 ): readonly Task[] {
-  const hostname = ({ node }: TaskRecord) =>
-    node === undefined ? "" : (nodeTable.get(manager.store, node)?.hostname ?? shortId(node));
+  const hostname = ({ node }: TaskRecord) => {
+    if (node === undefined) return "";
+    const record = nodeTable.get(manager.store, node);
+    return record === undefined ? shortId(node) : uniqueNameOf(record);
+  };
   const hindrance = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
     if (task.node === undefined) {

@@ -22,7 +22,7 @@ export interface Item {
   readonly addresses: readonly string[];
   /** Further facts for people, each with its title. */
   readonly details: readonly (readonly [title: string, text: string])[];
-  /** What `weft trace` calls it as the start of a probe, and as the target. Absent if it cannot be that. */
+  /** What `weft trace` calls it as the start of a probe, and as the target. A network's target is its gateway. */
   readonly traceFrom?: string | undefined;
   readonly traceTo?: string | undefined;
 }

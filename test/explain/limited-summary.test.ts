@@ -12,5 +12,9 @@ test("no image makes its container's summary large, and a usual summary stays", 
     role: "db",
     "weft.omitted-labels": "1",
   });
+  assert.equal(
+    limitedSummary({ ...sampleSummary, Labels: { ...many, owner: "alice and bob" } }).Labels.owner,
+    "alice and bob",
+  );
   assert.deepEqual(limitedSummary(sampleSummary), sampleSummary);
 });

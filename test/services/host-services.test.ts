@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../src/api/index.ts";
+import { nodeTable } from "../../src/cluster/index.ts";
+import { HostCluster } from "../../src/daemon/operations/host-cluster.ts";
 import { checkSandbox } from "../../src/services/host-services.ts";
 import { Services } from "../../src/services/index.ts";
 import { findTasks } from "../../src/services/task-list.ts";
@@ -48,4 +50,27 @@ test("a list of tasks is whole, also if a service goes between its slices", asyn
   const get = store.get.bind(store);
   store.get = (key) => (key.endsWith(template) ? undefined : get(key)); // as after the service's removal
   assert.equal((await listing).length, 1001);
+});
+
+test("a node that has taken another's hostname has one name in tasks, nodes and answers", async () => {
+  const scene = await ServiceScene.create(1);
+  const { node } = scene.host(1);
+  const own = node.records.own ?? assert.fail();
+  await scene.cluster.during(
+    Services.of(scene.manager).create(
+      ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"] } } }),
+    ),
+  );
+  await scene.cluster.during(
+    scene.manager.store.transact((transaction) =>
+      nodeTable.put(transaction, own.id, { ...own, isNamesake: true }),
+    ),
+  );
+  await scene.pass(5);
+  const [task] = await scene.cluster.during(findTasks(node, {}));
+  const { UniqueName } = await new HostCluster(node).node("self");
+  assert.deepEqual(
+    [task?.Node, UniqueName, node.questions.hostnameOf(own.id)],
+    Array(3).fill(`host1.${own.id.slice(0, 12)}`),
+  );
 });

@@ -202,6 +202,10 @@ export const Node = z
     Hostname: z
       .string()
       .meta({ description: "The host's name when it joined, or the name that a user gave it." }),
+    UniqueName: z.string().optional().meta({
+      description:
+        "Set if another node had the hostname first. Tasks, flows and traces then name the node so.",
+    }),
     Version: z.string().meta({ description: "The version of weft on the node." }),
     Role: NodeRole,
     Availability,

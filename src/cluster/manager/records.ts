@@ -1,5 +1,13 @@
 import { z } from "zod";
-import { contains, type IpAddress, interfaceAddress, isId, lengthOf, WeftError } from "../../core/index.ts";
+import {
+  contains,
+  type IpAddress,
+  interfaceAddress,
+  isId,
+  lengthOf,
+  shortId,
+  WeftError,
+} from "../../core/index.ts";
 import type { DriverPool } from "../../drivers/index.ts";
 import { globalAddressSpace } from "../../ipam/index.ts";
 import {
@@ -209,4 +217,9 @@ export function poolsOf({ subnets }: Pick<ClusterNetwork, "subnets">) {
       auxAddresses,
     } satisfies DriverPool;
   });
+}
+
+/** A node that has taken another's name gets its id behind it, so that nobody mistakes its answers and its tasks for the other's. */
+export function uniqueNameOf({ id, hostname, isNamesake }: NodeRecord): string {
+  return isNamesake ? `${hostname}.${shortId(id)}` : hostname;
 }

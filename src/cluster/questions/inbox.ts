@@ -18,6 +18,8 @@ const mostWaiting = 4;
 interface InboxRules {
   /** Whether nodes that join later may answer too. */
   readonly isOpen: boolean;
+  /** Whether the reader waits for such nodes also while no other answers. */
+  readonly outlastsNodes: boolean;
   /** Limits each node's answer. Then a batch also gives its node no more time. */
   readonly limits: AnswerSize | undefined;
 }
@@ -77,9 +79,8 @@ export class Inbox<Item> {
   async *read(silenceMs: number, signal: AbortSignal): AsyncIterable<AnswerPart<Item>> {
     while (!signal.aborted) {
       const part = this.#parts.shift();
-      const awaitsFirstNode = this.#rules.isOpen && this.#ended.size === 0;
       if (part !== undefined) yield part;
-      else if (this.#awaited.size === 0 && !awaitsFirstNode) return;
+      else if (this.#awaited.size === 0 && !this.#rules.outlastsNodes) return;
       else await this.#wait(silenceMs, signal);
     }
   }

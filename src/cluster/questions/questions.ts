@@ -1,15 +1,8 @@
-import {
-  type Clock,
-  type Id,
-  isWeftError,
-  messageOf,
-  newId,
-  type Random,
-  shortId,
-} from "../../core/index.ts";
+import { type Clock, type Id, isWeftError, messageOf, newId, type Random } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { Manager } from "../manager/manager.ts";
 import { answers, statusTables } from "../manager/node-status.ts";
+import { uniqueNameOf } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import { isManagerAway, type Managers } from "../node/managers.ts";
 import type { NodeRecords } from "../node/node-records.ts";
@@ -72,11 +65,11 @@ export class Questions {
     return this.#init.records.member?.node ?? loneHost;
   }
 
-  /** A node that has taken another's name gets its id behind it, so that nobody mistakes its answers for the other's. */
+  /** Returns the name under which a node's answers are listed. */
   hostnameOf(node: Id): string {
     const record = this.#init.records.node(node);
     if (record === undefined) return node === this.own ? this.#init.hostname() : node;
-    return record.isNamesake ? `${record.hostname}.${shortId(node)}` : record.hostname;
+    return uniqueNameOf(record);
   }
 
   /** Says how this host answers a question. */
@@ -99,7 +92,11 @@ export class Questions {
     );
     const asked = (isToAll ? nodes === "all" : nodes.includes(this.own)) ? [this.own, ...others] : others;
     const isEndless = silenceMs === Number.POSITIVE_INFINITY;
-    const inbox = new Inbox(item, clock, asked, { isOpen: isEndless && isToAll, limits });
+    const inbox = new Inbox(item, clock, asked, {
+      isOpen: isEndless && isToAll,
+      outlastsNodes: isEndless && nodes === "others",
+      limits,
+    });
     const done = new AbortController();
     const ended = signal === undefined ? done.signal : AbortSignal.any([signal, done.signal]);
     if (asked.includes(this.own)) this.#answer(record, (batch) => inbox.take(this.own, batch), ended);

@@ -27,6 +27,7 @@ import {
   narrowOverlays,
   parseWireguardSubnet,
   tablesWith,
+  uniqueNameOf,
   wayText,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
@@ -319,6 +320,7 @@ export class HostCluster implements ClusterOperations {
     return {
       Id: id,
       Hostname: hostname,
+      ...(node.isNamesake && { UniqueName: uniqueNameOf(node) }),
       Version: version,
       Role: role,
       Availability: availability,

@@ -33,6 +33,11 @@ export function targetOf(
 ): { readonly to: string } | { readonly reason: string } {
   const target = (to: string | undefined) =>
     to ? { to } : { reason: `The map knows no fitting address of ${server.name}. Type one as the target.` };
+  // Without a cluster, the map knows a host's address only as the gateway of a local network.
+  const addressOf = (node = "") =>
+    items.find(({ id }) => id === itemId("node", node))?.traceTo ??
+    items.find((item) => item.node === node && client?.networks.includes(item.id))?.traceTo;
+  if (server.kind === "node") return target(addressOf(server.node));
   if (client === undefined || (server.kind !== "container" && server.kind !== "service"))
     return target(server.traceTo);
   const containerOf = (item: Item) =>
@@ -41,11 +46,7 @@ export function targetOf(
   const isOnHost = ({ kind, networks, node }: Item) =>
     kind === "node" || networks.includes(itemId("network", "host", node));
   if (isOnHost(end))
-    return target(
-      isOnHost(start) && start.node === end.node
-        ? "127.0.0.1"
-        : items.find(({ id }) => id === itemId("node", end.node ?? ""))?.traceTo,
-    );
+    return target(isOnHost(start) && start.node === end.node ? "127.0.0.1" : addressOf(end.node));
 
   // A name tests the lookup too. But hosts know no names, and another container may have this one.
   const isShared = (network: string) => start.networks.includes(network);

@@ -11,7 +11,8 @@ const established = "01";
 export function isFromOwnUser({ remotePort, localPort }: Socket): boolean {
   if (process.platform !== "linux") return true;
   const portOf = (address = "") => Number.parseInt(address.split(":")[1] ?? "", 16);
-  const owners = tables
+  // The table may change between two parts of one reading, which can skip a row. So it is read twice.
+  const owners = [...tables, ...tables]
     .filter((table) => existsSync(table))
     .flatMap((table) => readFileSync(table, "utf8").split("\n"))
     .map((line) => line.trim().split(/\s+/))

@@ -23,7 +23,9 @@ export class ClusterFlows {
     const complete = new Set<string>();
     for await (const report of reports) {
       if (report.Type === "complete") complete.add(report.Node);
-      this.#add(report, complete.has(report.Node) ? "news" : "total");
+      const { table } = this.#add(report, complete.has(report.Node) ? "news" : "total");
+      // After a restart, a node tells all its old bytes again, and only then says that it was away.
+      if (report.Type === "missing") table.forgetRates();
     }
   }
 

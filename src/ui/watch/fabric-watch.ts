@@ -1,7 +1,7 @@
-import { Events, groupBy, type Job, Jobs, messageOf, within } from "../../core/index.ts";
+import { Events, groupBy, type Job, Jobs, messageOf, unlessAborted, within } from "../../core/index.ts";
 import { emptyFabric, type Fabric } from "../fabric.ts";
 import { askDaemon, type UiParts } from "./ask-daemon.ts";
-import { itemsOf } from "./items.ts";
+import { itemsOf, nodeName } from "./items.ts";
 import { NodeReports } from "./node-reports.ts";
 import { problemsOf } from "./problems.ts";
 import { type Records, readRecords } from "./records.ts";
@@ -74,7 +74,13 @@ export class FabricWatch {
 
   /** Resolves when the snapshot may have changed. Rejects when the watch ends. */
   async untilChanged(): Promise<void> {
-    await within(this.#parts.clock, snapshotEveryMs, this.#changes.next(this.#jobs.signal));
+    let unsubscribe = () => {};
+    const changed = new Promise<void>((resolve) => {
+      unsubscribe = this.#changes.subscribe(resolve);
+    });
+    await unlessAborted(this.#jobs.signal, within(this.#parts.clock, snapshotEveryMs, changed)).finally(
+      unsubscribe,
+    );
   }
 
   async #read(): Promise<void> {
@@ -98,5 +104,5 @@ export class FabricWatch {
 
 /** A daemon decides at the start of a stream which nodes it covers, and what they are called. So the streams begin anew when one of these changes. */
 function sessionOf({ scope, info, nodes }: Records): string {
-  return [scope, info.Name, info.StartedAt, ...nodes.map(({ Hostname }) => Hostname)].join(" ");
+  return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
 }

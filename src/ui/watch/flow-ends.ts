@@ -5,14 +5,14 @@ import type { Records } from "./records.ts";
 
 /**
  * A node calls each address `outside` that none of its own records has. On a map, that would look like a stranger. So this function names
- * the addresses of other nodes, and those in an overlay's own subnet, whose containers have ended.
+ * the addresses of other nodes, and those in an overlay's own subnet, whose containers have ended. A bridge's subnet may be a LAN.
  */
 export function withKnownEnds(report: FlowReport, { nodes, networks }: Records): FlowReport {
   const known = (end: FlowEnd, { Network }: FlowEnd): FlowEnd => {
     const { Kind, Address } = end;
     if (Kind !== "outside" || Address === "") return end;
     const node = nodes.find((one) => one.Address === Address || one.DataAddress === Address);
-    if (node !== undefined) return { Kind: "node", Name: nodeName(node, nodes), Address };
+    if (node !== undefined) return { Kind: "node", Name: nodeName(node), Address };
     const overlay = networks.find(({ Name, Driver }) => Name === Network && Driver === "overlay");
     const isInside = overlay?.IPAM.Config.some(
       ({ Subnet }) => Subnet !== undefined && contains(parsePrefix(Subnet), parseAddress(Address)),

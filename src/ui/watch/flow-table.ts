@@ -27,7 +27,7 @@ const most = { all: 20_000, ofClient: 1000 } as const;
 export class FlowTable {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #began: number;
-  /** By client, and then by server and port. */
+  /** By client, and then by server, port and verdict. */
   readonly #clients = new Map<string, Map<string, Entry>>();
   #size = 0;
 
@@ -37,23 +37,20 @@ export class FlowTable {
   }
 
   /**
-   * Takes a report. Its figures are either `news` since the report before, or the `total` that the node knows. The newest verdict counts.
+   * Takes a report. Its figures are either `news` since the report before, or the `total` that the node knows.
    * Returns false if the table has no room.
    */
   add(flow: Flow, figures: "news" | "total"): boolean {
+    if (flow.Reason === outdatedDenial) return true;
     const now = this.#clock.monotonic();
     // Strangers choose their addresses, so they count as one client.
     const client = flow.From.Kind === "outside" ? "outside" : keyOf(flow.From);
-    const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port}`;
+    const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port} ${flow.Verdict}`;
     const entries = this.#clients.get(client) ?? new Map<string, Entry>();
     const known = entries.get(key);
-    if (flow.Reason === outdatedDenial) {
-      if (known?.flow.Verdict === "denied") this.#delete(client, key);
-      return true;
-    }
     if (known === undefined && (entries.size >= most.ofClient || this.#size >= most.all)) return false;
     if (known === undefined) this.#size++;
-    const { count = 0, samples = [] } = known?.flow.Verdict === flow.Verdict ? known : {};
+    const { count = 0, samples = [] } = known ?? {};
     const sums: Pick<Entry, "count" | "samples"> =
       figures === "news"
         ? { count: count + flow.Count, samples: withSample(recent(samples, now), now, flow.Bytes ?? 0) }
@@ -64,8 +61,16 @@ export class FlowTable {
 
   /** Forgets the flows that nobody has reported since a time of the monotonic clock. */
   forgetBefore(time: number): void {
-    for (const [client, entries] of this.#clients)
-      for (const [key, { lastSeen }] of entries) if (lastSeen < time) this.#delete(client, key);
+    for (const [client, entries] of this.#clients) {
+      for (const [key, { lastSeen }] of entries) if (lastSeen < time && entries.delete(key)) this.#size--;
+      if (entries.size === 0) this.#clients.delete(client);
+    }
+  }
+
+  /** Forgets the bytes, and keeps the flows. */
+  forgetRates(): void {
+    for (const entries of this.#clients.values())
+      for (const [key, entry] of entries) entries.set(key, { ...entry, samples: [] });
   }
 
   list(): readonly CountedFlow[] {
@@ -78,12 +83,6 @@ export class FlowTable {
         bytesPerSecond: Math.round(recent(samples, now).reduce((sum, [, bytes]) => sum + bytes, 0) / seconds),
       })),
     );
-  }
-
-  #delete(client: string, key: string): void {
-    const entries = this.#clients.get(client);
-    if (entries?.delete(key)) this.#size--;
-    if (entries?.size === 0) this.#clients.delete(client);
   }
 }
 

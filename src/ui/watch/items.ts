@@ -21,7 +21,7 @@ export function itemsOf(records: Records, lists: readonly NodeList<SandboxSummar
   );
 
   const all = [
-    ...(nodes.length === 0 ? [hostItem(info.Name)] : nodes.map((node) => nodeItem(node, nodes))),
+    ...(nodes.length === 0 ? [hostItem(info.Name)] : nodes.map(nodeItem)),
     ...networks.filter(({ ConfigOnly }) => !ConfigOnly).map((network) => networkItem(network, info.Name)),
     ...services.map((service) => serviceItem(service, wantedTasks, networkIdOf)),
     ...sandboxes.map((placed) => containerItem(placed, networkIdOf)),
@@ -93,19 +93,18 @@ export function plainItem(kind: Item["kind"], name: string, node?: string): Item
 }
 
 /** Returns the name under which a node's answers are listed. A node that has taken another's name has its id behind it. */
-export function nodeName(node: Node, nodes: readonly Node[]): string {
-  const isNamesake = nodes.find(({ Hostname }) => Hostname === node.Hostname) !== node;
-  return isNamesake ? `${node.Hostname}.${shortId(node.Id)}` : node.Hostname;
+export function nodeName({ UniqueName, Hostname }: Node): string {
+  return UniqueName ?? Hostname;
 }
 
 function hostItem(name: string): Item {
   return { ...plainItem("node", name), node: name, state: "this host", traceFrom: name };
 }
 
-function nodeItem(node: Node, nodes: readonly Node[]): Item {
+function nodeItem(node: Node): Item {
   const { Role, Status, Availability, Address, Version, Wireguard, Labels } = node;
   return {
-    ...hostItem(nodeName(node, nodes)),
+    ...hostItem(nodeName(node)),
     state: `${Role}, ${Status === "ready" && Availability !== "active" ? Availability : Status}`,
     addresses: [Address],
     details: detailsOf({ Availability, Version, WireGuard: Wireguard?.Endpoint, Labels: labelsText(Labels) }),
@@ -116,6 +115,7 @@ function nodeItem(node: Node, nodes: readonly Node[]): Item {
 function networkItem({ Name, Scope, Driver, Internal, IPAM, Labels }: Network, host: string): Item {
   return {
     ...plainItem("network", Name, Scope === "global" ? undefined : host),
+    traceTo: IPAM.Config[0]?.Gateway,
     state: Internal ? `${Driver}, internal` : Driver,
     addresses: IPAM.Config.flatMap(({ Subnet }) => Subnet ?? []),
     details: detailsOf({ Labels: labelsText(Labels) }),

@@ -137,7 +137,7 @@ export class NodeReports {
     });
   }
 
-  /** Many problems pass by themselves, such as those during a promotion. So a new one is checked again soon, and then less often. */
+  /** Many problems pass by themselves, such as those during a promotion. So a new one is checked again soon, and then less often. This pause follows `leastMs`. */
   #pauseAfter(checks: Latest["checks"]): number {
     const problems = checks
       .flatMap(({ Node, Items }) =>

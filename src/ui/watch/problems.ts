@@ -19,7 +19,7 @@ export function problemsOf(
     .filter(({ Status }) => Status !== "ready")
     .map((node) => ({
       ...nodeFinding(node.Hostname, node.Status, node.Message),
-      about: [itemId("node", nodeName(node, nodes))],
+      about: [itemId("node", nodeName(node))],
     }));
   const ofServices = services.flatMap((service) =>
     serviceFindings(service).map((finding) => ({
@@ -42,12 +42,14 @@ export function problemsOf(
   return Array.from(same.values(), (all) => ({
     ...all[0],
     about: [...new Set(all.flatMap(({ about }) => about))],
-  })).sort((a, b) => urgencyOf(b) - urgencyOf(a));
+  })).sort((a, b) => urgencyOf(b, info.Name) - urgencyOf(a, info.Name));
 }
 
-/** Without a quorum, the remedies of the other problems do not work. */
-function urgencyOf({ Level, Check }: Finding): number {
-  return Level === "problem" ? 1 + Number(Check === "cluster: managers") : 0;
+/** Without a quorum, the remedies of the other problems do not work. Only the daemon's own word counts for that. */
+function urgencyOf({ Level, Check, about }: Problem, host: string): number {
+  return Level === "problem"
+    ? 1 + Number(Check === "cluster: managers" && about.includes(itemId("node", host)))
+    : 0;
 }
 
 function sickContainers({ Node, Items, Failure }: NodeList<SandboxSummary>): readonly Problem[] {

@@ -18,13 +18,13 @@ export function trafficOf(
     known.filter(({ kind }) => kind === "container"),
     ({ traceTo }) => traceTo,
   );
-  const foldsTasks = flows.length > mostTraffic;
+  const crowded = crowdedNodes(flows);
   const strangers = new Map<string, Item>();
 
   const itemAt = (end: FlowEnd, flow: Flow): Item => {
     const container =
       end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
-    if (container !== undefined && !(foldsTasks && end.Service !== undefined)) return container;
+    if (container !== undefined && !(crowded.has(flow.Node) && end.Service !== undefined)) return container;
     const item = end === flow.From && end.Kind === "outside" ? clientsItem : itemNamedBy(end);
     // If the daemon sees all containers, then this one has ended.
     if (!items.has(item.id) && (end.Kind === "outside" || (!seesAll && end.Name !== end.Address)))
@@ -62,9 +62,9 @@ export function trafficOf(
     traffic,
     items: [...known, ...[...strangers.values()].filter(({ id }) => ends.has(id))],
     gaps: [
-      ...(foldsTasks
+      ...(crowded.size > 0
         ? [
-            `there are over ${mostTraffic} flows, so those of tasks are summed up by service, and have lines only by network`,
+            `there are over ${mostTraffic} flows, so those of many tasks are summed up by service, and have lines only by network`,
           ]
         : []),
       ...(sums.length > mostTraffic ? ["the flows with the least traffic are left out: see weft flows"] : []),
@@ -72,10 +72,16 @@ export function trafficOf(
   };
 }
 
+/** If the flows are too many, returns the nodes that report more than their share. */
+function crowdedNodes(flows: readonly CountedFlow[]): ReadonlySet<string> {
+  const nodes = groupBy(flows.length > mostTraffic ? flows : [], ({ flow }) => flow.Node);
+  return new Set([...nodes].flatMap(([node, { length }]) => (length > mostTraffic / nodes.size ? node : [])));
+}
+
 /** Traffic with the name of a node that has reported it. */
 type Row = Traffic & { readonly reporter: string };
 
-/** Returns the rows for the page: denied first, and then by their rates. The nodes take turns, so that none displaces the others. */
+/** Returns the rows for the page. The nodes take turns, so that none displaces the others. Each gives its denied and then its fastest rows. */
 function mainRows(rows: readonly Row[]): readonly Traffic[] {
   const sorted = rows.toSorted(
     (a, b) =>

@@ -143,3 +143,16 @@ test("a node that has taken another's name is told from it", async () => {
   await scene.pass(1);
   assert.deepEqual(summary(await ask(scene, 1)), ["host1: 2", `host1.${own.slice(0, 12)}: 2`, "host2: 2"]);
 });
+
+test("an endless question to the others waits for the first node that joins", async () => {
+  const scene = await ServiceScene.create(1);
+  const asking = { nodes: "others", silenceMs: Number.POSITIVE_INFINITY } as const;
+  const firstItems = async () => {
+    for await (const { items } of scene.host(1).node.questions.ask(count, 2, asking)) return items;
+    return [];
+  };
+  const answer = firstItems();
+  await scene.pass(1);
+  (await scene.cluster.add()).node.questions.answer(count, upTo);
+  assert.deepEqual(await scene.cluster.during(answer), [0, 1]);
+});

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { TraceHop } from "../../../src/api/index.ts";
 import { likelyPort, targetOf, traceRequestOf } from "../../../src/ui/map/trace-form.ts";
 import { wayOf } from "../../../src/ui/map/trace-way.ts";
-import { sampleSummary } from "../../api/fake-service.ts";
+import { sampleNetwork, sampleSummary } from "../../api/fake-service.ts";
 import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
 
 test("a form becomes a request, or says what is wrong", () => {
@@ -97,7 +97,7 @@ test("a probe goes to the card that was chosen, or the page says why it cannot",
     ["shop_app", "agent@node2", /^192.0.2.2$/],
     ["node1", "agent@node2", /^192.0.2.2$/],
     ["node2", "agent@node2", /^127.0.0.1$/],
-    ["shop_app", "shop_back", /no fitting address/],
+    ["shop_app", "loc@node2", /no fitting address/],
   ] as const)
     assert.match(
       Object.values(targetOf(fabric, item(client), item(server) ?? assert.fail())).join(),
@@ -111,4 +111,14 @@ test("a node's probe to a service goes to a task that runs", () => {
   const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
   for (const items of [fabric.items, fabric.items.toReversed()])
     assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
+});
+
+test("without a cluster, a probe to the host goes to the client's gateway", () => {
+  const fabric = fabricOf({
+    ...sampleCluster({ nodes: 0, stacks: 0 }),
+    networks: [sampleNetwork],
+    sandboxes: [{ Node: "node1", Items: [sampleSummary] }],
+  });
+  const [host = assert.fail(), , client] = fabric.items;
+  assert.deepEqual(targetOf(fabric, client, host), { to: "172.18.0.1" });
 });

@@ -216,6 +216,6 @@ test("a page that has been hidden for five minutes lets the daemon rest, and goe
     await until("the stream has ended", () => streams[0]?.aborted === true);
     await hide(false);
     await page.getByRole("alert").waitFor({ state: "detached" });
-    assert.equal(streams.length, 2);
+    await until("a new stream has begun", () => streams.length === 2);
   });
 });

@@ -37,3 +37,15 @@ test("a node's earlier bytes make no rate, and its rate counts from its own firs
     [2048, 0],
   );
 });
+
+test("the old bytes of a restarted node make no rate", async () => {
+  const [flows, { Node }] = [new ClusterFlows(new TestClock()), sampleFlow];
+  await flows.follow(
+    inTurn<FlowReport>([
+      { Type: "complete", Node },
+      sampleFlow,
+      { Type: "missing", Node, Reason: "its daemon has restarted" },
+    ]),
+  );
+  assert.equal(flows.list()[0]?.bytesPerSecond, 0);
+});

@@ -26,7 +26,7 @@ test("a node's address and one of the overlay's own are not outside, at either e
 test("a data address names its node, and a known end and a neighbour on a LAN stay as they are", () => {
   const records = {
     ...sampleCluster(),
-    nodes: [sampleNode, { ...sampleNode, DataAddress: "10.9.0.2" }],
+    nodes: [sampleNode, { ...sampleNode, UniqueName: "east.1f1f1f1f1f1f", DataAddress: "10.9.0.2" }],
     networks: [{ ...sampleNetwork, Name: "app", Driver: "macvlan" }],
   };
   for (const [Kind, Address, known] of [

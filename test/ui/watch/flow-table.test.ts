@@ -30,16 +30,16 @@ test("the rate is the mean of the last ten seconds, and a total adds nothing to 
   assert.deepEqual(rows(), ["allowed 8 0"]);
 });
 
-test("the newest verdict counts, and a denial goes with its policy", () => {
-  const { add, rows } = newTable();
-  const outdated = { Verdict: "denied", Reason: outdatedDenial } as const;
-  add();
-  add(outdated);
+test("an allowed stranger hides no denied one, and a denial goes with its policy", () => {
+  const { time, table, add, rows } = newTable();
+  const from = (Name: string) => ({ From: { Kind: "outside", Name, Address: Name } }) as const;
+  add({ ...from("192.0.2.8"), Verdict: "denied", Bytes: undefined });
+  time.ms = 1;
+  add(from("192.0.2.9"));
+  assert.deepEqual(rows(), ["denied 1 0", "allowed 1 1000"]);
+  add({ ...from("192.0.2.8"), Verdict: "denied", Reason: outdatedDenial });
+  table.forgetBefore(1);
   assert.deepEqual(rows(), ["allowed 1 1000"]);
-  add({ Verdict: "denied", Bytes: undefined });
-  assert.deepEqual(rows(), ["denied 1 0"]);
-  add(outdated);
-  assert.deepEqual(rows(), []);
 });
 
 test("each server and port has its own flow, and all outside clients are one", () => {

@@ -113,7 +113,7 @@ test("a node with another's name has its own item, and a drained node says so", 
   const items = itemsIn({
     nodes: [
       { ...sampleNode, Availability: "drain" },
-      { ...sampleNode, Id: "ab".repeat(32), Status: "down", Availability: "drain" },
+      { ...sampleNode, UniqueName: "east.abababababab", Status: "down", Availability: "drain" },
     ],
   });
   assert.deepEqual(

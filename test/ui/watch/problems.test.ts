@@ -131,9 +131,20 @@ test("a container that restarts or is unhealthy is a problem, and a lost quorum 
 });
 
 test("nodes of one name have their own problems", () => {
-  const nodes = (["down", "away"] as const).map((Status) => ({ ...sampleNode, Status }));
+  const nodes = (["down", "away"] as const).map((Status) => ({
+    ...sampleNode,
+    Status,
+    UniqueName: Status === "away" ? "east.1f1f1f1f1f1f" : undefined,
+  }));
   assert.deepEqual(
     problemsOf({ ...sound, nodes }, [], []).map(({ about }) => about),
     [["node:east"], ["node:east.1f1f1f1f1f1f"]],
+  );
+});
+
+test("another node's word about the quorum does not come first", () => {
+  assert.equal(
+    problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster: managers")] }]).at(-1)?.Check,
+    "cluster: managers",
   );
 });

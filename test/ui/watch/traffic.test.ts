@@ -155,3 +155,13 @@ test("each port and verdict has a row, which names an outside client's address a
   );
   assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["outside, last 192.0.2.9", "db@node2"]);
 });
+
+test("one node's flood does not fold the tasks in another's flows", () => {
+  const calm = sampleCluster();
+  const flood = Array.from({ length: 2000 }, (_, Port): Flow => ({ ...sampleFlow, Node: "node3", Port }));
+  assert.ok(
+    fabricOf({ ...calm, flows: [...calm.flows, ...flood] }).traffic.some(
+      ({ toName }) => toName === "shop_db.1",
+    ),
+  );
+});
