@@ -53,7 +53,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["sandbox inspect w", "web-1"],
   [
     "plan ",
-    "network policy flows run exec ps logs port port-forward top inspect attach start stop restart kill wait rm sandbox image login logout volume cluster node service stack secret config plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
+    "network policy flows ui graph run exec ps logs port port-forward top inspect attach start stop restart kill wait rm sandbox image login logout volume cluster node service stack secret config plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
   ],
   ["plan -", "--format --help"],
   ["plan network rm b", "back"],
