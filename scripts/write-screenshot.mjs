@@ -27,7 +27,7 @@ try {
   try {
     const ui = await startUi(["lab", "ui", "--no-open"], env);
     await withMap(ui.url, photograph, {
-      viewport: { width: 1240, height: 830 },
+      viewport: { width: 1240, height: 856 },
       deviceScaleFactor: 1.5,
     }).finally(ui.stop);
   } finally {
