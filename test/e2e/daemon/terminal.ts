@@ -25,7 +25,9 @@ export class Terminal {
   /** Changes the size, as a user who drags the window does. The script has to begin with `tty`. */
   resize(rows: number, columns: number): void {
     const [device = ""] = this.shown.split("\n");
-    execFileSync("stty", ["-F", device, "rows", String(rows), "cols", String(columns)]);
+    // stty would change the rows first, and then the columns. Of two sizes that arrive together, conmon 2.1.6 takes only the first.
+    const script = `import os, sys, termios; termios.tcsetwinsize(os.open(sys.argv[1], os.O_NOCTTY), (${rows}, ${columns}))`;
+    execFileSync("python3", ["-c", script, device]);
   }
 
   async shows(text: string): Promise<void> {
