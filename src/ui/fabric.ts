@@ -10,7 +10,7 @@ export interface Item {
   readonly name: string;
   /** A few words, such as `2/3 tasks`. */
   readonly state: string;
-  /** The name of the node that it is, or that has it. */
+  /** The name of the item's node. A node has its own name here. */
   readonly node?: string | undefined;
   /** The id of a task's service. */
   readonly service?: string | undefined;

@@ -1,5 +1,5 @@
 // What the status of a node, a service, a task or a flow means. The daemon and its clients say the same about it.
-// This file is an entrance of its own, so that a client loads no schemas for it.
+// Clients import this file directly, because src/api/index.ts would load the schemas.
 
 import type { Finding, NodeState, Service, Task } from "../schema/index.ts";
 

@@ -43,7 +43,7 @@ export function matchesOf(
   return new Set([...found, ...items.filter(({ service = "" }) => found.has(service)).map(({ id }) => id)]);
 }
 
-/** Adds the items that talk to one of `ids`, or that one of them talks to. */
+/** Returns `ids` together with the ids of their clients and servers. */
 export function withPeers({ traffic }: Fabric, ids: ReadonlySet<string>): ReadonlySet<string> {
   return new Set([
     ...ids,

@@ -14,7 +14,7 @@ export interface Card {
   readonly subtitle: string;
   /** Those of its containers, such as `docker, weft`. */
   readonly engines: string;
-  /** The items that are folded into it, such as a service's tasks. */
+  /** The items folded into the card, such as a service's tasks. */
   readonly members: readonly Item[];
   readonly problems: readonly Problem[];
 }

@@ -9,7 +9,7 @@ export interface Group {
   readonly items: readonly string[];
 }
 
-/** Returns the function that tells an item's group. When it has told `most` groups of networks, all further ones are one. */
+/** Returns the function that tells an item's group. After `most` groups of networks, the remaining networks share a group. */
 export function grouping(
   items: ReadonlyMap<string, Item>,
   by: "network" | "node",
