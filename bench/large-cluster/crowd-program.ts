@@ -89,8 +89,8 @@ class PretendNode {
       if (key.startsWith(virtualTable.folder)) this.lastService = virtualTable.read(key, value).name;
       if (!isTask) continue;
       const task = taskTable.read(key, value);
-      const State = task.desiredState === "running" ? "running" : "shutdown";
-      if (task.state !== State && !hasEnded(task))
+      const State = task.spec.desiredState === "running" ? "running" : "shutdown";
+      if (task.status.state !== State && !hasEnded(task))
         this.#unsent.set(task.id, { Task: task.id, State, Message: "" });
     }
     if (!this.#isReporting) void this.#report();

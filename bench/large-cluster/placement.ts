@@ -80,7 +80,7 @@ async function measure(serviceCount: number, Replicas: number) {
     turns.disable();
 
     const tasks = services.tasks();
-    if (tasks.filter(({ state }) => state === "assigned").length !== serviceCount * Replicas)
+    if (tasks.filter(({ status }) => status.state === "assigned").length !== serviceCount * Replicas)
       throw new Error("tasks wait");
     const step = Math.floor(tasks.length / 100);
     const reporters = tasks.filter((_, at) => at % step === 0).slice(0, 100);

@@ -25,7 +25,7 @@ export async function taskTarget({ node, executors }: TaskParts, id: string): Pr
     throw notRunning(); // the process has just ended
   }
   const requireRunning = () => {
-    const isWanted = ownTask(node.records, id)?.desiredState === "running";
+    const isWanted = ownTask(node.records, id)?.spec.desiredState === "running";
     if (!isWanted || processState(identity).state !== "running") throw notRunning();
   };
   return {

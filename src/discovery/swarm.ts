@@ -138,10 +138,10 @@ function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
     ServiceID: task.service,
     NodeID,
     Slot: task.slot,
-    DesiredState: task.desiredState,
+    DesiredState: task.spec.desiredState,
     Status: {
-      State: task.state,
-      Timestamp: timeText(task.changed),
+      State: task.status.state,
+      Timestamp: timeText(task.status.changed),
       PortStatus: { Ports: task.ports.map(portOf) },
     },
     Spec: { ContainerSpec: containerOf(task.sandbox) },

@@ -91,56 +91,68 @@ export function shortServiceId(service: Id): string {
   return service.slice(0, 32);
 }
 
-/** One container of a service. The records of ended tasks stay for a while, so that people see why they ended. */
-const TaskRecord = recordOf({
-  id: IdText,
-  /** Also the name of the container on the node. */
-  name: z.string(),
-  service: IdText,
-  /** Counts the replicas from 1. A task and its successors have the same slot. 0 for services of mode `global`. */
-  slot: z.number(),
-  /** The only node that may run the task. Set for services of mode `global`. */
-  onlyNode: IdText.optional(),
-  /** The node that runs the task. */
-  node: IdText.optional(),
-  /** The id of its {@link TaskTemplate}. */
+/** What the managers want from a task. Reports from nodes never add to it. */
+const TaskSpec = recordOf({
+  /** The ID of its {@link TaskTemplate}. */
   template: IdText,
-  /** Set if the managers have a login for its image. */
+  /** Set if the managers have registry credentials for its image. */
   hasLogin: z.literal(true).optional(),
-  /** The service's `taskVersion` with which the task was created. */
+  /** The service's `taskVersion` when the task was created. */
   version: z.number(),
-  /** The service's `version` at the creation of the task. */
+  /** The service's `version` when the task was created. */
   serviceVersion: z.number(),
   desiredState: z.enum(["running", "shutdown"]),
-  state: TaskState,
-  message: z.string(),
-  /** The service's `version` when no node could take the task. A later change may be the remedy, so the message counts only until then. */
-  refusedVersion: z.number().optional(),
-  /** Times of the creation and of the last change of the state, in ms since 1970. */
-  created: z.number(),
-  changed: z.number(),
-  /** No node gets the task before this time, in ms since 1970. */
+  /** The task is not scheduled before this time, in ms since 1970. */
   notBefore: z.number(),
   /** The task that has to end before a node gets this one. */
   after: IdText.optional(),
-  /** How many tasks of the slot have failed one after the other before this one. */
+  /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
-  /** Since when a ready node should have started the task, in ms since 1970. */
-  startAsked: z.number().optional(),
-  /** Since when a ready node should have stopped the task, in ms since 1970. */
-  stopAsked: z.number().optional(),
-  /** As in its last report. */
-  listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
-  /** Set on a task of an update. It takes connections only when it listens on its published ports, except those that were closed before. */
+  /** Set during an update. The task gets traffic only once it listens on its published ports, except those that were already closed. */
   mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
-  /** Set while such a task is late with that. */
+});
+export type TaskSpec = z.infer<typeof TaskSpec>;
+
+/** What the task's node and the scheduler have observed. Times are in ms since 1970. */
+const TaskStatus = recordOf({
+  state: TaskState,
+  message: z.string(),
+  /** When the task entered its state. */
+  changed: z.number(),
+  /** The service's `version` when the task was found to be blocked. A later change may unblock it, so the message expires then. */
+  refusedVersion: z.number().optional(),
+  /** When the start and stop timeouts began. They run only while the node is ready. */
+  startAsked: z.number().optional(),
+  stopAsked: z.number().optional(),
+  /** The result of the node's last check of the published ports. */
+  listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
+  /** Set while a task with `mustListen` is late opening its ports. */
   isUnreachable: z.literal(true).optional(),
-  /** How many messages its node has reported without a change of the state. */
+  /** The number of reports that changed the message but not the state. */
   remarks: z.number().optional(),
   /** Set on an orphaned task whose node has said since then that it still runs. */
   stillRuns: z.literal(true).optional(),
   /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
   isDoubtful: z.literal(true).optional(),
+});
+export type TaskStatus = z.infer<typeof TaskStatus>;
+
+/** One container of a service. Records of finished tasks are kept for a while, so that users can see why they stopped. */
+const TaskRecord = recordOf({
+  id: IdText,
+  /** Also the name of the container on the node. */
+  name: z.string(),
+  service: IdText,
+  /** The replica number, from 1. A task and its replacements share a slot. 0 for global services. */
+  slot: z.number(),
+  /** The only node that may run the task. Set for global services. */
+  onlyNode: IdText.optional(),
+  /** The node that the task is assigned to. */
+  node: IdText.optional(),
+  /** In ms since 1970. */
+  created: z.number(),
+  spec: TaskSpec,
+  status: TaskStatus,
 });
 export type TaskRecord = z.infer<typeof TaskRecord>;
 
@@ -149,7 +161,7 @@ export const taskTable = new ClusterTable({
   name: "tasks",
   schema: TaskRecord,
   audience: "one node",
-  topicOf: ({ template }) => template,
+  topicOf: ({ spec }) => spec.template,
 });
 
 /** Returns the name of a task of a service, such as web.1.0123456789ab. */
@@ -225,17 +237,22 @@ export function virtualIdOf(service: Id, network: Id): Id {
 }
 
 /** Whether nothing of a task runs any more. */
-export function hasEnded({ state }: Pick<TaskRecord, "state">): boolean {
+export function hasEnded({ status }: TaskRecord): boolean {
+  return isTerminal(status.state);
+}
+
+/** Whether a state is one in which a task has ended. */
+export function isTerminal(state: TaskState): boolean {
   return !["pending", "assigned", "preparing", "starting", "running"].includes(state);
 }
 
 /** Whether a task's node is down, and the task may stay if the node returns with it. */
-export function mayReturn({ state, desiredState }: Pick<TaskRecord, "state" | "desiredState">): boolean {
-  return state === "orphaned" && desiredState === "running";
+export function mayReturn({ spec, status }: TaskRecord): boolean {
+  return status.state === "orphaned" && spec.desiredState === "running";
 }
 
 /** Whether a task could not start, or has ended with an error. */
-export function hasFailed({ state }: Pick<TaskRecord, "state">): boolean {
+export function hasFailed({ status: { state } }: TaskRecord): boolean {
   return state === "failed" || state === "rejected";
 }
 
@@ -248,10 +265,11 @@ export function isNewRemark(
   { State, Message, IsUnreachable, Listeners }: TaskReport,
 ): boolean {
   if (State !== "starting" && State !== "running") return false;
-  if (IsUnreachable && !task.isUnreachable) return State === "starting";
-  if (Message === "" && task.message !== "") return true;
-  const isKnown = Message === task.message && deepEqual(Listeners ?? unchecked, task.listeners ?? unchecked);
-  return !isKnown && (task.remarks ?? 0) < mostRemarks;
+  if (IsUnreachable && !task.status.isUnreachable) return State === "starting";
+  if (Message === "" && task.status.message !== "") return true;
+  const isKnown =
+    Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
+  return !isKnown && (task.status.remarks ?? 0) < mostRemarks;
 }
 
 const unchecked = { checked: "", closed: [] };
@@ -275,11 +293,11 @@ export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
 }
 
 /** Whether a task's node will still say whether it listens on its ports. `digest` is the {@link digestOf} the ports that it has now. */
-export function awaitsCheck({ listeners, remarks = 0 }: TaskRecord, digest: string): boolean {
+export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
   return listeners !== undefined && remarks < mostRemarks && listeners.checked !== digest;
 }
 
 /** Whether a task should take connections, but does not listen on its published ports. */
-export function isStuck({ state, isUnreachable }: TaskRecord): boolean {
+export function isStuck({ status: { state, isUnreachable } }: TaskRecord): boolean {
   return state === "starting" && isUnreachable === true;
 }

@@ -20,19 +20,21 @@ export function runningTask(manager: ManagerParts, reference: string): TaskRecor
     service === undefined ? tasksCalled(services.tasks(), reference) : services.index.tasksOf(service.id);
   if (service === undefined && called.length === 0)
     throw new WeftError("SERVICE_NOT_FOUND", `no such service or task: ${reference}`);
-  const rank = ({ node, state }: TaskRecord & { readonly node: Id }) =>
-    (answers(statusOf(manager.store, node)) ? 0 : 2) + (state === "running" ? 0 : 1);
+  const rank = ({ node, status }: TaskRecord & { readonly node: Id }) =>
+    (answers(statusOf(manager.store, node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
   const [best] = called
     .filter(
-      ({ desiredState, state }) =>
-        desiredState === "running" && (state === "running" || state === "starting"),
+      ({ spec, status }) =>
+        spec.desiredState === "running" && (status.state === "running" || status.state === "starting"),
     )
     .flatMap(({ node, ...task }) => (node === undefined ? [] : [{ ...task, node }]))
     .sort((a, b) => rank(a) - rank(b) || a.slot - b.slot || a.name.localeCompare(b.name));
   if (best !== undefined) return best;
   const [newest] = called.toSorted((a, b) => b.created - a.created);
   const state =
-    newest?.desiredState === "shutdown" && newest.state === "running" ? "stopping" : newest?.state;
+    newest?.spec.desiredState === "shutdown" && newest.status.state === "running"
+      ? "stopping"
+      : newest?.status.state;
   const what =
     service === undefined
       ? `task ${newest?.name} does not run: its state is ${state}`

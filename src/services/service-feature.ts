@@ -31,7 +31,7 @@ export const serviceFeature: ClusterFeature = {
   mayUseFixed: (reader, node, service) =>
     taskTable
       .list(reader, `${node}/`)
-      .some((task) => task.service === service && task.desiredState === "running" && !hasEnded(task)),
+      .some((task) => task.service === service && task.spec.desiredState === "running" && !hasEnded(task)),
   checkClaims: checkBackends,
   handOver: (manager, reason) => Services.of(manager).handOver(reason),
   leave: async (controller) => void (await controller.setServices([])),

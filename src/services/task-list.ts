@@ -41,8 +41,8 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
         return ({ service }) => labelled.some(({ id }) => id === service);
       },
     },
-    "desired-state": wordKey("desired-state", ["running", "shutdown"], ({ desiredState }) => desiredState),
-    state: wordKey("state", TaskState.options, ({ state }) => state),
+    "desired-state": wordKey("desired-state", ["running", "shutdown"], ({ spec }) => spec.desiredState),
+    state: wordKey("state", TaskState.options, ({ status }) => status.state),
   });
   const ids = filters.service?.length
     ? new Set(filters.service.map((one) => services.find(one).id))
@@ -107,14 +107,14 @@ function taskViews(
   const hindrance = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
     if (task.node === undefined) {
-      if (task.notBefore > manager.clock.now()) return "it waits for the restart delay";
-      return task.after === undefined ? "" : "it waits until the task before it has ended";
+      if (task.spec.notBefore > manager.clock.now()) return "it waits for the restart delay";
+      return task.spec.after === undefined ? "" : "it waits until the task before it has ended";
     }
     const status = manager.statusOf(task.node);
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };
   return tasks.map((task) => {
-    const template = known?.get(task.template) ?? templateFor(manager.store, task);
+    const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
     const [{ sandbox }, ports] = [template, hostPortsOf(template)];
     return {
       Id: task.id,
@@ -126,12 +126,12 @@ function taskViews(
         sandbox.NetworkMode === "" ? sandbox.Networks.map(({ Network }) => Network) : [sandbox.NetworkMode],
       ...compact({ Image: sandbox.Command.Image }),
       ...(ports.length > 0 && { Ports: [...ports] }),
-      DesiredState: task.desiredState,
-      State: task.state,
-      Message: task.message || hindrance(task),
+      DesiredState: task.spec.desiredState,
+      State: task.status.state,
+      Message: task.status.message || hindrance(task),
       Created: timeText(task.created),
-      Changed: timeText(task.changed),
-      ...(task.notBefore > 0 && { NotBefore: timeText(task.notBefore) }),
+      Changed: timeText(task.status.changed),
+      ...(task.spec.notBefore > 0 && { NotBefore: timeText(task.spec.notBefore) }),
     };
   });
 }

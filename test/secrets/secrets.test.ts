@@ -161,7 +161,7 @@ test("a node gets only the secrets and the login of a task that it should run", 
   const [node, other] = world.nodes.map(({ id }) => id).sort((a) => (a === task.node ? -1 : 1));
   assert.ok(node && other && own && foreign);
   assert.deepEqual(
-    [secretOfTask(store, node, task.id, own), loginOfTask(store, node, task.id), task.hasLogin],
+    [secretOfTask(store, node, task.id, own), loginOfTask(store, node, task.id), task.spec.hasLogin],
     [btoa("hush"), login, true],
   );
   assert.deepEqual(loginTable.get(store, serviceId), [login]);
@@ -185,7 +185,7 @@ test("a node gets only the secrets and the login of a task that it should run", 
 
 test("a task that has failed for want of a login does not wait for its restart delay when the login comes", async () => {
   const world = await worldOf(1);
-  world.fault = ({ hasLogin }) => (hasLogin ? undefined : "unauthorized");
+  world.fault = ({ spec }) => (spec.hasLogin ? undefined : "unauthorized");
   const { spec } = await world.services.create(service("db", { Restart: { Delay: 3600 } }));
   await world.run(2000);
   await world.services.update("db", spec, 1, [

@@ -44,7 +44,9 @@ test("a list of tasks is whole, also if a service goes between its slices", asyn
       services.create(ServiceSpec.parse({ Name, Replicas, Constraints: ["node.labels.a==b"], Sandbox })),
     );
   while (services.tasks().length < 1001) await scene.pass(0.1);
-  const { template } = services.tasks().find(({ name }) => name.startsWith("small.")) ?? assert.fail();
+  const {
+    spec: { template },
+  } = services.tasks().find(({ name }) => name.startsWith("small.")) ?? assert.fail();
   const listing = findTasks(scene.host(1).node, {});
   const { store } = scene.manager;
   const get = store.get.bind(store);

@@ -130,7 +130,8 @@ function serviceView({ id, spec, version, update }: ServiceRecord): View {
 
 /** The states that every task passes in a moment are no events. */
 function taskView(task: TaskRecord, node: string): View {
-  const { id, name, state, message } = task;
+  const { id, name } = task;
+  const { state, message } = task.status;
   const isPassing = state === "preparing" || (state === "pending" && message === "");
   return {
     id,

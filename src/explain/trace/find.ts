@@ -31,18 +31,19 @@ export async function findSource({ node, controller }: TraceParts, reference: st
   const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
   const [task] = tasksCalled(tasks, name)
     .filter(
-      (one) => one.node !== undefined && isWanted(one.node) && !hasEnded(one) && one.state !== "assigned",
+      (one) =>
+        one.node !== undefined && isWanted(one.node) && !hasEnded(one) && one.status.state !== "assigned",
     )
     .sort(
       (a, b) =>
-        Number(b.state === "running") - Number(a.state === "running") ||
+        Number(b.status.state === "running") - Number(a.status.state === "running") ||
         Number(b.node === questions.own) - Number(a.node === questions.own) ||
         a.slot - b.slot,
     );
   if (task?.node !== undefined) {
     const template = node.isManager
-      ? templateTable.get(node.manager.store, task.template)
-      : records.get(templateTable, task.template);
+      ? templateTable.get(node.manager.store, task.spec.template)
+      : records.get(templateTable, task.spec.template);
     return { node: task.node, container: template?.sandbox.NetworkMode === "host" ? undefined : task.name };
   }
 

@@ -22,7 +22,7 @@ export function ownTasks(records: Records): readonly FilledTask[] {
 
 /** A manager sends a task's template in the same message as the task. */
 function fill(records: Records, task: TaskRecord): FilledTask | undefined {
-  const template = records.get(templateTable, task.template);
+  const template = records.get(templateTable, task.spec.template);
   if (template === undefined) return undefined;
   const whole = filled.get(task) ?? fillTask(task, template, records.own);
   filled.set(task, whole);

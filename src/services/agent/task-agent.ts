@@ -11,7 +11,7 @@ import {
 } from "../../core/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { logsQuestion, mostReports, type TaskReport } from "../protocol.ts";
-import { hasEnded, isNewRemark, mayReturn } from "../records.ts";
+import { hasEnded, isNewRemark, isTerminal, mayReturn } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { ownTask, ownTasks } from "./own-tasks.ts";
@@ -97,7 +97,7 @@ export class TaskAgent {
     const report = (status: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
       // Anybody can give a container the label of a task, with any text.
-      if (isId(Task) && (last === undefined || !hasEnded({ state: last.State })))
+      if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, longestMessage) });
     };
     const context = {
@@ -137,8 +137,8 @@ export class TaskAgent {
     if (known === undefined) return;
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
-      ? known.stillRuns && report.State === "running"
-      : hasEnded(known) || (known.state === report.State && !isNewRemark(known, report));
+      ? known.status.stillRuns && report.State === "running"
+      : hasEnded(known) || (known.status.state === report.State && !isNewRemark(known, report));
     if (isKnown || deepEqual(this.#unsent.get(report.Task), report)) return;
     this.#unsent.set(report.Task, report);
     void this.#lock.run("reports", () => this.#reportJob.retry(pace, () => this.#sendReports()));

@@ -65,7 +65,7 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
   const { node, executor, signal } = context;
   const record = () => ownTask(node.records, id);
   const shouldRun = (task = record()) =>
-    task?.desiredState === "running" && (!hasEnded(task) || mayReturn(task));
+    task?.spec.desiredState === "running" && (!hasEnded(task) || mayReturn(task));
 
   const task = record();
   const shutdown = new AbortController();
@@ -98,7 +98,7 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
 /** Starts a task unless it runs already, and lets it take connections once it is ready. Returns how the task has ended by itself. */
 async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<Status> {
   const { node, executor, starts, report } = context;
-  if (task.state === "assigned" || task.state === "preparing") {
+  if (task.status.state === "assigned" || task.status.state === "preparing") {
     report({ State: "preparing", Message: "" });
     try {
       await pullImage(context, task, signal);
@@ -140,7 +140,7 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTas
   if (Image === undefined) return;
   const pull = async () => {
     signal.throwIfAborted();
-    const answer = task.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
+    const answer = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
     await executor.pull(Image, answer?.Login, signal);
   };
   await unlessAborted(signal, pulls.run(Image, pull));
@@ -155,7 +155,7 @@ async function whileHealthy(
 ): Promise<string> {
   const check = wholeCheck(task.health, container.health);
   const health = check && new Health(container, check, context.clock);
-  if (task.state !== "running" && !mayReturn(task)) {
+  if (task.status.state !== "running" && !mayReturn(task)) {
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>
       container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
@@ -188,7 +188,7 @@ async function untilListening(
   const began = clock.monotonic();
   for (;;) {
     const { Message, Listeners, isReady, isSilent } = checkListeners(context, task, container);
-    const isExcused = Listeners.closed.every((port) => task.mustListen?.except.includes(port) ?? true);
+    const isExcused = Listeners.closed.every((port) => task.spec.mustListen?.except.includes(port) ?? true);
     const waitedMs = clock.monotonic() - began;
     const isLate = waitedMs >= readyWithinMs;
     if (isReady || (isLate && isExcused)) return;

@@ -24,7 +24,8 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
     };
     const beginNewTasks = () => {
       for (const task of ownTasks(records)) {
-        const isEarly = request.follow && (task.state === "assigned" || task.state === "preparing");
+        const isEarly =
+          request.follow && (task.status.state === "assigned" || task.status.state === "preparing");
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
           task.id,

@@ -210,5 +210,5 @@ function someOfEach(waiting: ReadonlyMap<SlotKey, string>, count: number): reado
 
 /** Returns a text that changes when a task begins or ends to take room. Most reports leave it as it is. */
 function loadOf(task: TaskRecord | undefined): string {
-  return task === undefined || hasEnded(task) ? "" : task.desiredState;
+  return task === undefined || hasEnded(task) ? "" : task.spec.desiredState;
 }

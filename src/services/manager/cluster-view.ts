@@ -80,8 +80,8 @@ export class ClusterView {
   }
 
   templateOf(task: TaskRecord): TaskTemplate {
-    const template = this.#templates.get(task.template) ?? templateFor(this.#reader, task);
-    this.#templates.set(task.template, template);
+    const template = this.#templates.get(task.spec.template) ?? templateFor(this.#reader, task);
+    this.#templates.set(task.spec.template, template);
     return template;
   }
 

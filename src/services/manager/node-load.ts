@@ -26,7 +26,8 @@ export class NodeLoad {
 
   /** Counts a task. With the sign -1, takes it back. */
   count(task: TaskRecord, template: TaskTemplate, sign: 1 | -1): void {
-    const { node, desiredState } = task;
+    const { node } = task;
+    const { desiredState } = task.spec;
     const { reserved } = template;
     if (node === undefined || (hasEnded(task) && !mayReturn(task))) return;
     for (const names of backendNamesOf(template).values()) this.#add(names[desiredState], node, sign);
@@ -82,7 +83,7 @@ export class NodeLoad {
 }
 
 /** What the counts of a service's backends are called, by network and desired state. A Map finds a text faster that it has seen before. */
-type BackendNames = ReadonlyMap<Id, Readonly<Record<TaskRecord["desiredState"], string>>>;
+type BackendNames = ReadonlyMap<Id, Readonly<Record<TaskRecord["spec"]["desiredState"], string>>>;
 const backendNames = new WeakMap<TaskTemplate, BackendNames>();
 
 function backendNamesOf(template: TaskTemplate): BackendNames {

@@ -54,8 +54,8 @@ function moveFromDrained(slot: ServiceSlot): void {
   };
   const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
   if (oldest === undefined || newest === undefined) return;
-  const isUnplaced = newest.state === "pending" && newest.refusedVersion === service.version;
-  const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.failures > 0);
+  const isUnplaced = newest.status.state === "pending" && newest.status.refusedVersion === service.version;
+  const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.spec.failures > 0);
   const mayOverlap = () => taskAddresses(service.spec.Sandbox).length === 0; // two tasks cannot have one address
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
@@ -68,24 +68,24 @@ function replaceEnded(slot: ServiceSlot): void {
   const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
   const task = slot.wanted.at(-1);
   if (task === undefined || !hasEnded(task)) return;
-  if (task.state === "shutdown") {
+  if (task.status.state === "shutdown") {
     slot.stop(task);
     // Nobody has asked for this end. Without a pause, a node could keep all others busy with it.
-    slot.add(task, { notBefore: task.changed + unaskedDelay });
+    slot.add(task, { notBefore: task.status.changed + unaskedDelay });
     return;
   }
-  const hasFailed = task.state !== "complete";
+  const hasFailed = task.status.state !== "complete";
   if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
   // A task that ran for long has not failed at its start, so the next attempt need not wait longer.
-  const ranLong = task.changed - Math.max(task.created, task.notBefore) > longestDelay;
-  const failures = hasFailed && !ranLong ? task.failures + 1 : 0;
+  const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > longestDelay;
+  const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
   if (MaxAttempts > 0 && failures > MaxAttempts) return;
   const delay = Math.min(
     Math.max(Delay * 1000, shortestDelay) * 2 ** Math.max(0, failures - 1),
     Math.max(Delay * 1000, longestDelay),
   );
   slot.stop(task);
-  slot.add(task, { failures, notBefore: task.changed + delay });
+  slot.add(task, { failures, notBefore: task.status.changed + delay });
 }
 
 /** Adds a task to a slot that lacks one, and stops the tasks of a slot that is one too many. */
@@ -109,7 +109,7 @@ function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
 /** Stops the tasks whose successor runs. */
 function stopReplaced(slot: Slot): void {
   const { wanted } = slot;
-  if (wanted.at(-1)?.state === "running") for (const task of wanted.slice(0, -1)) slot.stop(task);
+  if (wanted.at(-1)?.status.state === "running") for (const task of wanted.slice(0, -1)) slot.stop(task);
 }
 
 /** Stops the tasks of a service that was removed. */
@@ -123,7 +123,7 @@ function endRemoved(slot: Slot): void {
 /** Forgets ended tasks, except for the last tasks of a slot that still exists. */
 function forgetOld(slot: ServiceSlot): void {
   const { cluster, service, key } = slot;
-  const stopped = slot.tasks.filter(({ desiredState }) => desiredState === "shutdown");
+  const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
   for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
   const ended = stopped.filter(hasEnded);
   const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;

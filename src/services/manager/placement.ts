@@ -21,7 +21,7 @@ export function place(board: TaskBoard): void {
     const { service } = slot;
     const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
     spreads.set(service.id, spread);
-    const kind = `${task.template} ${task.version} ${task.onlyNode}`;
+    const kind = `${task.spec.template} ${task.spec.version} ${task.onlyNode}`;
     const ranking =
       rankings.get(kind) ??
       new Ranking(board, task, { service, template: board.templateOf(task), load: board.load, spread });
@@ -30,32 +30,26 @@ export function place(board: TaskBoard): void {
     const node = ranking.best()?.id;
     if (node === undefined) {
       const message = ranking.whyNone() + remedyFor(slot);
-      slot.change(task, { message, refusedVersion: service.version });
-      slot.waitsFor += `${task.template} ${message}\n`;
+      slot.setStatus(task, { message, refusedVersion: service.version });
+      slot.waitsFor += `${task.spec.template} ${message}\n`;
       continue;
     }
     const hasLogin = board.hasLogin(service.id) || undefined;
-    slot.change(task, {
-      node,
-      state: "assigned",
-      message: "",
-      refusedVersion: undefined,
-      hasLogin,
-      startAsked: board.now,
-    });
-    spread.add(slot.tasks.find(({ id }) => id === task.id) ?? task, slot.tasks);
+    const assigned = slot.assign(task, node, { hasLogin });
+    spread.add(assigned, slot.tasks);
   }
 }
 
 /** Whether a task waits for nothing but a node. */
 function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster, tasks } = slot;
-  if (task.state !== "pending" || task.desiredState !== "running") return false;
-  const isEnding = (one: TaskRecord) => one.id === task.after && !hasEnded(one) && !isIgnored(one, cluster);
+  if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
+  const isEnding = (one: TaskRecord) =>
+    one.id === task.spec.after && !hasEnded(one) && !isIgnored(one, cluster);
   // A node that has just returned says in a moment whether its orphans still run.
   if (tasks.some((one) => (isEnding(one) || mayReturn(one)) && cluster.isReady(one.node))) return false;
-  slot.lookAgainAt(task.notBefore);
-  return task.notBefore <= cluster.now;
+  slot.lookAgainAt(task.spec.notBefore);
+  return task.spec.notBefore <= cluster.now;
 }
 
 function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
@@ -84,7 +78,7 @@ class Ranking {
   readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
   #whyNone: string | undefined;
 
-  constructor(board: TaskBoard, { onlyNode, version }: TaskRecord, demand: Demand) {
+  constructor(board: TaskBoard, { onlyNode, spec: { version } }: TaskRecord, demand: Demand) {
     this.#version = version;
     this.#demand = demand;
     const { all } = board.index.nodes;

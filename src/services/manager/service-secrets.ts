@@ -73,8 +73,8 @@ export function shareLogin(
   ]);
   // The former tasks may have failed for want of this login. Their successors need not wait any longer.
   for (const task of index.tasksOf(service.id))
-    if (task.state === "pending" && task.notBefore > 0)
-      taskTable.put(transaction, taskKey(task), { ...task, notBefore: 0 });
+    if (task.status.state === "pending" && task.spec.notBefore > 0)
+      taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, notBefore: 0 } });
 }
 
 /** Returns the login for the image of a service or a task. */
@@ -105,7 +105,7 @@ export function loginOfTask(reader: StoreReader, node: Id, task: Id): Login | un
 /** A node that was drained, or whose task has ended, has no more right to the task's secrets. */
 function templateToStart(reader: StoreReader, node: Id, id: Id): TaskTemplate {
   const task = taskTable.get(reader, taskKey({ id, node }));
-  if (task !== undefined && task.desiredState === "running" && !hasEnded(task))
+  if (task !== undefined && task.spec.desiredState === "running" && !hasEnded(task))
     return templateFor(reader, task);
   throw new WeftError("TASK_NOT_FOUND", "this node has no such task to run");
 }

@@ -24,26 +24,32 @@ export class ServiceSpread {
   constructor(slots: readonly (readonly TaskRecord[])[], cluster: ClusterView) {
     for (const tasks of slots)
       for (const task of tasks)
-        if ((task.state === "rejected" && cluster.now - task.changed < avoidMs) || isIgnored(task, cluster))
+        if (
+          (task.status.state === "rejected" && cluster.now - task.status.changed < avoidMs) ||
+          isIgnored(task, cluster)
+        )
           this.#noteRejection(task);
     for (const tasks of slots) for (const task of tasks) this.add(task, tasks);
     for (const [version, { rejections }] of this.#attempts)
       forgetOutdated(
         rejections,
-        slots.flat().filter((task) => task.version === version && task.state === "running"),
+        slots.flat().filter((task) => task.spec.version === version && task.status.state === "running"),
       );
   }
 
   /** Counts a task. `slot` has all tasks of its slot. */
   add(task: TaskRecord, slot: readonly TaskRecord[]): void {
-    const { node, version, serviceVersion, state } = task;
+    const { node } = task;
+    const { version, serviceVersion } = task.spec;
+    const { state } = task.status;
     if (node === undefined || hasEnded(task)) return;
     const hasStarted = this.#attempts.get(version)?.hasStarted;
     hasStarted?.set(node, hasStarted.get(node) === true || state === "running");
     // During a start-first update, an older task of the slot runs too, but it will go.
     const isNewer = (other: TaskRecord) =>
-      other.serviceVersion > serviceVersion && other.desiredState === "running" && !hasEnded(other);
-    if (task.desiredState === "running" && !slot.some(isNewer)) this.#counts.set(node, this.count(node) + 1);
+      other.spec.serviceVersion > serviceVersion && other.spec.desiredState === "running" && !hasEnded(other);
+    if (task.spec.desiredState === "running" && !slot.some(isNewer))
+      this.#counts.set(node, this.count(node) + 1);
   }
 
   /** Returns how many tasks of the service a node will keep. */
@@ -67,7 +73,7 @@ export class ServiceSpread {
     );
   }
 
-  #noteRejection({ node, version, changed }: TaskRecord): void {
+  #noteRejection({ node, spec: { version }, status: { changed } }: TaskRecord): void {
     if (node === undefined) return;
     const attempts: Attempts = this.#attempts.get(version) ?? {
       rejections: new Map(),
@@ -84,9 +90,11 @@ export class ServiceSpread {
  */
 function forgetOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
   const recoveries = new Map<Id, number>();
-  for (const { node, changed } of running)
+  for (const { node, status } of running) {
+    const { changed } = status;
     if (node !== undefined && changed > (rejections.get(node) ?? changed))
       recoveries.set(node, Math.min(changed, recoveries.get(node) ?? changed));
+  }
   const lastRecovery = Math.max(0, ...recoveries.values());
   for (const [node, rejected] of rejections) if (rejected < lastRecovery) rejections.delete(node);
 }

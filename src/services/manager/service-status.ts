@@ -114,7 +114,7 @@ function statusOfService(
     problems:
       fitsNowhere && isAtRest
         ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
-        : culprits.sort(byAge).map(({ name, message }) => `task ${name} does not run: ${message}`),
+        : culprits.sort(byAge).map(({ name, status }) => `task ${name} does not run: ${status.message}`),
     closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
   };
 }
@@ -138,11 +138,12 @@ function surveyTasks(
   for (const [key, tasks] of index.slotsOf(service.id)) {
     const exists = typeof key !== "number" || key <= service.spec.Replicas;
     for (const task of tasks) {
-      const shouldRun = exists && task.desiredState === "running";
-      const runs = shouldRun && task.state === "running";
+      const shouldRun = exists && task.spec.desiredState === "running";
+      const runs = shouldRun && task.status.state === "running";
       if (runs) running.push(task);
-      if (runs || (shouldRun && task.state === "complete")) served.add(key);
-      const isOnItsWay = !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.template) ?? ""));
+      if (runs || (shouldRun && task.status.state === "complete")) served.add(key);
+      const isOnItsWay =
+        !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.spec.template) ?? ""));
       // Nobody waits for a node that cannot stop its tasks now.
       isMoving ||= isOnItsWay && (task.node === undefined || ready.has(task.node));
     }
@@ -156,17 +157,17 @@ function surveyTasks(
 function culpritOf(slot: readonly TaskRecord[], service: ServiceRecord): TaskRecord | undefined {
   const task = slot.findLast(isWanted);
   if (task === undefined) return undefined;
-  if (task.state === "pending" && task.refusedVersion === service.version) return task;
+  if (task.status.state === "pending" && task.status.refusedVersion === service.version) return task;
   if (isUpdating(service)) return undefined; // the update decides what follows a failure
   if (hasFailed(task) || isStuck(task)) return task;
-  return task.state === "pending" && task.notBefore > 0 ? slot.findLast(hasEnded) : undefined;
+  return task.status.state === "pending" && task.spec.notBefore > 0 ? slot.findLast(hasEnded) : undefined;
 }
 
 /** Says why clients do not reach tasks that run. Tasks with the same reason share a line. */
 function deafTasks(service: string, running: readonly TaskRecord[]): readonly string[] {
   const reasons = new Map<string, { readonly name: string; readonly count: number }>();
-  for (const { name, message } of running.filter((task) => task.message !== "").sort(byAge))
-    reasons.set(message, { name, count: (reasons.get(message)?.count ?? 0) + 1 });
+  for (const { name, status } of running.filter((task) => task.status.message !== "").sort(byAge))
+    reasons.set(status.message, { name, count: (reasons.get(status.message)?.count ?? 0) + 1 });
   return Array.from(reasons, ([message, { name, count }]) => {
     const which = count === 1 ? `task ${name}` : `${count} tasks of ${service}`;
     return `a published port does not reach ${which}: ${message}`;

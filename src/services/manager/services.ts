@@ -192,7 +192,7 @@ export class Services {
   /** Moves the tasks of a leader that has said goodbye. Their successors may need addresses from this manager. */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
     await this.#orchestrator?.decideAll();
-    const isPreparing = ({ state, desiredState }: TaskRecord) =>
+    const isPreparing = ({ status: { state }, spec: { desiredState } }: TaskRecord) =>
       desiredState === "running" && (state === "assigned" || state === "preparing");
     const times = { withinMs: successorsMs, everyMs: checkSuccessorsEveryMs };
     if (reason === "shutdown")
@@ -229,9 +229,9 @@ export class Services {
 function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRecord | undefined {
   const { State, Message, IsUnreachable, Listeners } = report;
   if (State === "orphaned") return undefined;
-  const { isUnreachable, ...rest } = task;
+  const { isUnreachable, ...rest } = task.status;
   const isLate = State === "starting" && (IsUnreachable ?? isUnreachable);
-  const reported = {
+  const status = {
     ...rest,
     state: State,
     message: Message,
@@ -239,14 +239,20 @@ function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRec
     ...(Listeners && { listeners: Listeners }),
     ...(isLate && { isUnreachable: isLate }),
   };
-  if (State === task.state && isNewRemark(task, report))
-    return { ...reported, changed: task.changed, remarks: (task.remarks ?? 0) + 1 };
+  const reported = { ...task, status };
+  if (State === task.status.state && isNewRemark(task, report))
+    return {
+      ...task,
+      status: { ...status, changed: task.status.changed, remarks: (task.status.remarks ?? 0) + 1 },
+    };
   if (mayReturn(task)) {
-    if (hasEnded(reported)) return { ...reported, desiredState: "shutdown" }; // it has a successor already
-    return State === "running" && !task.stillRuns ? { ...task, stillRuns: true } : undefined;
+    if (hasEnded(reported)) return { ...reported, spec: { ...task.spec, desiredState: "shutdown" } }; // it has a successor already
+    return State === "running" && !task.status.stillRuns
+      ? { ...task, status: { ...task.status, stillRuns: true } }
+      : undefined;
   }
   // A report that was under way for long must not take a task back to an earlier state.
-  const isLater = TaskState.options.indexOf(State) > TaskState.options.indexOf(task.state);
+  const isLater = TaskState.options.indexOf(State) > TaskState.options.indexOf(task.status.state);
   return isLater && !hasEnded(task) ? reported : undefined;
 }
 

@@ -20,12 +20,12 @@ export function giveUpLost(slot: Slot): void {
     const node = slot.cluster.node(task.node);
     const { state, reason, isDoubtful } = slot.cluster.statusOf(task.node);
     if (node !== undefined && state !== "down") continue;
-    slot.change(task, {
+    slot.setStatus(task, {
       state: "orphaned",
       message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
-      desiredState: task.state === "running" ? task.desiredState : "shutdown",
       isDoubtful,
     });
+    if (task.status.state !== "running") slot.stop(task);
   }
 }
 
@@ -35,12 +35,13 @@ export function settleOrphans(slot: ServiceSlot): void {
   for (const orphan of slot.tasks.filter(mayReturn)) {
     const node = cluster.node(orphan.node);
     const successors = slot.wanted;
-    const isOutdated = orphan.version !== service.taskVersion && service.update?.state !== "paused";
-    const isReplaced = orphan.isDoubtful !== true && successors.some(({ state }) => state === "running");
+    const isOutdated = orphan.spec.version !== service.taskVersion && service.update?.state !== "paused";
+    const isReplaced =
+      orphan.status.isDoubtful !== true && successors.some(({ status }) => status.state === "running");
     const hasPlace = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
     if (!hasPlace || isOutdated || isReplaced) slot.stop(orphan);
-    else if (orphan.stillRuns && cluster.statusOf(node.id).state !== "down") {
-      slot.change(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
+    else if (orphan.status.stillRuns && cluster.statusOf(node.id).state !== "down") {
+      slot.setStatus(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
       for (const successor of successors) slot.stop(successor);
     }
   }
@@ -53,18 +54,19 @@ export function moveWaiting(slot: ServiceSlot): void {
   if (task === undefined || node === undefined || task.onlyNode !== undefined) return;
   const why = whyStuck(slot, task, node);
   if (why === undefined) return;
-  slot.change(task, { desiredState: "shutdown", message: `node ${node.hostname} ${why}` });
-  slot.add(task, { failures: task.failures, after: task.id });
+  slot.stop(task);
+  slot.setStatus(task, { message: `node ${node.hostname} ${why}` });
+  slot.add(task, { failures: task.spec.failures, after: task.id });
 }
 
 function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | undefined {
   const { cluster } = slot;
-  if (task.state !== "assigned" && task.state !== "preparing") return undefined;
+  if (task.status.state !== "assigned" && task.status.state !== "preparing") return undefined;
   const { state, reason } = cluster.statusOf(node.id);
   if (state !== "ready") return `is ${state}: ${reason}`;
-  if (task.state !== "assigned") return undefined;
+  if (task.status.state !== "assigned") return undefined;
   const { assignedMs } = cluster;
-  const due = Math.max(task.changed, cluster.facts.leadsSince) + assignedMs;
+  const due = Math.max(task.status.changed, cluster.facts.leadsSince) + assignedMs;
   slot.lookAgainAt(due);
   return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
 }
@@ -73,25 +75,25 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
 export function rejectUnstarted(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
-    if (task.desiredState !== "running" || task.state === "running" || hasEnded(task)) continue;
+    if (task.spec.desiredState !== "running" || task.status.state === "running" || hasEnded(task)) continue;
     const node = cluster.node(task.node);
     if (node === undefined) continue;
-    const startAsked = cluster.isReady(node.id) ? (task.startAsked ?? cluster.now) : undefined;
+    const startAsked = cluster.isReady(node.id) ? (task.status.startAsked ?? cluster.now) : undefined;
     const startWithinMs = startingMs + healthCheckMs(task, cluster.templateOf(task));
     const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + startWithinMs;
     slot.lookAgainAt(due);
     const minutes = Math.round(startWithinMs / 60_000);
     if (cluster.now >= due)
-      slot.change(task, {
+      slot.setStatus(task, {
         state: "rejected",
         message: `node ${node.hostname} has not started it within ${minutes} minutes`,
       });
-    else if (startAsked !== task.startAsked) slot.change(task, { startAsked });
+    else if (startAsked !== task.status.startAsked) slot.setStatus(task, { startAsked });
   }
 }
 
 /** Returns how long a task's health check may keep it from running, in ms. */
-function healthCheckMs({ state }: TaskRecord, { health, sandbox }: TaskTemplate): number {
+function healthCheckMs({ status: { state } }: TaskRecord, { health, sandbox }: TaskTemplate): number {
   const check = wholeCheck(health);
   if (sandbox.Command.Image === undefined || health?.Args?.length === 0)
     return check === undefined
@@ -104,20 +106,21 @@ function healthCheckMs({ state }: TaskRecord, { health, sandbox }: TaskTemplate)
 export function endUnstopped(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
-    if (task.node === undefined || task.desiredState === "running" || hasEnded(task)) continue;
-    const stopAsked = cluster.isReady(task.node) ? (task.stopAsked ?? cluster.now) : undefined;
+    if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
+    const stopAsked = cluster.isReady(task.node) ? (task.status.stopAsked ?? cluster.now) : undefined;
     const { StopTimeout } = cluster.templateOf(task).sandbox;
     const due = (stopAsked ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stoppingMs;
     slot.lookAgainAt(due);
-    if (task.state === "assigned") slot.lookAgainAt(task.changed + cluster.assignedMs); // see isIgnored()
+    if (task.status.state === "assigned") slot.lookAgainAt(task.status.changed + cluster.assignedMs); // see isIgnored()
     if (cluster.now >= due)
-      slot.change(task, { state: "orphaned", message: "its node has not stopped it in time" });
-    else if (stopAsked !== task.stopAsked) slot.change(task, { stopAsked });
+      slot.setStatus(task, { state: "orphaned", message: "its node has not stopped it in time" });
+    else if (stopAsked !== task.status.stopAsked) slot.setStatus(task, { stopAsked });
   }
 }
 
 /** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */
 export function isIgnored(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
-  const { state, desiredState, changed } = task;
+  const { state, changed } = task.status;
+  const { desiredState } = task.spec;
   return state === "assigned" && desiredState === "shutdown" && now >= changed + assignedMs;
 }

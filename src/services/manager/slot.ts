@@ -1,5 +1,12 @@
 import { deepEqual, type Id } from "../../core/index.ts";
-import { type ServiceRecord, type SlotKey, type TaskRecord, taskName } from "../records.ts";
+import {
+  type ServiceRecord,
+  type SlotKey,
+  type TaskRecord,
+  type TaskSpec,
+  type TaskStatus,
+  taskName,
+} from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 
 /** A task and its successors while the manager decides about them. Their service may have been removed. */
@@ -42,18 +49,33 @@ export class Slot {
     if (time > this.cluster.now) this.#due = Math.min(this.#due, time);
   }
 
-  /** Changes fields of a task. */
-  change({ id }: TaskRecord, fields: Partial<TaskRecord>): void {
+  /** Changes fields of a task's spec. */
+  setSpec({ id }: TaskRecord, fields: Partial<TaskSpec>): void {
     const task = this.#tasks.find((one) => one.id === id);
-    if (task === undefined) return;
-    const names = Object.keys(fields) as (keyof TaskRecord)[]; // they are the names of its fields
-    if (names.every((name) => deepEqual(fields[name], task[name]))) return;
-    const isNewState = fields.state !== undefined && fields.state !== task.state;
-    this.put(task, Object.assign({}, task, fields, isNewState && { changed: this.cluster.now })); // several times faster than a spread
+    if (task === undefined || hasFields(task.spec, fields)) return;
+    this.put(task, { ...task, spec: { ...task.spec, ...fields } });
+  }
+
+  /** Changes fields of a task's status. */
+  setStatus({ id }: TaskRecord, fields: Partial<TaskStatus>): void {
+    const task = this.#tasks.find((one) => one.id === id);
+    if (task === undefined || hasFields(task.status, fields)) return;
+    const isNewState = fields.state !== undefined && fields.state !== task.status.state;
+    const changed = isNewState ? this.cluster.now : task.status.changed;
+    this.put(task, { ...task, status: { ...task.status, ...fields, changed } });
+  }
+
+  /** Assigns a pending task to a node, and returns the new record. */
+  assign(task: TaskRecord, node: Id, fields: Partial<TaskSpec>): TaskRecord {
+    const { now } = this.cluster;
+    const status = { state: "assigned", message: "", changed: now, startAsked: now } as const;
+    const assigned = { ...task, node, spec: { ...task.spec, ...fields }, status };
+    this.put(task, assigned);
+    return assigned;
   }
 
   stop(task: TaskRecord): void {
-    this.change(task, { desiredState: "shutdown" });
+    this.setSpec(task, { desiredState: "shutdown" });
   }
 
   remove({ id }: TaskRecord): void {
@@ -82,7 +104,7 @@ export class ServiceSlot extends Slot {
    * Adds a task as the service now describes it, in the place of `former`. The failures and the delay in `more` hold only for another
    * attempt at the same configuration. A new configuration has not failed yet, and its update has to wait for its first attempt.
    */
-  add(former?: TaskRecord, more: Partial<TaskRecord> = {}): void {
+  add(former?: TaskRecord, more: Partial<TaskSpec> = {}): void {
     const { cluster, service, key } = this;
     const id = cluster.facts.newId();
     const slot = typeof key === "number" ? key : 0;
@@ -92,31 +114,39 @@ export class ServiceSlot extends Slot {
       service: service.id,
       slot,
       onlyNode: typeof key === "number" ? undefined : key,
-      template: cluster.newTemplate(service).id,
-      version: service.taskVersion,
-      serviceVersion: service.version,
-      mustListen: former && mustListen(service, former),
-      desiredState: "running",
-      state: "pending",
-      message: "",
       created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // after its predecessor, whatever clock that had
-      changed: cluster.now,
-      notBefore: 0,
-      failures: 0,
-      ...more,
-      ...(former?.version !== service.taskVersion && { notBefore: 0, failures: 0 }),
+      spec: {
+        template: cluster.newTemplate(service).id,
+        version: service.taskVersion,
+        serviceVersion: service.version,
+        mustListen: former && mustListen(service, former),
+        desiredState: "running",
+        notBefore: 0,
+        failures: 0,
+        ...more,
+        ...(former?.spec.version !== service.taskVersion && { notBefore: 0, failures: 0 }),
+      },
+      status: { state: "pending", message: "", changed: cluster.now },
     });
   }
 
   /** Replaces a task by one as the service now describes it. With `startFirst`, the old one runs until the new one does. */
   replace(task: TaskRecord, { startFirst }: { readonly startFirst: boolean }): void {
     if (!startFirst) this.stop(task);
-    this.add(task, startFirst ? {} : { after: task.node === undefined ? (task.after ?? task.id) : task.id });
+    this.add(
+      task,
+      startFirst ? {} : { after: task.node === undefined ? (task.spec.after ?? task.id) : task.id },
+    );
   }
 }
 
+function hasFields<T extends object>(record: T, fields: Partial<T>): boolean {
+  const names = Object.keys(fields) as (keyof T)[]; // a Partial<T> has no other keys
+  return names.every((name) => deepEqual(fields[name], record[name]));
+}
+
 /** Whether a task is among those of {@link Slot.wanted}. */
-export function isWanted({ desiredState, state }: TaskRecord): boolean {
+export function isWanted({ spec: { desiredState }, status: { state } }: TaskRecord): boolean {
   return desiredState === "running" && state !== "orphaned";
 }
 
@@ -124,10 +154,11 @@ export function isWanted({ desiredState, state }: TaskRecord): boolean {
 function mustListen(
   { spec, update, taskVersion }: ServiceRecord,
   former: TaskRecord,
-): TaskRecord["mustListen"] {
+): TaskSpec["mustListen"] {
   const isUpdating = update?.state === "updating" || update?.state === "paused";
   if (spec.Ports.length === 0 || !isUpdating) return undefined;
-  if (former.version === taskVersion) return former.mustListen;
-  const except = former.state === "running" ? former.listeners?.closed : former.mustListen?.except;
+  if (former.spec.version === taskVersion) return former.spec.mustListen;
+  const except =
+    former.status.state === "running" ? former.status.listeners?.closed : former.spec.mustListen?.except;
   return { except: except ?? [] };
 }

@@ -87,15 +87,15 @@ export class TaskIndex {
       slots: new Map(),
       templates: new Map(),
     };
-    const entry = templates.get(task.template) ?? {
+    const entry = templates.get(task.spec.template) ?? {
       template: templateFor(this.#store, task),
       tasks: 0,
       live: 0,
     };
     entry.tasks += sign;
     if (!hasEnded(task) || mayReturn(task)) entry.live += sign;
-    if (entry.tasks === 0) templates.delete(task.template);
-    else templates.set(task.template, entry);
+    if (entry.tasks === 0) templates.delete(task.spec.template);
+    else templates.set(task.spec.template, entry);
     this.load.count(task, entry.template, sign);
 
     const former = slots.get(slotKey(task)) ?? [];
@@ -108,7 +108,7 @@ export class TaskIndex {
 }
 
 /** Returns a task's template from a manager's records. Throws STORE if it is missing. */
-export function templateFor(reader: StoreReader, { name, template }: TaskRecord): TaskTemplate {
+export function templateFor(reader: StoreReader, { name, spec: { template } }: TaskRecord): TaskTemplate {
   const found = templateTable.get(reader, template);
   if (found === undefined)
     throw new WeftError("STORE", `the template of task ${name} is missing: restore a backup`);

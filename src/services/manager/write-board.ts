@@ -55,8 +55,8 @@ function writeTasks(transaction: Transaction, { cluster, stored, tasks }: Slot):
     if (!tasks.some(({ id, node }) => id === former.id && node === former.node))
       taskTable.delete(transaction, taskKey(former));
   for (const task of tasks.filter((one) => !stored.includes(one))) {
-    if (!templateTable.has(transaction, task.template))
-      templateTable.put(transaction, task.template, cluster.templateOf(task));
+    if (!templateTable.has(transaction, task.spec.template))
+      templateTable.put(transaction, task.spec.template, cluster.templateOf(task));
     taskTable.put(transaction, taskKey(task), task);
   }
 }

@@ -99,6 +99,6 @@ test("a task gets a port of mode host at its node's address, and does not start 
   );
   const messages = Services.of(scene.manager)
     .tasks()
-    .map(({ message }) => message);
+    .map(({ status }) => status.message);
   assert.match(messages.join(), /the node has no address that matches wg0, for port 81\/tcp/);
 });

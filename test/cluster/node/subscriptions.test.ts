@@ -39,7 +39,9 @@ test("a node without a part in a network gets none of its addresses and backends
 test("a node cannot subscribe to anything but a network", async () => {
   const scene = await ServiceScene.create(2);
   await scene.serve("web", { Constraints: ["node.hostname==host1"] });
-  const { template } = Services.of(scene.manager).tasks()[0] ?? assert.fail();
+  const {
+    spec: { template },
+  } = Services.of(scene.manager).tasks()[0] ?? assert.fail();
   await assert.rejects(scene.cluster.during(scene.manager.subscribe(scene.idOf(2), template)), {
     code: "NETWORK_NOT_FOUND",
   });

@@ -43,36 +43,42 @@ export const ids = {
   virtual: virtualIdOf(serviceId, networkId),
 };
 
+/** Fields of a task. Those of the spec and the status are merged. */
+export type TaskFields = Partial<Omit<FilledTask, "spec" | "status">> & {
+  readonly spec?: Partial<FilledTask["spec"]>;
+  readonly status?: Partial<FilledTask["status"]>;
+};
+
+function withFields(task: FilledTask, { spec, status, ...fields }: TaskFields): FilledTask {
+  return { ...task, ...fields, spec: { ...task.spec, ...spec }, status: { ...task.status, ...status } };
+}
+
 /** Returns a task of the service `web` on the network `front`, which a manager has just given to the node. */
-export function taskRecord(
-  fields: Partial<FilledTask> = {},
-  spec: Partial<ServiceSpecInput> = {},
-): FilledTask {
+export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInput> = {}): FilledTask {
   const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   const { sandbox, health, ...settings } = taskSettings(ServiceSpec.parse({ Name: "web", Sandbox, ...spec }));
   const ports = hostPortsOf(settings);
-  return {
-    ...{ template: newId(systemRandom), sandbox, ports, health },
-    ...{
-      id: newId(systemRandom),
-      name: "web.1",
-      service: serviceId,
-      slot: 1,
-      node: nodeId,
+  const task: FilledTask = {
+    id: newId(systemRandom),
+    name: "web.1",
+    service: serviceId,
+    slot: 1,
+    node: nodeId,
+    created: 0,
+    spec: {
+      template: newId(systemRandom),
       version: 1,
       serviceVersion: 1,
-    },
-    ...{
       desiredState: "running",
-      state: "assigned",
-      message: "",
-      created: 0,
-      changed: 0,
       notBefore: 0,
       failures: 0,
     },
-    ...fields,
+    status: { state: "assigned", message: "", changed: 0 },
+    sandbox,
+    ports,
+    health,
   };
+  return withFields(task, fields);
 }
 
 /** A container that does what the test says, and tells the scene what the agent does to it. */
@@ -216,10 +222,10 @@ export class AgentScene {
   }
 
   /** Lets a task arrive with its template. null deletes both. */
-  async putTask(task: FilledTask, fields: Partial<FilledTask> | null = {}): Promise<void> {
-    const { sandbox, ports, secrets, health, ...record } = { ...task, ...fields };
+  async putTask(task: FilledTask, fields: TaskFields | null = {}): Promise<void> {
+    const { sandbox, ports, secrets, health, ...record } = withFields(task, fields ?? {});
     const template = {
-      id: task.template,
+      id: task.spec.template,
       service: task.service,
       sandbox,
       ports,
@@ -231,7 +237,7 @@ export class AgentScene {
     };
     const Records = {
       [taskTable.folder + taskKey(task)]: fields && record,
-      [templateTable.folder + task.template]: fields && template,
+      [templateTable.folder + task.spec.template]: fields && template,
     };
     await this.records.take({ Complete: false, Records });
   }
@@ -306,12 +312,11 @@ export class AgentScene {
       this.#note(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
       const task = ownTask(this.records, Task);
       if (task !== undefined)
-        await this.putTask(
-          task,
-          mayReturn(task)
+        await this.putTask(task, {
+          status: mayReturn(task)
             ? { stillRuns: true }
             : { state: State, message: Message, isUnreachable: IsUnreachable, listeners: Listeners },
-        );
+        });
     }
     return undefined;
   }

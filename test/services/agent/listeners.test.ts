@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { TaskRecord } from "../../../src/services/records.ts";
-import { AgentScene, taskRecord } from "./agent-scene.ts";
+import { AgentScene, type TaskFields, taskRecord } from "./agent-scene.ts";
 
 const listening = (address: string) => [
   { address: parseAddress(address), port: 80, isIpv6Only: false, isFull: false },
@@ -10,7 +9,7 @@ const listening = (address: string) => [
 const onLoopback = "it listens on 127.0.0.1:80 only";
 
 /** Returns a scene with a task whose port 80 is published, after its start. */
-async function starting(fields: Partial<TaskRecord> = {}): Promise<AgentScene> {
+async function starting(fields: TaskFields = {}): Promise<AgentScene> {
   const scene = await AgentScene.create({ ports: [{ protocol: "tcp", hostPort: 8080, port: 80 }] });
   await scene.putTask(taskRecord(fields));
   scene.agent.start();
@@ -40,7 +39,7 @@ test("a task that listens elsewhere says so, runs in the end, and takes its rema
 });
 
 test("a task that must listen takes no connections until it does", async () => {
-  const scene = await starting({ mustListen: { except: ["80/udp"] } });
+  const scene = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
   scene.listeners = listening("127.0.0.1");
   assert.deepEqual(await scene.after(100_000), [
     `2000 starting: ${onLoopback}`,
@@ -51,7 +50,7 @@ test("a task that must listen takes no connections until it does", async () => {
 });
 
 test("a port that was closed before the update holds a task up only for the usual time", async () => {
-  const scene = await starting({ mustListen: { except: ["80/tcp"] } });
+  const scene = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await scene.after(40_000), [
     "30000 weight 1",
     "30000 running: it listens on no port, so not on 80",

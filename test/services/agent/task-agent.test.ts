@@ -7,7 +7,7 @@ import { ttlSeconds } from "../../../src/dns/index.ts";
 import { executorFor, volumesOfTasks } from "../../../src/services/agent/executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
-import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
+import { AgentScene, ids, type TaskFields, taskRecord } from "./agent-scene.ts";
 
 const away = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
 const Health = { Args: ["check"], Interval: 2, Retries: 2 };
@@ -32,7 +32,7 @@ test("a task starts, takes connections, drains before it stops, and is removed w
     [story[0], story.filter((line) => /start$|weight/.test(line)), lastOf(story)],
     ["0 preparing", ["0 start", "0 weight 1"], "0 running"],
   );
-  await scene.putTask(task, { state: "running", desiredState: "shutdown" });
+  await scene.putTask(task, { status: { state: "running" }, spec: { desiredState: "shutdown" } });
   assert.deepEqual(await scene.after(10_000), ["10000 weight 0", "12000 stop", "12000 shutdown"]);
   await scene.putTask(task, null);
   assert.deepEqual(await scene.after(0), ["20000 remove"]);
@@ -41,7 +41,7 @@ test("a task starts, takes connections, drains before it stops, and is removed w
 test("a task of a service without a VIP drains for as long as its address may be cached", async () => {
   const { scene, task } = await started(taskRecord(), () => {}, { vips: [] });
   await scene.after(0);
-  await scene.putTask(task, { state: "running", desiredState: "shutdown" });
+  await scene.putTask(task, { status: { state: "running" }, spec: { desiredState: "shutdown" } });
   assert.equal(lastOf(await scene.after(1_000_000)), `${2000 + ttlSeconds * 1000} shutdown`);
 });
 
@@ -58,7 +58,7 @@ for (const [status, report] of [
   });
 
 test("the next daemon takes a running task up, and neither starts nor reports it again", async () => {
-  const task = taskRecord({ state: "running" }, { Health });
+  const task = taskRecord({ status: { state: "running" } }, { Health });
   const { scene } = await started(task, (one) => {
     one.addContainer(task.id).isConnected = false;
   });
@@ -66,20 +66,20 @@ test("the next daemon takes a running task up, and neither starts nor reports it
 });
 
 test("a container that a crash has left before the report is not started twice", async () => {
-  const task = taskRecord({ state: "preparing" });
+  const task = taskRecord({ status: { state: "preparing" } });
   const { scene } = await started(task, (one) => void one.addContainer(task.id));
   const story = await scene.after(0);
   assert.deepEqual([story.includes("0 start"), lastOf(story)], [false, "0 running"]);
 });
 
 test("a task whose container has gone has failed, and an ended task is never started", async () => {
-  const { scene } = await started(taskRecord({ state: "running" }));
-  await scene.putTask(taskRecord({ state: "failed" }));
+  const { scene } = await started(taskRecord({ status: { state: "running" } }));
+  await scene.putTask(taskRecord({ status: { state: "failed" } }));
   assert.deepEqual(await scene.after(0), ["0 failed: somebody removed its container"]);
 });
 
 test("an orphaned task that still runs says so once", async () => {
-  const task = taskRecord({ state: "orphaned" });
+  const task = taskRecord({ status: { state: "orphaned" } });
   const { scene } = await started(task, (one) => void one.addContainer(task.id));
   assert.deepEqual(await scene.after(60_000), ["0 weight 1", "0 running"]);
 });
@@ -181,14 +181,14 @@ test("the end of the daemon leaves the tasks alone, and a purge removes them", a
   const { scene, task } = await started();
   await scene.after(0);
   scene.agent.close();
-  await scene.putTask(task, { desiredState: "shutdown" });
+  await scene.putTask(task, { spec: { desiredState: "shutdown" } });
   assert.deepEqual([await scene.after(60_000), scene.jobs.failing()], [[], []]);
   await scene.agent.removeAll();
   assert.deepEqual(await scene.after(0), ["60000 remove"]);
 });
 
 test("a running task survives short outages of its engine, however many they are", async () => {
-  const task = taskRecord({ state: "running" });
+  const task = taskRecord({ status: { state: "running" } });
   const { scene, container } = await started(task, (one) => void one.addContainer(task.id));
   await scene.after(0);
   for (let outage = 0; outage < 10; outage++) {
@@ -234,7 +234,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
 
 test("a pull gets the task's login, and one that hangs holds up neither other images nor the end of a task", async () => {
   const scene = await AgentScene.create();
-  const withImage = (Image: string, fields: Partial<FilledTask> = {}) =>
+  const withImage = (Image: string, fields: TaskFields = {}) =>
     taskRecord(fields, { Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
   const pulls: string[] = [];
   scene.onPull = async (image, login, signal) => {
@@ -242,7 +242,7 @@ test("a pull gets the task's login, and one that hangs holds up neither other im
     if (image === "slow") await once(signal, "abort");
   };
   const waiting = Array.from({ length: 20 }, () => withImage("slow"));
-  const quick = withImage("quick", { hasLogin: true });
+  const quick = withImage("quick", { spec: { hasLogin: true } });
   for (const task of [...waiting, quick]) await scene.putTask(task);
   scene.agent.start();
   await scene.after(0);
@@ -253,7 +253,7 @@ test("a pull gets the task's login, and one that hangs holds up neither other im
     [pulls.sort(), scene.started.map(({ id }) => id)],
     [["quick ann", "slow undefined"], [quick.id]],
   );
-  await scene.putTask(late, { desiredState: "shutdown" });
+  await scene.putTask(late, { spec: { desiredState: "shutdown" } });
   assert.equal(lastOf(await scene.after(0)), "1000 shutdown");
 });
 

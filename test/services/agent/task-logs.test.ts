@@ -7,7 +7,7 @@ import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
 /** Returns a scene with a running task that has written `lines`, and a function that asks for them. */
 async function withOutput(lines: readonly string[]) {
   const scene = await AgentScene.create();
-  const task = taskRecord({ state: "running" });
+  const task = taskRecord({ status: { state: "running" } });
   await scene.putTask(task);
   scene.addContainer(task.id).lines = lines;
   scene.agent.start();

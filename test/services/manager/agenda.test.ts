@@ -141,12 +141,14 @@ function checkDerivedRecords({ store }: ServiceWorld): void {
   const tasks = taskTable.list(store);
   assert.deepEqual(
     new Set(templateTable.entries(store).keys()),
-    new Set(tasks.map(({ template }) => template)),
+    new Set(tasks.map(({ spec }) => spec.template)),
   );
   const counts = new Map<string, TaskCounts>();
-  for (const { node, service, template, desiredState } of tasks.filter(
-    (task) => !hasEnded(task) || mayReturn(task),
-  ))
+  for (const {
+    node,
+    service,
+    spec: { template, desiredState },
+  } of tasks.filter((task) => !hasEnded(task) || mayReturn(task)))
     for (const key of (node &&
       templateTable.get(store, template)?.networks.map((network) => backendKey(network, service, node))) ??
       []) {
@@ -201,7 +203,7 @@ test("slices give each task the node that one decision about everything gives it
     await world.run(1000);
     return world.services
       .tasks()
-      .map(({ slot, node, state }) => `${slot} ${node} ${state}`)
+      .map(({ slot, node, status }) => `${slot} ${node} ${status.state}`)
       .sort();
   };
   assert.deepEqual(
@@ -348,7 +350,7 @@ test("waiting tasks go on after a commit that has failed, although it was writte
   await assert.rejects(world.decide(), /the answer is lost/);
   await world.decide();
   assert.deepEqual(
-    world.services.tasks().map(({ message }) => /disconnected/.test(message)),
+    world.services.tasks().map(({ status }) => /disconnected/.test(status.message)),
     [true, true, true],
   );
 });
@@ -361,7 +363,7 @@ test("an update waits for the last slice of its service, so it counts the tasks 
   await world.put({ Replicas: 4, Sandbox: { Command: { Args: ["other"] } } });
   await world.decide();
   assert.deepEqual(
-    world.running.map(({ desiredState }) => desiredState),
+    world.running.map(({ spec }) => spec.desiredState),
     ["running", "running"],
   );
 });
@@ -374,9 +376,14 @@ test("a successor that has no node yet lets a waiting task take its predecessor'
     world.services.tasks().find(({ slot }) => slot === number) ?? assert.fail();
   const waiting = inSlot(2);
   const id = "f".repeat(64) as Id; // 64 hexadecimal digits
-  const successor = { ...waiting, id, slot: 1, serviceVersion: 2, notBefore: world.now + 60_000 };
-  assert.equal(waiting.state, "pending");
+  const successor = {
+    ...waiting,
+    id,
+    slot: 1,
+    spec: { ...waiting.spec, serviceVersion: 2, notBefore: world.now + 60_000 },
+  };
+  assert.equal(waiting.status.state, "pending");
   await world.store.transact((transaction) => taskTable.put(transaction, taskKey(successor), successor));
   await world.decide();
-  assert.equal(inSlot(2).state, "assigned");
+  assert.equal(inSlot(2).status.state, "assigned");
 });

@@ -45,9 +45,9 @@ test("a published port is free for one task on each node, and the others say why
   await world.put({ Replicas: 3, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
   await world.run(2000);
   assert.deepEqual(counts(world), [1, 1]);
-  const waiting = world.services.tasks().filter(({ state }) => state === "pending");
+  const waiting = world.services.tasks().filter(({ status }) => status.state === "pending");
   assert.deepEqual(
-    waiting.map(({ message }) => message),
+    waiting.map(({ status }) => status.message),
     ["no node that takes tasks has its published ports free"],
   );
 });
@@ -77,7 +77,7 @@ test("the tasks of a node that is gone run elsewhere", async () => {
   await world.run(2000);
   assert.deepEqual(counts(world), [0, 2]);
   const lost = world.services.tasks().find(({ node }) => node === first.id);
-  assert.deepEqual([lost?.state, lost?.desiredState], ["orphaned", "shutdown"]);
+  assert.deepEqual([lost?.status.state, lost?.spec.desiredState], ["orphaned", "shutdown"]);
 });
 
 for (const [order, fewest, most] of [
@@ -106,8 +106,8 @@ test("an update whose first task fails pauses or goes back", async () => {
     const world = await worldOf(2);
     await world.put({ Replicas: 3, Update: { FailureAction } });
     await world.run(2000);
-    world.fault = ({ sandbox, failures }) =>
-      sandbox.Command.Args[0] === "broken" && failures === 0 ? "exit status 1" : undefined;
+    world.fault = ({ sandbox, spec }) =>
+      sandbox.Command.Args[0] === "broken" && spec.failures === 0 ? "exit status 1" : undefined;
     await world.put({ Sandbox: { Command: { Args: ["broken"] } } });
     await world.run(120_000);
     const [service] = world.services.all();
@@ -132,8 +132,8 @@ test("a task that fails again and again is started ever more slowly, until its a
   await world.run(60_000);
   const pauses = starts.slice(1).map((time, i) => Math.round((time - (starts[i] ?? 0)) / 1000));
   assert.deepEqual(pauses, [1, 2, 4, 8]);
-  const [task] = world.services.tasks().filter(({ desiredState }) => desiredState === "running");
-  assert.deepEqual([task?.state, task?.message], ["failed", "exit status 1"]);
+  const [task] = world.services.tasks().filter(({ spec }) => spec.desiredState === "running");
+  assert.deepEqual([task?.status.state, task?.status.message], ["failed", "exit status 1"]);
 });
 
 test("a task that has done its work is replaced or not, as the service says", async () => {
@@ -161,7 +161,7 @@ test("an update goes step by step, although the manager that took it has a later
   await world.put({ ForceUpdate: 1 });
   world.now -= 60_000;
   await world.run(4000);
-  assert.equal(world.running.filter(({ version }) => version === 1).length, 3);
+  assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
 test("a mistyped constraint costs one task, and a rollback undoes it even after scaling", async () => {
@@ -196,7 +196,7 @@ for (const successor of ["runs", "fails", "fails for good"])
     await world.run(3000);
     if (successor === "runs") world.fault = () => undefined;
     await world.run(20_000);
-    const outdated = world.running.find(({ version }) => version === 1);
+    const outdated = world.running.find(({ spec }) => spec.version === 1);
     const node = world.nodes.find(({ id }) => id === outdated?.node) ?? assert.fail();
     assert.equal(world.services.all()[0]?.update?.state, "paused");
     await world.changeNode(node, { labels: {} });
@@ -215,16 +215,14 @@ test("a successor leaves a node that loses a label, and the task before it goes 
   await world.put({ ForceUpdate: 1 });
   await world.run(1000);
   const wantedOnSecond = () =>
-    world.services
-      .tasks()
-      .filter(({ node, desiredState }) => node === second.id && desiredState === "running");
+    world.services.tasks().filter(({ node, spec }) => node === second.id && spec.desiredState === "running");
   assert.equal(wantedOnSecond().length, 1);
   await world.changeNode(second, { labels: {} });
   world.statuses.clear();
   world.onStep = () => assert.deepEqual([wantedOnSecond(), world.running.length > 0], [[], true]);
   await world.run(10_000);
   assert.deepEqual(
-    world.running.map(({ node, version }) => [node, version]),
+    world.running.map(({ node, spec }) => [node, spec.version]),
     [[first.id, 2]],
   );
 });
@@ -287,7 +285,10 @@ test("whatever happens, each slot has exactly one running task in the end", () =
         const [service] = world.services.all();
         const desiredState = Array.from({ length: service?.spec.Replicas ?? 0 }, (_, i) => i + 1);
         assert.deepEqual(slots(world.running), desiredState);
-        for (const { version } of world.running) assert.equal(version, service?.taskVersion);
+        for (const {
+          spec: { version },
+        } of world.running)
+          assert.equal(version, service?.taskVersion);
       },
     ),
     { numRuns: 30 },
@@ -322,7 +323,7 @@ test("a task's failures are forgotten when it has run for more than five minutes
     world.now += ms;
     await world.fail(world.running[0] ?? assert.fail());
     await world.run(10_000);
-    return world.running[0]?.failures;
+    return world.running[0]?.spec.failures;
   };
   assert.equal(await failuresAfterRunOf(0), 1);
   assert.equal(await failuresAfterRunOf(280_000), 2);
@@ -340,6 +341,6 @@ test("a slot keeps its last four ended tasks", async () => {
     await world.fail(task);
   }
   await world.run(5000);
-  const kept = world.services.tasks().filter(({ state }) => state === "failed");
+  const kept = world.services.tasks().filter(({ status }) => status.state === "failed");
   assert.deepEqual(kept.map(({ id }) => id).sort(), ended.slice(-4).sort());
 });

@@ -137,7 +137,7 @@ export class ServiceWorld {
 
   /** The tasks that run. */
   get running(): readonly FilledTask[] {
-    return this.#tasks.filter(({ state }) => state === "running");
+    return this.#tasks.filter(({ status }) => status.state === "running");
   }
 
   /** Most steps change nothing, and reading all tasks takes most of a step's time. */
@@ -155,7 +155,9 @@ export class ServiceWorld {
 
   /** Does what a task's node does. */
   async #work(task: FilledTask): Promise<void> {
-    const { node, id, desiredState, state } = task;
+    const { node, id } = task;
+    const { desiredState } = task.spec;
+    const { state } = task.status;
     if (node === undefined || this.silent.has(node) || this.statuses.has(node)) return;
     if (mayReturn(task)) return this.#report(node, id, "running");
     if (hasEnded(task)) return;
@@ -163,7 +165,7 @@ export class ServiceWorld {
     if (state !== "assigned") return;
     const fault = this.fault(task);
     const Message = this.deafness(task);
-    if (Message !== "" && task.mustListen?.except.includes("80/tcp") === false)
+    if (Message !== "" && task.spec.mustListen?.except.includes("80/tcp") === false)
       return this.services.report(node, {
         Tasks: [{ Task: id, State: "starting", Message, IsUnreachable: true }],
       });
@@ -176,7 +178,12 @@ export class ServiceWorld {
       : this.#report(node, id, this.faultState, fault));
   }
 
-  async #report(node: Id | undefined, Task: Id, State: FilledTask["state"], Message = ""): Promise<void> {
+  async #report(
+    node: Id | undefined,
+    Task: Id,
+    State: FilledTask["status"]["state"],
+    Message = "",
+  ): Promise<void> {
     if (node !== undefined) await this.services.report(node, { Tasks: [{ Task, State, Message }] });
   }
 }

@@ -25,6 +25,6 @@ test("a late report takes no task back to an earlier state, and an ended task st
     ["failed", "complete"],
   ] as const) {
     await world.services.report(node, { Tasks: [{ Task: id, State, Message: "" }] });
-    assert.equal(world.services.tasks()[0]?.state, expected, `after ${State}`);
+    assert.equal(world.services.tasks()[0]?.status.state, expected, `after ${State}`);
   }
 });

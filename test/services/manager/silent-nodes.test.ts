@@ -34,7 +34,7 @@ test("an orphan stays a backend and may return, until there is a reason to give 
       [...world.store.range(backendTable.folder)].some(({ key }) => key.endsWith(node.id));
     world.silent.add(node.id);
     await world.run(1000);
-    assert.deepEqual([scene.task()?.state, world.running, isBackend()], ["orphaned", [], true]);
+    assert.deepEqual([scene.task()?.status.state, world.running, isBackend()], ["orphaned", [], true]);
     await act(scene);
     await world.run(2000);
     assert.equal(isBackend(), reason === "nothing", reason);
@@ -51,17 +51,17 @@ test("an orphan stays a backend and may return, until there is a reason to give 
 
 test("a report brings no orphan back while its node is down, and a node cannot call its task orphaned", async () => {
   const { world, node, id, task } = await oneTask(true);
-  const report = (State: TaskRecord["state"]) =>
+  const report = (State: TaskRecord["status"]["state"]) =>
     world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
   await report("orphaned");
-  assert.equal(task()?.state, "running");
+  assert.equal(task()?.status.state, "running");
   world.silent.add(node.id);
   await world.run(1000);
   await report("running");
   await world.run(1000);
-  assert.equal(task()?.state, "orphaned");
+  assert.equal(task()?.status.state, "orphaned");
   await report("failed");
-  assert.deepEqual([task()?.state, task()?.desiredState], ["failed", "shutdown"]);
+  assert.deepEqual([task()?.status.state, task()?.spec.desiredState], ["failed", "shutdown"]);
 });
 
 test("an update does not wait for a node that cannot stop its task", async () => {
@@ -86,7 +86,9 @@ test("a task that a ready node does not take goes elsewhere after 30 s, with the
     [node.id, node.id],
   );
   assert.ok(
-    world.services.tasks().some(({ message }) => message === "node host1 has not taken the task within 30 s"),
+    world.services
+      .tasks()
+      .some(({ status }) => status.message === "node host1 has not taken the task within 30 s"),
   );
 });
 
@@ -118,7 +120,7 @@ test("a ready node that does not stop a task loses its backend at once, and hold
   await world.run(39_000);
   assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
   await world.run(3000);
-  assert.deepEqual([counts(), task()?.message], [undefined, "its node has not stopped it in time"]);
+  assert.deepEqual([counts(), task()?.status.message], [undefined, "its node has not stopped it in time"]);
   assert.equal(world.running.length, 1);
 });
 
@@ -130,7 +132,8 @@ for (const State of ["preparing", "starting"] as const)
     const Health = { Args: ["true"], StartPeriod: 180, Interval: 30, Timeout: 30, Retries: 2 };
     await world.put({ Health, Update: { Order: "start-first" } });
     await world.run(1000);
-    const { id: Task } = world.services.tasks().find(({ state }) => state === "assigned") ?? assert.fail();
+    const { id: Task } =
+      world.services.tasks().find(({ status }) => status.state === "assigned") ?? assert.fail();
     await world.services.report(node.id, { Tasks: [{ Task, State, Message: "" }] });
     await world.changeNode(first, { availability: "active" });
     const update = () => world.services.all()[0]?.update;
@@ -163,6 +166,6 @@ test("the time for a start counts only while the node is ready, and allows for a
     world.now += waitMs;
     world.statuses.set(node.id, { state: "ready", reason: "" });
     await world.run(1000);
-    assert.equal(world.services.tasks().find(({ id }) => id === Task)?.state, expected);
+    assert.equal(world.services.tasks().find(({ id }) => id === Task)?.status.state, expected);
   }
 });

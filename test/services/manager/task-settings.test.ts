@@ -39,7 +39,7 @@ for (const [fields, tasks, why] of placements)
     await world.run(1000);
     assert.deepEqual(spread(world), tasks);
     assert.equal(
-      world.services.tasks().find(({ state }) => state === "pending")?.message,
+      world.services.tasks().find(({ status }) => status.state === "pending")?.status.message,
       `no node that takes tasks ${why}`,
     );
   });

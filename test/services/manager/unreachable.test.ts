@@ -60,15 +60,19 @@ test("after its update, a task's successor runs also if it does not listen", asy
 
 test("remarks do not restart a task's monitor time, are limited, and can always be taken back", async () => {
   const world = await serving("good");
-  const { id, node = assert.fail(), changed } = world.running[0] ?? assert.fail();
+  const {
+    id,
+    node = assert.fail(),
+    status: { changed },
+  } = world.running[0] ?? assert.fail();
   const say = async (Message: string) => {
     await world.services.report(node, { Tasks: [{ Task: id, State: "running", Message }] });
     return world.running.find((task) => task.id === id) ?? assert.fail();
   };
   for (let count = 1; count < 30; count++) await say(`remark ${count}`);
   const last = await say("one more");
-  assert.deepEqual([last.message, last.changed], ["remark 20", changed]);
-  assert.equal((await say("")).message, "");
+  assert.deepEqual([last.status.message, last.status.changed], ["remark 20", changed]);
+  assert.equal((await say("")).status.message, "");
 });
 
 /** Lets the nodes say that they have checked this TCP port of their tasks. */

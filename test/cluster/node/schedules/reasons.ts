@@ -25,7 +25,11 @@ export function stoppedForReasons(scene: Scene): () => void {
   return () => {
     silences.look();
     for (const { node } of scene.up)
-      for (const { id, state, desiredState } of node.records.all(taskTable).values())
+      for (const {
+        id,
+        status: { state },
+        spec: { desiredState },
+      } of node.records.all(taskTable).values())
         if (state === "running" && desiredState === "running") healthy.add(id);
     if (needless.length > 0) assert.fail(`weft has stopped ${needless} without a reason`);
   };

@@ -84,7 +84,11 @@ function logTasks(scene: Scene): void {
     const { Records } = RecordChanges.parse(answer);
     for (const [key, value] of Object.entries(Records)) {
       if (value === null || !key.startsWith(taskTable.folder)) continue;
-      const { name, state, desiredState, message } = taskTable.schema.parse(value);
+      const {
+        name,
+        status: { state, message },
+        spec: { desiredState },
+      } = taskTable.schema.parse(value);
       scene.cluster.log.push(
         `${scene.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, desiredState ${desiredState} ${message}`,
       );

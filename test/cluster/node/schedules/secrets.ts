@@ -52,7 +52,8 @@ export class Secrets {
   }
 
   #noteTask(host: MemoryHost, value: unknown): void {
-    const { node, template } = (value ?? {}) as Partial<TaskRecord>; // the next line finds out whether it is one
+    const { node, spec } = (value ?? {}) as Partial<TaskRecord>; // the next line finds out whether it is one
+    const template = spec?.template;
     if (template !== undefined && node === this.#scene.idOf(host))
       this.#templates.add(`${host.name} ${template}`);
   }
